@@ -55,6 +55,7 @@ class Kind(Enum):
     CONFIG = "config"
     REGISTRY_LOGIN = "registry-login"
     VOLUME = "volume"
+    NETWORK = "network"
 
     __hash__ = object.__hash__  # members are their own equals; Enum's own way is Python, for every look into a table
 
@@ -74,6 +75,7 @@ CLUSTER = PREFIX + "cluster"
 AUTOPILOT = PREFIX + "autopilot/spec"
 AUTOPILOT_STATUS = PREFIX + "autopilot/status"
 SCHEDULER = PREFIX + "scheduler/spec"
+NETWORK = PREFIX + "network/spec"
 JOINS = PREFIX + "joins/"
 REPLACEMENTS = PREFIX + "replacements/"
 COORDINATORS = PREFIX + "coordinators/"
@@ -247,6 +249,8 @@ def parse(key: str) -> Key | None:
             return Key(Kind.AUTOPILOT_STATUS, ())
         case ["scheduler", "spec"]:
             return Key(Kind.SCHEDULER, ())
+        case ["network", "spec"]:
+            return Key(Kind.NETWORK, ())
         case ["suspicions", term, coordinator_id] if _is_number(term):
             return Key(Kind.SUSPICION, (term, coordinator_id))
         case ["workloads", namespace, name, "spec"]:

@@ -43,6 +43,7 @@ from cloudless.core.model import (
     KeyRotationRecord,
     LeaderRecord,
     NamespaceRecord,
+    NetworkRecord,
     NodeInfo,
     NodeSpec,
     NodeStatus,
@@ -54,6 +55,7 @@ from cloudless.core.model import (
     RolloutRecord,
     SchedulerRecord,
     SecretRecord,
+    ServiceSpec,
     Suspicion,
     TaskDesired,
     TaskObserved,
@@ -76,7 +78,7 @@ class Malformed(ValueError):
 
 # --- one class ----------------------------------------------------------------------------------
 
-_NOT_IN_0_1 = frozenset({ContainerSettings})
+_NOT_IN_0_1 = frozenset({ContainerSettings, ServiceSpec})
 """Inside of others these are left out where nothing in them is set: 0.1 then finds nothing that it does not know."""
 _Decode = Callable[[Any], Any]
 _Fill = Callable[[Any, Any], None]
@@ -307,6 +309,7 @@ _ARMS: dict[str, tuple[type[Any], Any]] = {
     "autopilot": (AutopilotRecord, pb.AutopilotRecord),
     "autopilot_status": (AutopilotStatus, pb.AutopilotStatus),
     "scheduler": (SchedulerRecord, pb.SchedulerRecord),
+    "network": (NetworkRecord, pb.NetworkRecord),
     "join": (JoinRecord, pb.JoinRecord),
     "replacement": (ReplacementRecord, pb.ReplacementRecord),
     "revision": (RevisionRecord, pb.RevisionRecord),
@@ -349,6 +352,7 @@ _ARM_OF_KIND: dict[Kind, str] = {
     Kind.CONFIG: "config",
     Kind.REGISTRY_LOGIN: "registry_login",
     Kind.VOLUME: "volume",
+    Kind.NETWORK: "network",
 }
 
 

@@ -136,6 +136,8 @@ def _find_fields_of_0_3(spec: WorkloadSpec) -> list[str]:
         asked[f"{path}.volumeName"] = bool(volume.volume_name)
     asked |= {f"spec.files[{index}].config": bool(one.config) for index, one in enumerate(spec.files)}
     asked["spec.after"] = bool(spec.after)
+    asked |= {"spec.aliases": bool(spec.service.aliases), "spec.ingress": bool(spec.service.routes)}
+    asked["spec.ports"] = bool(spec.service.ports)
     return [path for path, is_asked in asked.items() if is_asked]
 
 

@@ -48,6 +48,15 @@ from cloudless.core.model.rollout import Rollout, RolloutStrategy
 from cloudless.core.model.scheduler import COST_LABEL, NETWORK_PENALTY_LABEL, SchedulerRecord
 from cloudless.core.model.secret import ConfigRecord, SecretRecord, SecretUse, SecretVersion
 from cloudless.core.model.security import CAPABILITIES, RLIMIT_NAMES, RLIMIT_UNLIMITED, Rlimit, SecurityContext
+from cloudless.core.model.service import (
+    NetworkRecord,
+    NodeNetwork,
+    Route,
+    RouteProtocol,
+    RouteTls,
+    ServicePort,
+    ServiceSpec,
+)
 from cloudless.core.model.start_order import StartAfter, StartCondition
 from cloudless.core.model.taint import Taint, TaintEffect, Toleration, TolerationOperator
 from cloudless.core.model.task import Desired, Instance, TaskDesired, TaskObserved, TaskSpec, TaskState
@@ -95,6 +104,7 @@ Record = (
     | ConfigRecord
     | RegistryLogin
     | VolumeRecord
+    | NetworkRecord
 )
 """Any value that may be stored under a key of the cluster."""
 
@@ -136,7 +146,9 @@ __all__ = [
     "LeaderRecord",
     "Limits",
     "NamespaceRecord",
+    "NetworkRecord",
     "NodeInfo",
+    "NodeNetwork",
     "NodeOperator",
     "NodePhase",
     "NodeSpec",
@@ -163,11 +175,16 @@ __all__ = [
     "RolloutPhase",
     "RolloutRecord",
     "RolloutStrategy",
+    "Route",
+    "RouteProtocol",
+    "RouteTls",
     "SchedulerRecord",
     "SecretRecord",
     "SecretUse",
     "SecretVersion",
     "SecurityContext",
+    "ServicePort",
+    "ServiceSpec",
     "Severity",
     "SpreadTopology",
     "StartAfter",

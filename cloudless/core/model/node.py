@@ -13,6 +13,7 @@ from enum import Enum
 
 from cloudless.core.model.evolving import Evolving
 from cloudless.core.model.resources import Resources
+from cloudless.core.model.service import NodeNetwork
 from cloudless.core.model.taint import Taint
 from cloudless.core.model.volume import HeldVolume
 
@@ -71,7 +72,7 @@ class NodeInfo(Evolving):
     among the capabilities why not. `incarnation` grows with every start of the agent. `restarting`: it ends, its tasks
     run on, and it means to be back soon. `volumes`: the persistent volumes on its disk. `stale`: this is what a backup
     says of the node, whose agent has not been heard since that was restored. `devices`: paths of what it
-    can hand to containers.
+    can hand to containers. `network` is None until it has been sent a service map.
     """
 
     id: str
@@ -95,6 +96,7 @@ class NodeInfo(Evolving):
     volumes: tuple[HeldVolume, ...] = ()
     stale: bool = False
     devices: tuple[str, ...] = ()
+    network: NodeNetwork | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

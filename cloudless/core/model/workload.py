@@ -20,6 +20,7 @@ from cloudless.core.model.resources import Limits, Resources
 from cloudless.core.model.rollout import Rollout
 from cloudless.core.model.secret import SecretUse
 from cloudless.core.model.security import SecurityContext
+from cloudless.core.model.service import ServiceSpec
 from cloudless.core.model.start_order import StartAfter
 from cloudless.core.model.volume import Volume
 
@@ -142,6 +143,7 @@ class WorkloadSpec(Evolving):
     container: ContainerSettings = field(default_factory=ContainerSettings)
     gives_gpus: bool = False
     after: tuple[StartAfter, ...] = ()
+    service: ServiceSpec = field(default_factory=ServiceSpec)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -292,6 +292,7 @@ _HELD = (
     *(Kind.AUTOPILOT, Kind.AUTOPILOT_STATUS, Kind.SCHEDULER, Kind.JOIN, Kind.REPLACEMENT, Kind.KEY_ROTATION),
     *(Kind.BACKUP_SETTINGS, Kind.BACKUP_STATUS, Kind.REVISION, Kind.ROLLOUT, Kind.NAMESPACE),
     *(Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN, Kind.VOLUME),
+    Kind.NETWORK,
 )
 """Kinds whose objects are asked for one by one, or which have few."""
 

@@ -511,6 +511,48 @@ KEY_PHASE_DISTRIBUTING: KeyPhase.ValueType  # 2
 KEY_PHASE_DONE: KeyPhase.ValueType  # 3
 Global___KeyPhase: _TypeAlias = KeyPhase  # noqa: Y015
 
+class _RouteTls:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _RouteTlsEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RouteTls.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    ROUTE_TLS_UNSPECIFIED: _RouteTls.ValueType  # 0
+    ROUTE_TLS_AUTO: _RouteTls.ValueType  # 1
+    """A stored certificate; else from the ACME authority, or the internal one for a host that is not public."""
+    ROUTE_TLS_INTERNAL: _RouteTls.ValueType  # 2
+    ROUTE_TLS_OWN: _RouteTls.ValueType  # 3
+    ROUTE_TLS_NONE: _RouteTls.ValueType  # 4
+
+class RouteTls(_RouteTls, metaclass=_RouteTlsEnumTypeWrapper): ...
+
+ROUTE_TLS_UNSPECIFIED: RouteTls.ValueType  # 0
+ROUTE_TLS_AUTO: RouteTls.ValueType  # 1
+"""A stored certificate; else from the ACME authority, or the internal one for a host that is not public."""
+ROUTE_TLS_INTERNAL: RouteTls.ValueType  # 2
+ROUTE_TLS_OWN: RouteTls.ValueType  # 3
+ROUTE_TLS_NONE: RouteTls.ValueType  # 4
+Global___RouteTls: _TypeAlias = RouteTls  # noqa: Y015
+
+class _RouteProtocol:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _RouteProtocolEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RouteProtocol.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    ROUTE_PROTOCOL_UNSPECIFIED: _RouteProtocol.ValueType  # 0
+    ROUTE_PROTOCOL_HTTP: _RouteProtocol.ValueType  # 1
+    ROUTE_PROTOCOL_GRPC: _RouteProtocol.ValueType  # 2
+    ROUTE_PROTOCOL_HTTPS: _RouteProtocol.ValueType  # 3
+
+class RouteProtocol(_RouteProtocol, metaclass=_RouteProtocolEnumTypeWrapper): ...
+
+ROUTE_PROTOCOL_UNSPECIFIED: RouteProtocol.ValueType  # 0
+ROUTE_PROTOCOL_HTTP: RouteProtocol.ValueType  # 1
+ROUTE_PROTOCOL_GRPC: RouteProtocol.ValueType  # 2
+ROUTE_PROTOCOL_HTTPS: RouteProtocol.ValueType  # 3
+Global___RouteProtocol: _TypeAlias = RouteProtocol  # noqa: Y015
+
 @_typing.final
 class Resources(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
@@ -1044,6 +1086,7 @@ class NodeInfo(_message.Message):
     VOLUMES_FIELD_NUMBER: _builtins.int
     STALE_FIELD_NUMBER: _builtins.int
     DEVICES_FIELD_NUMBER: _builtins.int
+    NETWORK_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     type: _builtins.str
@@ -1084,6 +1127,10 @@ class NodeInfo(_message.Message):
     def devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Paths of the devices that containers can be given."""
 
+    @_builtins.property
+    def network(self) -> Global___NodeNetwork:
+        """Absent until its agent has been sent a service map."""
+
     def __init__(
         self,
         *,
@@ -1108,10 +1155,11 @@ class NodeInfo(_message.Message):
         volumes: _abc.Iterable[Global___HeldVolume] | None = ...,
         stale: _builtins.bool = ...,
         devices: _abc.Iterable[_builtins.str] | None = ...,
+        network: Global___NodeNetwork | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["capacity", b"capacity"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["capacity", b"capacity", "network", b"network"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_id", b"agent_id", "boot_id", b"boot_id", "capabilities", b"capabilities", "capacity", b"capacity", "devices", b"devices", "enrolled_at_ms", b"enrolled_at_ms", "executors", b"executors", "id", b"id", "incarnation", b"incarnation", "labels", b"labels", "metrics_address", b"metrics_address", "name", b"name", "region", b"region", "restarting", b"restarting", "stale", b"stale", "type", b"type", "unable", b"unable", "version", b"version", "volumes", b"volumes", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_id", b"agent_id", "boot_id", b"boot_id", "capabilities", b"capabilities", "capacity", b"capacity", "devices", b"devices", "enrolled_at_ms", b"enrolled_at_ms", "executors", b"executors", "id", b"id", "incarnation", b"incarnation", "labels", b"labels", "metrics_address", b"metrics_address", "name", b"name", "network", b"network", "region", b"region", "restarting", b"restarting", "stale", b"stale", "type", b"type", "unable", b"unable", "version", b"version", "volumes", b"volumes", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2169,6 +2217,7 @@ class WorkloadSpec(_message.Message):
     LOG_SIZE_MB_FIELD_NUMBER: _builtins.int
     GIVES_GPUS_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
+    SERVICE_FIELD_NUMBER: _builtins.int
     executor: Global___ExecutorKind.ValueType
     image: _builtins.str
     replicas: _builtins.int
@@ -2225,6 +2274,10 @@ class WorkloadSpec(_message.Message):
     def after(self) -> _containers.RepeatedCompositeFieldContainer[Global___StartAfter]:
         """What has to come before the first tasks, and before the new ones of a rollout."""
 
+    @_builtins.property
+    def service(self) -> Global___ServiceSpec:
+        """How it is reached; a change of it replaces no task."""
+
     def __init__(
         self,
         *,
@@ -2261,10 +2314,11 @@ class WorkloadSpec(_message.Message):
         log_size_mb: _builtins.int = ...,
         gives_gpus: _builtins.bool = ...,
         after: _abc.Iterable[Global___StartAfter] | None = ...,
+        service: Global___ServiceSpec | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "limits", b"limits", "liveness_probe", b"liveness_probe", "placement", b"placement", "readiness_probe", b"readiness_probe", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "security_context", b"security_context"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "limits", b"limits", "liveness_probe", b"liveness_probe", "placement", b"placement", "readiness_probe", b"readiness_probe", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "security_context", b"security_context", "service", b"service"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "args", b"args", "command", b"command", "container", b"container", "env", b"env", "executor", b"executor", "files", b"files", "gives_gpus", b"gives_gpus", "image", b"image", "image_pull_policy", b"image_pull_policy", "init", b"init", "kill_mode", b"kill_mode", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_size_mb", b"log_size_mb", "lost_after_s", b"lost_after_s", "mode", b"mode", "placement", b"placement", "ports", b"ports", "priority", b"priority", "readiness_probe", b"readiness_probe", "reconcile", b"reconcile", "replicas", b"replicas", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "secrets", b"secrets", "security_context", b"security_context", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "volumes", b"volumes", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "args", b"args", "command", b"command", "container", b"container", "env", b"env", "executor", b"executor", "files", b"files", "gives_gpus", b"gives_gpus", "image", b"image", "image_pull_policy", b"image_pull_policy", "init", b"init", "kill_mode", b"kill_mode", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_size_mb", b"log_size_mb", "lost_after_s", b"lost_after_s", "mode", b"mode", "placement", b"placement", "ports", b"ports", "priority", b"priority", "readiness_probe", b"readiness_probe", "reconcile", b"reconcile", "replicas", b"replicas", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "secrets", b"secrets", "security_context", b"security_context", "service", b"service", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "volumes", b"volumes", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3362,6 +3416,308 @@ class KeyRotationRecord(_message.Message):
 Global___KeyRotationRecord: _TypeAlias = KeyRotationRecord  # noqa: Y015
 
 @_typing.final
+class Route(_message.Message):
+    """Requests from outside that go to a workload."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class RequestHeadersEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class ResponseHeadersEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    HOSTS_FIELD_NUMBER: _builtins.int
+    PATHS_FIELD_NUMBER: _builtins.int
+    PORT_FIELD_NUMBER: _builtins.int
+    PROTOCOL_FIELD_NUMBER: _builtins.int
+    STRIP_PATH_FIELD_NUMBER: _builtins.int
+    REDIRECT_FIELD_NUMBER: _builtins.int
+    TLS_FIELD_NUMBER: _builtins.int
+    ALLOW_HTTP_FIELD_NUMBER: _builtins.int
+    REQUEST_HEADERS_FIELD_NUMBER: _builtins.int
+    RESPONSE_HEADERS_FIELD_NUMBER: _builtins.int
+    BASIC_AUTH_FIELD_NUMBER: _builtins.int
+    BODY_BYTES_MAX_FIELD_NUMBER: _builtins.int
+    port: _builtins.str
+    """The name of the workload's port."""
+    protocol: Global___RouteProtocol.ValueType
+    """What its tasks speak. Default: HTTP."""
+    strip_path: _builtins.bool
+    redirect: _builtins.str
+    """Where clients are sent instead; empty (default): nowhere."""
+    tls: Global___RouteTls.ValueType
+    """Default: AUTO."""
+    allow_http: _builtins.bool
+    """Plain HTTP is served, not redirected."""
+    basic_auth: _builtins.str
+    """The secret that has users and passwords; empty (default): anybody is let in."""
+    body_bytes_max: _builtins.int
+    """0 (default): no limit."""
+    @_builtins.property
+    def hosts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Each with what is below it; none (default): all."""
+
+    @_builtins.property
+    def request_headers(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """An empty value removes the header."""
+
+    @_builtins.property
+    def response_headers(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        hosts: _abc.Iterable[_builtins.str] | None = ...,
+        paths: _abc.Iterable[_builtins.str] | None = ...,
+        port: _builtins.str = ...,
+        protocol: Global___RouteProtocol.ValueType = ...,
+        strip_path: _builtins.bool = ...,
+        redirect: _builtins.str = ...,
+        tls: Global___RouteTls.ValueType = ...,
+        allow_http: _builtins.bool = ...,
+        request_headers: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        response_headers: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        basic_auth: _builtins.str = ...,
+        body_bytes_max: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_http", b"allow_http", "basic_auth", b"basic_auth", "body_bytes_max", b"body_bytes_max", "hosts", b"hosts", "paths", b"paths", "port", b"port", "protocol", b"protocol", "redirect", b"redirect", "request_headers", b"request_headers", "response_headers", b"response_headers", "strip_path", b"strip_path", "tls", b"tls"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Route: _TypeAlias = Route  # noqa: Y015
+
+@_typing.final
+class ServicePort(_message.Message):
+    """More numbers of the workload's port of that name."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    PORT_FIELD_NUMBER: _builtins.int
+    PUBLISHED_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    port: _builtins.int
+    """At the service's address; 0 (default): the container's or the fixed one of the host."""
+    published: _builtins.int
+    """On every node, for anybody; 0 (default): none."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        port: _builtins.int = ...,
+        published: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "port", b"port", "published", b"published"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ServicePort: _TypeAlias = ServicePort  # noqa: Y015
+
+@_typing.final
+class ServiceSpec(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ALIASES_FIELD_NUMBER: _builtins.int
+    PORTS_FIELD_NUMBER: _builtins.int
+    ROUTES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """More names within the namespace."""
+
+    @_builtins.property
+    def ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServicePort]: ...
+    @_builtins.property
+    def routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Route]: ...
+    def __init__(
+        self,
+        *,
+        aliases: _abc.Iterable[_builtins.str] | None = ...,
+        ports: _abc.Iterable[Global___ServicePort] | None = ...,
+        routes: _abc.Iterable[Global___Route] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "ports", b"ports", "routes", b"routes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ServiceSpec: _TypeAlias = ServiceSpec  # noqa: Y015
+
+@_typing.final
+class NetworkRecord(_message.Message):
+    """The cluster's settings for service addresses, proxies and certificates."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class ProxyLabelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    SERVICE_RANGE_FIELD_NUMBER: _builtins.int
+    TRUSTED_RANGES_FIELD_NUMBER: _builtins.int
+    PROXY_LABELS_FIELD_NUMBER: _builtins.int
+    ACME_DIRECTORY_FIELD_NUMBER: _builtins.int
+    ACME_EMAIL_FIELD_NUMBER: _builtins.int
+    ACME_ROOTS_FIELD_NUMBER: _builtins.int
+    service_range: _builtins.str
+    """What service addresses are taken from; no other network of a node may overlap it."""
+    acme_directory: _builtins.str
+    """Empty (default): that of Let's Encrypt."""
+    acme_email: _builtins.str
+    acme_roots: _builtins.str
+    """PEM: what the directory's server is trusted by, beside the system's roots."""
+    @_builtins.property
+    def trusted_ranges(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """These reach closed ports as nodes do."""
+
+    @_builtins.property
+    def proxy_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Only nodes that were given these labels run a proxy; none (default): all do."""
+
+    def __init__(
+        self,
+        *,
+        service_range: _builtins.str | None = ...,
+        trusted_ranges: _abc.Iterable[_builtins.str] | None = ...,
+        proxy_labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        acme_directory: _builtins.str = ...,
+        acme_email: _builtins.str = ...,
+        acme_roots: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_service_range", b"_service_range", "service_range", b"service_range"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_service_range", b"_service_range", "acme_directory", b"acme_directory", "acme_email", b"acme_email", "acme_roots", b"acme_roots", "proxy_labels", b"proxy_labels", "service_range", b"service_range", "trusted_ranges", b"trusted_ranges"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__service_range: _TypeAlias = _typing.Literal["service_range"]  # noqa: Y015
+    _WhichOneofArgType__service_range: _TypeAlias = _typing.Literal["_service_range", b"_service_range"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__service_range) -> _WhichOneofReturnType__service_range | None: ...
+
+Global___NetworkRecord: _TypeAlias = NetworkRecord  # noqa: Y015
+
+@_typing.final
+class NodeNetwork(_message.Message):
+    """A node's part in the service network. A fault is empty where that works."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class PortFaultsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    KERNEL_FAULT_FIELD_NUMBER: _builtins.int
+    NAMES_FAULT_FIELD_NUMBER: _builtins.int
+    PROXY_FAULT_FIELD_NUMBER: _builtins.int
+    HTTP_PORT_FIELD_NUMBER: _builtins.int
+    HTTPS_PORT_FIELD_NUMBER: _builtins.int
+    PORT_FAULTS_FIELD_NUMBER: _builtins.int
+    FIREWALL_CURES_FIELD_NUMBER: _builtins.int
+    kernel_fault: _builtins.str
+    """Of service addresses, closed and published ports."""
+    names_fault: _builtins.str
+    proxy_fault: _builtins.str
+    http_port: _builtins.int
+    """Where its proxy listens; 0: nowhere."""
+    https_port: _builtins.int
+    @_builtins.property
+    def port_faults(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """By published port, as in "5432/tcp"."""
+
+    @_builtins.property
+    def firewall_cures(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Commands that open what the host's firewall blocks."""
+
+    def __init__(
+        self,
+        *,
+        kernel_fault: _builtins.str = ...,
+        names_fault: _builtins.str = ...,
+        proxy_fault: _builtins.str = ...,
+        http_port: _builtins.int = ...,
+        https_port: _builtins.int = ...,
+        port_faults: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        firewall_cures: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["firewall_cures", b"firewall_cures", "http_port", b"http_port", "https_port", b"https_port", "kernel_fault", b"kernel_fault", "names_fault", b"names_fault", "port_faults", b"port_faults", "proxy_fault", b"proxy_fault"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NodeNetwork: _TypeAlias = NodeNetwork  # noqa: Y015
+
+@_typing.final
 class StoredRecord(_message.Message):
     """What a key's value is: one record and the format it was written in. A reader refuses a format newer
     than its own and quarantines what does not parse.
@@ -3400,6 +3756,7 @@ class StoredRecord(_message.Message):
     VOLUME_FIELD_NUMBER: _builtins.int
     REGISTRY_LOGIN_FIELD_NUMBER: _builtins.int
     CONFIG_FIELD_NUMBER: _builtins.int
+    NETWORK_FIELD_NUMBER: _builtins.int
     format: _builtins.int
     @_builtins.property
     def cluster(self) -> Global___ClusterRecord: ...
@@ -3461,6 +3818,8 @@ class StoredRecord(_message.Message):
     def registry_login(self) -> Global___RegistryLogin: ...
     @_builtins.property
     def config(self) -> Global___ConfigRecord: ...
+    @_builtins.property
+    def network(self) -> Global___NetworkRecord: ...
     def __init__(
         self,
         *,
@@ -3495,12 +3854,13 @@ class StoredRecord(_message.Message):
         volume: Global___VolumeRecord | None = ...,
         registry_login: Global___RegistryLogin | None = ...,
         config: Global___ConfigRecord | None = ...,
+        network: Global___NetworkRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "record", b"record", "registry_login", b"registry_login", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "record", b"record", "registry_login", b"registry_login", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "record", b"record", "registry_login", b"registry_login", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "record", b"record", "registry_login", b"registry_login", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "namespace", "secret", "volume", "registry_login", "config"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "namespace", "secret", "volume", "registry_login", "config", "network"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 

@@ -1,0 +1,28 @@
+"""What the kernel's rules, the name server and the proxy have in common."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from cloudless.core.model import NodeNetwork
+from cloudless.core.network.service_map import ProxySecrets, ServiceMap
+
+
+class NetworkPart(Protocol):
+    """Follows the service map. A fault of the machine is not raised: `describe` tells it, and `run` tries again."""
+
+    async def apply(self, services: ServiceMap, secrets: ProxySecrets) -> None:
+        """Return once no new connection or request goes by an earlier map. Calls do not overlap."""
+        ...
+
+    async def run(self) -> None:
+        """Keep the last map in effect, until cancelled: repair what was flushed, start again what has ended."""
+        ...
+
+    def describe(self, told: NodeNetwork) -> NodeNetwork:
+        """Return `told` with what this part has to say."""
+        ...
+
+    async def take_down(self) -> None:
+        """Leave nothing behind: the node's tasks have ended with its agent."""
+        ...
