@@ -252,7 +252,7 @@ _AGENT: dict[str, tuple[str, Callable[[str], Any]]] = {
     "CGROUP_PARENT": ("cgroup_parent", read_cgroup_parent),
 }
 
-# Read elsewhere: by the command line and by the finder of etcd.
+# Read elsewhere: by the command line and by the finders of etcd and Caddy.
 _SHARED = frozenset(
     {
         "ALLOW_PLAIN_NETWORK",
@@ -261,6 +261,8 @@ _SHARED = frozenset(
         "CONTEXT",
         "CONFIG",
         "LOGIN_TOKEN",
+        "CADDY_BIN",
+        "CADDY_RELEASE_URL",
         "ETCD_BIN",
         "ETCD_RELEASE_URL",
         "ETCD_RELEASE_SHA256",

@@ -17,6 +17,7 @@ from hypothesis import HealthCheck, settings
 os.environ["CLOUDLESS_CONFIG"] = "/nonexistent/cloudless"
 
 pytest_plugins = [
+    "tests.caddy_binary",
     "tests.control_groups",
     "tests.docker_engine",
     "tests.faults.rig.plugin",
