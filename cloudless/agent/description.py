@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from loguru import logger
@@ -17,7 +18,7 @@ from cloudless.agent.state.reach import Reachability
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.docker import NAME as DOCKER
 from cloudless.agent.tasks.docker import DockerSupply
-from cloudless.core.model import NodeInfo
+from cloudless.core.model import NodeInfo, NodeNetwork
 from cloudless.core.tasks.gpus import GpuVendor
 from cloudless.core.tasks.network_drives import DRIVER
 from cloudless.core.tasks.node_features import BE_REACHED, CONTAINER_GPUS, GPUS, START, WORDS
@@ -42,6 +43,7 @@ class NodeDescription:
     drives: DriveWatch
     counts_gpus: bool = False
     restarting: bool = False
+    describe_network: Callable[[], NodeNetwork | None] = lambda: None
 
     def __post_init__(self) -> None:
         for feature, why_not in self.start.unable.items():
@@ -63,6 +65,7 @@ class NodeDescription:
             executors=(*self.start.executors, DOCKER) if containers else self.start.executors,
             unable={**self.start.unable, **{feature: fault for feature, fault in faults.items() if fault}},
             restarting=self.restarting,
+            network=self.describe_network(),
             volumes=self.volumes.held,
             devices=self.devices.paths if containers else (),
             capacity=replace(self.start.capacity, gpus=gpus),

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field
 from typing import Protocol
 
+from cloudless.agent.tasks.hooks import StartHook
 from cloudless.core.model import NodeNetwork
 from cloudless.core.network.service_map import ProxySecrets, ServiceMap
 
@@ -26,3 +28,18 @@ class NetworkPart(Protocol):
     async def take_down(self) -> None:
         """Leave nothing behind: the node's tasks have ended with its agent."""
         ...
+
+
+@dataclass(slots=True)
+class NetworkParts:
+    """The parts that a node has. `start_hooks` are called in their order."""
+
+    kernel: NetworkPart | None = None
+    names: NetworkPart | None = None
+    proxy: NetworkPart | None = None
+    start_hooks: list[StartHook] = field(default_factory=list)
+
+    def by_name(self) -> dict[str, NetworkPart]:
+        """Return them in the order in which they get a map: a name leads to an address, the proxy asks for names."""
+        parts = {"kernel": self.kernel, "names": self.names, "proxy": self.proxy}
+        return {name: part for name, part in parts.items() if part is not None}

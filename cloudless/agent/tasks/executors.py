@@ -8,6 +8,7 @@ from contextlib import suppress
 
 from loguru import logger
 
+from cloudless.agent.config import AgentLimits
 from cloudless.core.model import Instance
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.errors import ExecutorAway, ExecutorError, NotFound, Permanent
@@ -80,3 +81,26 @@ class Executors:
             except (ExecutorError, OSError) as error:
                 logger.warning("task {task}: cannot be waited for: {}", error, task=task.id)
                 await asyncio.sleep(retry_s)
+
+    async def stop(self, task: LocalTask, attempt: int, grace_s: float, retry_s: float) -> None:
+        """Have the attempt ended, asking again until its executor has taken that in."""
+        while True:
+            try:
+                return await self.get(task).stop(task.id, attempt, grace_s=grace_s)
+            except (ExecutorError, OSError) as error:
+                logger.warning("task {task}: cannot be stopped: {}", error, task=task.id)
+                if isinstance(error, ExecutorAway | Permanent):  # to be asked once it has come, or never
+                    return None
+            await asyncio.sleep(retry_s)
+
+    async def end(self, task: LocalTask, limits: AgentLimits) -> None:
+        """End a task's process because the agent leaves; the task itself stays as it is in the journal."""
+        grace_s = task.desired.spec.stop_grace_s
+        # Twice: the first may come while the executor is still starting it, and find nothing to end.
+        for patience_s in (limits.exit_first_wait_s, grace_s + limits.exit_margin_s):
+            with suppress(TimeoutError):
+                async with asyncio.timeout(patience_s):
+                    await self.stop(task, task.attempt, grace_s, limits.wait_retry_s)
+                    await self.wait(task, task.attempt, limits.wait_retry_s)
+                return
+        logger.error("task {task}: did not end in time", task=task.id)

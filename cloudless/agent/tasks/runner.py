@@ -32,6 +32,7 @@ from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.executors import Executors
 from cloudless.agent.tasks.files import TaskFiles
 from cloudless.agent.tasks.gpu_use import GpuUse
+from cloudless.agent.tasks.hooks import TaskHooks
 from cloudless.agent.tasks.log import StepLog
 from cloudless.agent.tasks.probes import Prober, Surroundings
 from cloudless.agent.tasks.reports import ReportBook
@@ -63,7 +64,7 @@ from cloudless.core.tasks.local_task import (
 )
 from cloudless.core.tasks.states import is_final
 from cloudless.core.tasks.step import accept, observe, step
-from cloudless.errors import ExecutorAway, ExecutorError, Permanent, Temporary
+from cloudless.errors import ExecutorError, Permanent, Temporary
 from cloudless.observability.secrets import keep_secrets_of
 from cloudless.ports import Clock, Executor
 from cloudless.settings import AgentSettings
@@ -93,7 +94,9 @@ class TaskRunner:
         drives: DriveWatch | None = None,
         logins: RegistryLogins | None = None,
         find_gpus: Callable[[], tuple[Gpu, ...]] = tuple,
+        hooks: TaskHooks | None = None,
     ) -> None:
+        self._hooks = hooks or TaskHooks()
         self._clock = clock
         self._find_fault = find_fault
         self._settings = settings
@@ -127,6 +130,7 @@ class TaskRunner:
             self._find_hindrance,
             self._files,
             self._gpus,
+            self._hooks,
             volumes,
             self._use,
             logins,
@@ -306,7 +310,7 @@ class TaskRunner:
         self._ending = True
         self.probes.close()
         live = [task for task in self._tasks.values() if task.attempt and not is_final(task.state)]
-        await asyncio.gather(*(self._end(task) for task in live))
+        await asyncio.gather(*(self._executors.end(task, self._limits) for task in live))
         deadline_s = self._clock.monotonic_s() + self._limits.last_reports_wait_s
         while (self._still_running(live) or self._reports.pending_count) and self._clock.monotonic_s() < deadline_s:
             await asyncio.sleep(self._limits.report_gap_s)
@@ -330,6 +334,7 @@ class TaskRunner:
         self._files.store.name(task.desired)
         floor = max(task.sequence, self._sequence_floor)
         self._tasks[task.id] = replace(task, sequence=floor)
+        self._hooks.after_step(task)
 
     def _accept(self, desired: TaskDesired) -> None:
         task = accept(desired, sequence=self._clock.wall_ms())
@@ -360,6 +365,7 @@ class TaskRunner:
                 after, actions = step(after, fault, self._now())
             self._tasks[task_id] = after
             self.steps.note(before, after)
+            self._hooks.after_step(after)
             for action in actions:
                 self._carry_out(after, action)
             if self.find_executor(task_id) is not None:
@@ -446,27 +452,8 @@ class TaskRunner:
         await self._feed(task.id, Exited(instance))
 
     async def _stop(self, task: LocalTask, attempt: int, grace_s: float) -> None:
-        """Have the attempt ended, asking again until its executor has taken that in."""
-        while True:
-            try:
-                return await self._executors.get(task).stop(task.id, attempt, grace_s=grace_s)
-            except (ExecutorError, OSError) as error:
-                logger.warning("task {task}: cannot be stopped: {}", error, task=task.id)
-                if isinstance(error, ExecutorAway | Permanent):  # to be asked once it has come, or never
-                    return None
-            await asyncio.sleep(self._limits.wait_retry_s)
-
-    async def _end(self, task: LocalTask) -> None:
-        """End a task's process because the agent leaves; the task itself stays as it is in the journal."""
-        grace_s = task.desired.spec.stop_grace_s
-        # Twice: the first may come while the executor is still starting it, and find nothing to end.
-        for patience_s in (self._limits.exit_first_wait_s, grace_s + self._limits.exit_margin_s):
-            with suppress(TimeoutError):
-                async with asyncio.timeout(patience_s):
-                    await self._stop(task, task.attempt, grace_s)
-                    await self._executors.wait(task, task.attempt, self._limits.wait_retry_s)
-                return
-        logger.error("task {task}: did not end in time", task=task.id)
+        await self._hooks.before_stop(task)
+        await self._executors.stop(task, attempt, grace_s, self._limits.wait_retry_s)
 
     async def _schedule(self, task_id: str, monotonic_s: float, attempt: int) -> None:
         await asyncio.sleep(max(0.0, monotonic_s - self._clock.monotonic_s()))
@@ -495,6 +482,7 @@ class TaskRunner:
                     self._tasks.pop(task.id)
                     self.probes.forget(task.id)
                     self._starter.forget(task.id)
+                    self._hooks.forget(task.id)
                     self._unsaved.discard(task.id)
                     self._reports.forget(task.id)
                     return

@@ -15,6 +15,7 @@ from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.executors import Executors
 from cloudless.agent.tasks.files import TaskFiles
 from cloudless.agent.tasks.gpu_use import GpuUse
+from cloudless.agent.tasks.hooks import StartHook
 from cloudless.agent.tasks.log import note_outcome, start_span
 from cloudless.agent.tasks.ports import resolve_ports
 from cloudless.agent.tasks.start_limiter import StartLimiter
@@ -42,6 +43,7 @@ class Starter:
         find_hindrance: Callable[[LocalTask], Awaitable[str]],
         files: TaskFiles,
         gpus: GpuUse,
+        hook: StartHook,
         volumes: VolumeStore | None = None,
         use: VolumeUse | None = None,
         logins: RegistryLogins | None = None,
@@ -53,6 +55,7 @@ class Starter:
         self._find_hindrance = find_hindrance
         self._files = files
         self._gpus = gpus
+        self._hook = hook
         self._volumes = volumes
         self._use = use or VolumeUse(tasks)
         self._logins = logins
@@ -86,9 +89,12 @@ class Starter:
                 await self._gpus.take(task.desired)
                 ports = self._ports[task.id] = self._resolve_ports(task)
                 request = build_request(task.desired, attempt, ports, self._settings)
+                request = self._gpus.add_to(self._files.add_to(request, task.desired), task.desired)
+                request = await self._hook.before_start(task.desired, request)
+                self._require_wanted(task, attempt)
                 with tracing.child("executor start"):
-                    request = self._gpus.add_to(self._files.add_to(request, task.desired), task.desired)
                     started = await executor.start(request)
+                await self._hook.after_start(task.desired, started)
                 if self._volumes is not None:
                     await self._volumes.settle()
                 return Started(started)
@@ -97,11 +103,14 @@ class Starter:
 
     async def _check(self, task: LocalTask, attempt: int) -> None:
         """Raise ExecutorError if the attempt is no longer wanted, or nothing can be started on this node now."""
+        self._require_wanted(task, attempt)
+        if hindrance := await self._find_hindrance(task):
+            raise ExecutorAway(hindrance)
+
+    def _require_wanted(self, task: LocalTask, attempt: int) -> None:
         current = self._tasks.get(task.id)
         if current is None or (current.state, current.attempt) != (TaskState.STARTING, attempt):
             raise Temporary("stopped before it was begun")
-        if hindrance := await self._find_hindrance(task):
-            raise ExecutorAway(hindrance)
 
     async def _open_volumes(self, task: LocalTask) -> None:
         """Give the task its persistent volumes. Raises ExecutorError, also while another may run with one of them."""

@@ -1,4 +1,4 @@
-"""An agent's production parts, put together as `agent.runtime` does, on a simulated host.
+"""An agent's production parts, put together as `agent.components` does, on a simulated host.
 
 `Host` is what outlives the agent: its disk and its tasks' processes. `AgentLife` is one life of the agent's process.
 """
@@ -12,12 +12,12 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
+from cloudless.agent.components import begin_life
 from cloudless.agent.config import AgentLimits, build_node_info
 from cloudless.agent.coordinators.assignments import Cursor, Gate, TaskFollower
 from cloudless.agent.coordinators.links import Links
 from cloudless.agent.coordinators.session import SessionParts
 from cloudless.agent.coordinators.stream import StreamBroken
-from cloudless.agent.runtime import begin_life
 from cloudless.agent.state.journal import Head, Journal, _from_entry, _to_entry
 from cloudless.agent.state.volumes import Note
 from cloudless.agent.tasks.files import TaskFiles

@@ -1,0 +1,278 @@
+"""An agent's parts, put together in the order in which they may begin.
+
+Ports are bound before anything is started, and tasks are found again before any coordinator is listened to.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Coroutine, Sequence
+from contextlib import AsyncExitStack
+from dataclasses import replace
+from functools import partial
+from random import SystemRandom
+from typing import Any
+
+from loguru import logger
+
+from cloudless.adapters.discovery.lookup import NetworkLookup
+from cloudless.adapters.discovery.resolver import SeedResolver
+from cloudless.adapters.grpc.channel import Dialler
+from cloudless.adapters.host import archive
+from cloudless.adapters.host.machine import allow_open_files
+from cloudless.adapters.process import ProcessExecutor
+from cloudless.adapters.system import SystemClock
+from cloudless.adapters.watchdog import Watchdog
+from cloudless.agent.api.door import CoordinatorsOnly
+from cloudless.agent.api.server import start_server
+from cloudless.agent.api.volumes import AgentVolumes
+from cloudless.agent.config import AgentLimits, build_node_info, read_boot_id
+from cloudless.agent.coordinators.assignments import Gate
+from cloudless.agent.coordinators.cluster_check import refuse_two_clusters
+from cloudless.agent.coordinators.contact import Contact
+from cloudless.agent.coordinators.hold import StartHold, find_place
+from cloudless.agent.coordinators.links import Links
+from cloudless.agent.coordinators.session import SessionParts
+from cloudless.agent.coordinators.stream import grpc_dial
+from cloudless.agent.credentials import NodeCredentials
+from cloudless.agent.description import NodeDescription
+from cloudless.agent.metrics import AgentMetrics
+from cloudless.agent.network.service_network import ServiceNetwork
+from cloudless.agent.network.wiring import build_parts
+from cloudless.agent.sampling import Sources
+from cloudless.agent.state.devices import DeviceWatch
+from cloudless.agent.state.disk_space import DiskWatch
+from cloudless.agent.state.drives import DriveWatch
+from cloudless.agent.state.journal import Head, Journal
+from cloudless.agent.state.reach import Reachability
+from cloudless.agent.state.registry_logins import RegistryLogins
+from cloudless.agent.state.secrets import SecretStore
+from cloudless.agent.state.volumes import VolumeStore
+from cloudless.agent.tasks.docker import DockerSupply
+from cloudless.agent.tasks.files import TaskFiles
+from cloudless.agent.tasks.reports import ReportBook
+from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.agent.tasks.usage import UsageMeter, measure_tasks
+from cloudless.core.discovery.seeds import parse_seed
+from cloudless.core.tasks.local_task import LocalTask
+from cloudless.core.tasks.node_features import (
+    CONFIGS,
+    FILES,
+    KEEP_VOLUMES,
+    MOVE_VOLUMES,
+    NEWER_FIELDS,
+    SECRETS,
+)
+from cloudless.settings import DETECT, AgentSettings
+
+SERVER_STOP_S = 0.2
+
+
+class Components:
+    """The parts of an agent whose data directory is locked; `stack` closes them. `open` them, then run `loops`."""
+
+    def __init__(
+        self, settings: AgentSettings, limits: AgentLimits, credentials: NodeCredentials | None, stack: AsyncExitStack
+    ) -> None:
+        self._settings = settings
+        self._limits = limits
+        self._credentials = credentials
+        self._stack = stack
+        self._clock = SystemClock()
+        self._reports = ReportBook()
+        self._on_changed = self._reports.changed.set
+        self._hold = StartHold()
+        self._door = CoordinatorsOnly()
+        self._metrics = AgentMetrics()
+        self._reach = Reachability(settings.node_id, self._on_changed)
+        seeds = [parse_seed(seed) for seed in settings.coordinators]
+        self._seeds = SeedResolver(seeds, NetworkLookup(settings.dns_servers), self._clock)
+        self.network = ServiceNetwork()
+        self._build_stores()
+        self._build_runner()
+
+    async def open(self) -> None:
+        """Serve, find the tasks of the last life again, and get ready for sessions. Raises StartupError."""
+        await self._serve()
+        head, tasks = await self._load()
+        await self._recover(head, tasks)
+        self._node = await self._describe(head)
+        self._build_links()
+        logger.info("agent {} serves on {}", self._settings.node_id, self._settings.listen_address)
+        if self._credentials is not None:
+            renewal = self._credentials.run(self._links.addresses, self._metrics.renew)
+            self._stack.callback(asyncio.create_task(renewal, name="credentials").cancel)
+
+    def loops(self) -> list[Coroutine[Any, Any, None]]:
+        """Return what has to run for as long as the agent does. None ends by itself."""
+        return [
+            self.runner.run(),
+            self.network.run(),
+            self._links.run(),
+            self._docker.run(),
+            self._contact.run(self._links.ask),
+            self._disk_space.run(),
+            self._devices.run(),
+            self._drives.run(),
+        ]
+
+    async def say_goodbye(self) -> None:
+        """Tell the cluster that the tasks run on, and that this agent will be back."""
+        await self._node.say_goodbye(self._links)
+
+    def _build_stores(self) -> None:
+        data_dir = self._settings.data_dir
+        self._journal = Journal(data_dir, threads_max=self._limits.journal_threads_max)
+        self._stack.callback(self._journal.close)
+        self._disk_space = DiskWatch(data_dir, self._settings.disk_reserve_mb, self._on_changed)
+        self._stack.callback(self._disk_space.close)
+        self._devices = DeviceWatch(self._on_changed)
+        self._drives = DriveWatch([data_dir], self._on_changed)
+        self._files = TaskFiles(SecretStore(data_dir / "secrets", self._on_changed), data_dir)
+        self._volumes = VolumeStore(data_dir, self._on_changed)
+        self._logins = RegistryLogins(data_dir / "registry-logins")
+
+    def _build_runner(self) -> None:
+        settings = self._settings
+        # Each running task takes two of our files; itself it is better off with the usual limit: it may use select().
+        self._process = ProcessExecutor(
+            settings.data_dir / "tasks", cgroup_parent=settings.cgroup_parent, open_files=allow_open_files()
+        )
+        self._stack.callback(self._process.close)
+        self.runner = TaskRunner(
+            settings,
+            self._limits,
+            {self._process.name: self._process},
+            self._journal,
+            self._reports,
+            self._clock,
+            self._find_fault,
+            self._files,
+            self._volumes,
+            self._drives,
+            self._logins,
+            find_gpus=lambda: self._devices.gpus,
+            hooks=self.network,
+        )
+
+    async def _find_fault(self) -> str:
+        held = self._hold.find_hindrance(self._clock.monotonic_s())
+        return held or await self._contact.find_hindrance() or await self._disk_space.look()
+
+    async def _serve(self) -> None:
+        settings, credentials = self._settings, self._credentials
+        copies = AgentVolumes(settings.data_dir, settings.disk_reserve_mb, self._volumes, self.runner)
+        server, port = await start_server(
+            settings.listen_address, settings.node_id, self.runner, self._limits, credentials, self._door, copies
+        )
+        self._settings = _with_port(settings, port)
+        self._stack.push_async_callback(server.stop, SERVER_STOP_S)
+        if settings.metrics_address:
+            directory = credentials.directory if credentials else None
+            self._stack.callback(self._metrics.serve(settings.metrics_address, directory))
+
+    async def _load(self) -> tuple[Head, Sequence[LocalTask]]:
+        """Read what the last life has kept, and count this one."""
+        head, tasks = await self._journal.load()
+        await self._files.store.load()
+        await self._logins.load()
+        if not head.cluster_id and self._credentials is None:  # certificates are of one cluster
+            await refuse_two_clusters(self._seeds)
+        self._hold.begin(head.place, find_place(self._settings.data_dir, read_boot_id()), self._clock.monotonic_s())
+        head = await begin_life(head, self._journal, self._clock.wall_ms(), secrets.token_hex(8))
+        await self._volumes.load(head.agent_id)
+        await self.network.load(await build_parts(self._settings, head.agent_id, self.runner.tasks, self._on_changed))
+        return head, tasks
+
+    async def _recover(self, head: Head, tasks: Sequence[LocalTask]) -> None:
+        settings = self._settings
+        self._docker = DockerSupply(settings, head.agent_id, self.runner, self._on_changed)
+        self._gate = Gate(head, self._journal, settings.node_id)
+        self._door.find_enrolled = lambda: self._gate.head.enrolled
+        watchdog = Watchdog(settings.data_dir / "tasks", settings.docker_host, head.agent_id)
+        self._stack.callback(watchdog.close)
+        self._contact: Contact = Contact(self._gate, self.runner, self._clock, read_boot_id(), watchdog.feed)
+        awaited = await self._docker.find_awaited(tasks)
+        await self.runner.recover(tasks, incarnation=head.incarnation, awaited=awaited, on_known=self._contact.look)
+        await self._files.store.sweep()
+        await self._docker.look_first()
+
+    async def _describe(self, head: Head) -> NodeDescription:
+        features = {
+            **self._process.features,
+            SECRETS: self._files.fault,
+            FILES: self._files.fault,
+            MOVE_VOLUMES: await asyncio.to_thread(archive.find_fault),
+            NEWER_FIELDS: "",
+            KEEP_VOLUMES: "",
+            CONFIGS: "",
+        }
+        return NodeDescription(
+            build_node_info(self._settings, (self._process.name,), head.agent_id, features, head.incarnation),
+            self._disk_space,
+            self._docker,
+            self._reach,
+            self._volumes,
+            self._devices,
+            self._drives,
+            counts_gpus=self._settings.capacity.gpus == DETECT,
+            describe_network=self.network.describe,
+        )
+
+    def _build_links(self) -> None:
+        settings = self._settings
+        meter = UsageMeter(settings.node_id, settings.data_dir, partial(measure_tasks, self.runner), self._clock)
+        self._links = Links(self._seeds, self._build_session_parts(meter))
+        sources = Sources(
+            self._node.start,
+            self.runner,
+            self._links,
+            self._reports,
+            self._contact,
+            self._disk_space,
+            self._docker,
+            meter,
+            self._credentials,
+            self._reach,
+        )
+        self._metrics.watch(sources.sample)
+
+    def _build_session_parts(self, meter: UsageMeter) -> SessionParts:
+        return SessionParts(
+            info=self._node.read,
+            limits=self._limits,
+            clock=self._clock,
+            random=SystemRandom(),
+            dial=grpc_dial(Dialler(self._credentials), self._limits),
+            gate=self._gate,
+            runner=self.runner,
+            reports=self._reports,
+            on_round_trip=self._metrics.take_round_trip,
+            on_refused=self._metrics.count_refusal,
+            on_resent=self._metrics.count_resent,
+            on_heard=self._contact.hear,
+            measure=meter.measure,
+            hold=self._hold,
+            on_reach=self._reach.take,
+            secrets=self._files.store,
+            on_cordoned=self._reach.take_cordoned,
+            logins=self._logins,
+        )
+
+
+def _with_port(settings: AgentSettings, port: int) -> AgentSettings:
+    """Return the settings with the port really listened on in place of 0 (any)."""
+    host, _, advertised = (settings.advertise_address or settings.listen_address).rpartition(":")
+    return replace(settings, advertise_address=f"{host}:{port if advertised == '0' else advertised}")
+
+
+async def begin_life(head: Head, journal: Journal, wall_ms: int, new_agent_id: str) -> Head:
+    """Count this start; by the wall clock at least, should the last count not have reached the disk."""
+    incarnation = max(head.incarnation + 1, wall_ms)
+    head = replace(head, incarnation=incarnation, agent_id=head.agent_id or new_agent_id)
+    try:
+        await journal.save_head(head)
+    except OSError as error:
+        logger.error("the data directory cannot be written: {}; no task will be started", error.strerror or error)
+    return head

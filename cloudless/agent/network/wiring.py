@@ -1,0 +1,17 @@
+"""Which parts this node's service network has, and how they know each other."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from cloudless.agent.network.part import NetworkParts
+from cloudless.core.tasks.local_task import LocalTask
+from cloudless.settings import AgentSettings
+
+
+async def build_parts(
+    settings: AgentSettings, agent_id: str, tasks: Mapping[str, LocalTask], on_changed: Callable[[], None]
+) -> NetworkParts:
+    """Return the parts, of which none has begun anything. `tasks` holds the node's tasks by the time that they do."""
+    parts = NetworkParts()
+    return parts
