@@ -54,13 +54,19 @@ class Kind(Enum):
     SECRET = "secret"
     CONFIG = "config"
     REGISTRY_LOGIN = "registry-login"
+    ISSUED_CERTIFICATE = "issued-certificate"
+    OWN_CERTIFICATE = "own-certificate"
+    CERTIFICATE_ISSUER = "certificate-issuer"
     VOLUME = "volume"
     NETWORK = "network"
 
     __hash__ = object.__hash__  # members are their own equals; Enum's own way is Python, for every look into a table
 
 
-CONFIDENTIAL = frozenset({Kind.AUTHORITY, Kind.TOKEN, Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN})
+CERTIFICATE_KINDS = (Kind.CERTIFICATE_ISSUER, Kind.ISSUED_CERTIFICATE, Kind.OWN_CERTIFICATE)
+CONFIDENTIAL = frozenset(
+    {Kind.AUTHORITY, Kind.TOKEN, Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN, *CERTIFICATE_KINDS}
+)
 """Kinds that no watch delivers: they hold what is sealed, hashes or whole files, and have calls of their own."""
 
 
@@ -92,6 +98,7 @@ EVENTS = PREFIX + "events/"
 SECRETS = PREFIX + "secrets/"
 CONFIGS = PREFIX + "configs/"
 REGISTRY_LOGINS = PREFIX + "registry-logins/"
+CERTIFICATES = PREFIX + "certificates/"
 AUTHORITIES = PREFIX + "pki/authorities/"
 IDENTITIES = PREFIX + "pki/identities/"
 KEY_ROTATION = PREFIX + "pki/cluster-key"
@@ -166,6 +173,18 @@ def config(namespace: str, name: str) -> str:
 def registry_login(namespace: str, registry: str) -> str:
     """`namespace` "" is that of the logins for all."""
     return f"{REGISTRY_LOGINS}{namespace}/{registry}"
+
+
+def issued_certificate(host: str) -> str:
+    return f"{CERTIFICATES}issued/{host}"
+
+
+def own_certificate(namespace: str, name: str) -> str:
+    return f"{CERTIFICATES}own/{namespace}/{name}"
+
+
+def certificate_issuer(issuer_id: str) -> str:
+    return f"{CERTIFICATES}issuers/{issuer_id}"
 
 
 def event(event_id: str) -> str:
@@ -267,6 +286,12 @@ def parse(key: str) -> Key | None:
             return Key(Kind.REGISTRY_LOGIN, (namespace, registry))
         case ["volumes", namespace, name]:
             return Key(Kind.VOLUME, (namespace, name))
+        case ["certificates", "issued", host]:
+            return Key(Kind.ISSUED_CERTIFICATE, (host,))
+        case ["certificates", "own", namespace, name]:
+            return Key(Kind.OWN_CERTIFICATE, (namespace, name))
+        case ["certificates", "issuers", issuer_id]:
+            return Key(Kind.CERTIFICATE_ISSUER, (issuer_id,))
         case ["pki", "authorities", authority_id]:
             return Key(Kind.AUTHORITY, (authority_id,))
         case ["pki", "cluster-key"]:

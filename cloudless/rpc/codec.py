@@ -33,12 +33,14 @@ from cloudless.core.model import (
     AutopilotStatus,
     BackupSettings,
     BackupStatus,
+    CertificateIssuer,
     ClusterRecord,
     ConfigRecord,
     ContainerSettings,
     CoordinatorRecord,
     EventRecord,
     IdentityRecord,
+    IssuedCertificate,
     JoinRecord,
     KeyRotationRecord,
     LeaderRecord,
@@ -47,6 +49,7 @@ from cloudless.core.model import (
     NodeInfo,
     NodeSpec,
     NodeStatus,
+    OwnCertificate,
     Record,
     RegistryLogin,
     ReplacementRecord,
@@ -317,6 +320,9 @@ _ARMS: dict[str, tuple[type[Any], Any]] = {
     "namespace": (NamespaceRecord, pb.NamespaceRecord),
     "secret": (SecretRecord, pb.SecretRecord),
     "config": (ConfigRecord, pb.ConfigRecord),
+    "issued_certificate": (IssuedCertificate, pb.IssuedCertificate),
+    "own_certificate": (OwnCertificate, pb.OwnCertificate),
+    "certificate_issuer": (CertificateIssuer, pb.CertificateIssuer),
     "registry_login": (RegistryLogin, pb.RegistryLogin),
     "volume": (VolumeRecord, pb.VolumeRecord),
 }
@@ -348,6 +354,9 @@ _ARM_OF_KIND: dict[Kind, str] = {
     Kind.REVISION: "revision",
     Kind.ROLLOUT: "rollout",
     Kind.NAMESPACE: "namespace",
+    Kind.ISSUED_CERTIFICATE: "issued_certificate",
+    Kind.OWN_CERTIFICATE: "own_certificate",
+    Kind.CERTIFICATE_ISSUER: "certificate_issuer",
     Kind.SECRET: "secret",
     Kind.CONFIG: "config",
     Kind.REGISTRY_LOGIN: "registry_login",
@@ -404,15 +413,18 @@ def _check_names(key: Key, record: Record) -> None:
             | CoordinatorRecord()
             | EventRecord()
             | AuthorityRecord()
+            | CertificateIssuer()
             | TokenRecord()
             | JoinRecord()
             | ReplacementRecord()
         ):
             names = (record.id,)
-        case WorkloadRecord() | SecretRecord() | VolumeRecord():
+        case WorkloadRecord() | SecretRecord() | OwnCertificate() | VolumeRecord():
             names = (record.namespace, record.name)
         case RegistryLogin():
             names = (record.namespace, record.registry)
+        case IssuedCertificate():
+            names = (record.host,)
         case RevisionRecord():
             names = (record.namespace, record.workload, str(record.generation))
         case RolloutRecord():

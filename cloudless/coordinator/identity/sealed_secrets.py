@@ -7,7 +7,14 @@ from dataclasses import replace
 from cloudless.adapters.pki.sealing import ClusterKey
 from cloudless.coordinator.identity.issuer import Issuer
 from cloudless.core import keys
-from cloudless.core.model import RegistryLogin, SecretRecord, SecretVersion
+from cloudless.core.model import (
+    CertificateIssuer,
+    IssuedCertificate,
+    OwnCertificate,
+    RegistryLogin,
+    SecretRecord,
+    SecretVersion,
+)
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.registries import label_of as label_of_login
 from cloudless.core.registries import list_logins, reseal_login
@@ -17,6 +24,7 @@ from cloudless.core.state import View
 RESEALED_BYTES_MAX = 600_000
 RESEALED_MAX = 100
 """Of secrets at once, so that one transaction takes them."""
+RESEALED_CERTIFICATES_MAX = 12
 
 
 def open_sealed(issuer: Issuer, version: SecretVersion, label: str) -> bytes:
@@ -30,7 +38,7 @@ def open_version(issuer: Issuer, record: SecretRecord, version: SecretVersion) -
 
 
 def plan_secret_resealing(view: View, issuer: Issuer, key: ClusterKey) -> Change | None:
-    """Plan to seal some of the secrets and registry logins with `key` that are not yet; None: all are.
+    """Plan to seal some of the secrets, logins and private keys with `key` that are not yet; None: all are.
 
     Raises what `open_version` does.
     """
@@ -56,6 +64,40 @@ def plan_secret_resealing(view: View, issuer: Issuer, key: ClusterKey) -> Change
             puts.append(PutRecord(place, _reseal_login(issuer, login.record, key)))
             preconditions.append(Precondition(place, login.mod_revision))
     reason = f"{len(puts)} secrets and logins are sealed with the cluster key {key.name}"
+    if puts:
+        return Change(puts=tuple(puts), preconditions=tuple(preconditions), reason=reason)
+    return _plan_certificate_resealing(view, issuer, key)
+
+
+def seal_private_key(key: ClusterKey | None, pem: bytes, label: str) -> SecretVersion:
+    """Return a certificate's private key as it is stored. `key` None: the cluster has no TLS, and nothing seals."""
+    return SecretVersion(number=1, sealed=key.seal(pem, label) if key else pem, sealed_with=key.name if key else "")
+
+
+def open_private_key(issuer: Issuer, stored: SecretVersion, label: str) -> bytes:
+    """Return what `seal_private_key` was given. Raises what `open_sealed` does."""
+    return open_sealed(issuer, stored, label) if stored.sealed_with else stored.sealed
+
+
+def _plan_certificate_resealing(view: View, issuer: Issuer, key: ClusterKey) -> Change | None:
+    def reseal(stored: SecretVersion, label: str) -> SecretVersion:
+        if stored.sealed_with == key.name:
+            return stored
+        return replace(stored, sealed=key.seal(open_private_key(issuer, stored, label), label), sealed_with=key.name)
+
+    puts, preconditions = [], []
+    for entry in (entry for kind in keys.CERTIFICATE_KINDS for _, entry in sorted(view.held(kind).items())):
+        record = entry.record
+        if isinstance(record, IssuedCertificate) and record.next_key is not None:
+            record = replace(record, next_key=reseal(record.next_key, entry.key))
+        if isinstance(record, IssuedCertificate | OwnCertificate | CertificateIssuer) and record.key is not None:
+            record = replace(record, key=reseal(record.key, entry.key))
+        if record != entry.record:
+            puts.append(PutRecord(entry.key, record))
+            preconditions.append(Precondition(entry.key, entry.mod_revision))
+        if len(puts) == RESEALED_CERTIFICATES_MAX:
+            break
+    reason = f"the keys of {len(puts)} certificates are sealed with the cluster key {key.name}"
     return Change(puts=tuple(puts), preconditions=tuple(preconditions), reason=reason) if puts else None
 
 

@@ -233,7 +233,7 @@ class BackupMaker:
         A new key is held before anything is sealed with it, and an old one for long after; but who was away while it
         was replaced may have the state and not the key yet.
         """
-        missing = sealing_keys(self._replica.machine) - set(held)
+        missing = sealing_keys(self._replica.machine) - {"", *held}
         if missing:
             raise Unavailable(
                 f"a backup made here could not be used: it lacks the cluster key {', '.join(sorted(missing))}",

@@ -22,7 +22,16 @@ from enum import Enum
 from cloudless.core import keys
 from cloudless.core.identity.names import IdentityKind
 from cloudless.core.keys import Kind
-from cloudless.core.model import AuthorityRecord, KeyPhase, KeyRotationRecord, RegistryLogin, SecretRecord
+from cloudless.core.model import (
+    AuthorityRecord,
+    CertificateIssuer,
+    IssuedCertificate,
+    KeyPhase,
+    KeyRotationRecord,
+    OwnCertificate,
+    RegistryLogin,
+    SecretRecord,
+)
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.view import Enrolment, View
 from cloudless.errors import Conflict, Unavailable
@@ -69,22 +78,27 @@ def wanted_keys(view: View) -> frozenset[str]:
 
 
 def sealing_keys(view: View) -> frozenset[str]:
-    """Return the names of the keys that something in the state is sealed with."""
+    """Return the names of the keys that something in the state is sealed with; "" for what is not sealed yet."""
     found = {held.record.sealed_with for held in view.authorities.values()}
-    for kind in (Kind.SECRET, Kind.REGISTRY_LOGIN):
+    for kind in (Kind.SECRET, Kind.REGISTRY_LOGIN, *keys.CERTIFICATE_KINDS):
         for held in view.held(kind).values():
             match held.record:
                 case SecretRecord(versions=versions):
                     found.update(version.sealed_with for version in versions)
                 case RegistryLogin(password=password):
                     found.add(password.sealed_with)
+                case OwnCertificate() | CertificateIssuer():
+                    found.add(held.record.key.sealed_with)
+                case IssuedCertificate(key=key, next_key=next_key):
+                    found.update(one.sealed_with for one in (key, next_key) if one is not None)
     return frozenset(found)
 
 
 def outworn_keys(view: View, held: Iterable[str], now_ms: int) -> frozenset[str]:
     """Return which of the keys held are needed by nothing any more."""
     found = find_key_rotation(view)
-    unreadable = any(key.startswith((keys.AUTHORITIES, keys.SECRETS, keys.REGISTRY_LOGINS)) for key in view.quarantined)
+    sealed = (keys.AUTHORITIES, keys.SECRETS, keys.REGISTRY_LOGINS, keys.CERTIFICATES)
+    unreadable = any(key.startswith(sealed) for key in view.quarantined)
     if found is None or found.phase is not KeyPhase.DONE or now_ms - found.phase_since_ms < KEPT_MS or unreadable:
         return frozenset()
     return frozenset(held) - wanted_keys(view)

@@ -6,6 +6,13 @@ There is one exception: an automatic rollback by the leader puts a template back
 """
 
 from cloudless.core.model.backup import BackupSettings, BackupStatus
+from cloudless.core.model.certificate import (
+    CertificateChain,
+    CertificateIssuer,
+    CertificateOrder,
+    IssuedCertificate,
+    OwnCertificate,
+)
 from cloudless.core.model.cluster import ClusterRecord, CoordinatorRecord, LeaderRecord, Suspicion
 from cloudless.core.model.container import HOST_GATEWAY, SIGNALS, ContainerSettings, Device, Dns
 from cloudless.core.model.event import EventRecord, Severity
@@ -103,6 +110,9 @@ Record = (
     | SecretRecord
     | ConfigRecord
     | RegistryLogin
+    | IssuedCertificate
+    | OwnCertificate
+    | CertificateIssuer
     | VolumeRecord
     | NetworkRecord
 )
@@ -125,6 +135,9 @@ __all__ = [
     "AutopilotWait",
     "BackupSettings",
     "BackupStatus",
+    "CertificateChain",
+    "CertificateIssuer",
+    "CertificateOrder",
     "ClusterRecord",
     "ConfigFile",
     "ConfigRecord",
@@ -139,6 +152,7 @@ __all__ = [
     "IdentityRecord",
     "ImagePullPolicy",
     "Instance",
+    "IssuedCertificate",
     "JoinRecord",
     "KeyPhase",
     "KeyRotationRecord",
@@ -154,6 +168,7 @@ __all__ = [
     "NodeSpec",
     "NodeStatus",
     "NodeTerm",
+    "OwnCertificate",
     "Placement",
     "Port",
     "PortProtocol",

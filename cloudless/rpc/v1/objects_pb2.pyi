@@ -3718,6 +3718,208 @@ class NodeNetwork(_message.Message):
 Global___NodeNetwork: _TypeAlias = NodeNetwork  # noqa: Y015
 
 @_typing.final
+class CertificateChain(_message.Message):
+    """A server's certificate followed by its intermediates, and what the first one says."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PEM_FIELD_NUMBER: _builtins.int
+    HOSTS_FIELD_NUMBER: _builtins.int
+    ISSUER_NAME_FIELD_NUMBER: _builtins.int
+    NOT_BEFORE_MS_FIELD_NUMBER: _builtins.int
+    NOT_AFTER_MS_FIELD_NUMBER: _builtins.int
+    pem: _builtins.str
+    issuer_name: _builtins.str
+    not_before_ms: _builtins.int
+    not_after_ms: _builtins.int
+    @_builtins.property
+    def hosts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        pem: _builtins.str = ...,
+        hosts: _abc.Iterable[_builtins.str] | None = ...,
+        issuer_name: _builtins.str = ...,
+        not_before_ms: _builtins.int = ...,
+        not_after_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hosts", b"hosts", "issuer_name", b"issuer_name", "not_after_ms", b"not_after_ms", "not_before_ms", b"not_before_ms", "pem", b"pem"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CertificateChain: _TypeAlias = CertificateChain  # noqa: Y015
+
+@_typing.final
+class CertificateOrder(_message.Message):
+    """How far it is with getting a certificate from an ACME authority."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DIRECTORY_FIELD_NUMBER: _builtins.int
+    ATTEMPTS_FIELD_NUMBER: _builtins.int
+    NEXT_TRY_MS_FIELD_NUMBER: _builtins.int
+    RETRY_AFTER_MS_FIELD_NUMBER: _builtins.int
+    VALIDATIONS_MS_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    URL_FIELD_NUMBER: _builtins.int
+    TOKEN_FIELD_NUMBER: _builtins.int
+    ANSWER_FIELD_NUMBER: _builtins.int
+    directory: _builtins.str
+    attempts: _builtins.int
+    next_try_ms: _builtins.int
+    retry_after_ms: _builtins.int
+    """Until when the authority wants to be left alone."""
+    error: _builtins.str
+    """Why the last attempt failed."""
+    url: _builtins.str
+    """Of an order that whoever leads can go on with."""
+    token: _builtins.str
+    """The HTTP-01 challenge that proxies answer."""
+    answer: _builtins.str
+    @_builtins.property
+    def validations_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """When it was last let to validate the host."""
+
+    def __init__(
+        self,
+        *,
+        directory: _builtins.str = ...,
+        attempts: _builtins.int = ...,
+        next_try_ms: _builtins.int = ...,
+        retry_after_ms: _builtins.int = ...,
+        validations_ms: _abc.Iterable[_builtins.int] | None = ...,
+        error: _builtins.str = ...,
+        url: _builtins.str = ...,
+        token: _builtins.str = ...,
+        answer: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "attempts", b"attempts", "directory", b"directory", "error", b"error", "next_try_ms", b"next_try_ms", "retry_after_ms", b"retry_after_ms", "token", b"token", "url", b"url", "validations_ms", b"validations_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CertificateOrder: _TypeAlias = CertificateOrder  # noqa: Y015
+
+@_typing.final
+class IssuedCertificate(_message.Message):
+    """The certificate that the leader has got for a host."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HOST_FIELD_NUMBER: _builtins.int
+    ISSUER_FIELD_NUMBER: _builtins.int
+    CHAIN_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    RENEW_AT_MS_FIELD_NUMBER: _builtins.int
+    ORDER_FIELD_NUMBER: _builtins.int
+    NEXT_KEY_FIELD_NUMBER: _builtins.int
+    DUPLICATES_MS_FIELD_NUMBER: _builtins.int
+    UNUSED_SINCE_MS_FIELD_NUMBER: _builtins.int
+    host: _builtins.str
+    issuer: _builtins.str
+    """An ACME directory, or "internal"."""
+    renew_at_ms: _builtins.int
+    unused_since_ms: _builtins.int
+    """0 while a route needs it."""
+    @_builtins.property
+    def chain(self) -> Global___CertificateChain: ...
+    @_builtins.property
+    def key(self) -> Global___SecretVersion: ...
+    @_builtins.property
+    def order(self) -> Global___CertificateOrder: ...
+    @_builtins.property
+    def next_key(self) -> Global___SecretVersion:
+        """The key of the order."""
+
+    @_builtins.property
+    def duplicates_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """When Let's Encrypt last issued one."""
+
+    def __init__(
+        self,
+        *,
+        host: _builtins.str = ...,
+        issuer: _builtins.str = ...,
+        chain: Global___CertificateChain | None = ...,
+        key: Global___SecretVersion | None = ...,
+        renew_at_ms: _builtins.int = ...,
+        order: Global___CertificateOrder | None = ...,
+        next_key: Global___SecretVersion | None = ...,
+        duplicates_ms: _abc.Iterable[_builtins.int] | None = ...,
+        unused_since_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["chain", b"chain", "key", b"key", "next_key", b"next_key", "order", b"order"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chain", b"chain", "duplicates_ms", b"duplicates_ms", "host", b"host", "issuer", b"issuer", "key", b"key", "next_key", b"next_key", "order", b"order", "renew_at_ms", b"renew_at_ms", "unused_since_ms", b"unused_since_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___IssuedCertificate: _TypeAlias = IssuedCertificate  # noqa: Y015
+
+@_typing.final
+class OwnCertificate(_message.Message):
+    """A certificate that a person has stored, for the routes of a namespace."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    CHAIN_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    name: _builtins.str
+    @_builtins.property
+    def chain(self) -> Global___CertificateChain: ...
+    @_builtins.property
+    def key(self) -> Global___SecretVersion: ...
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        name: _builtins.str = ...,
+        chain: Global___CertificateChain | None = ...,
+        key: Global___SecretVersion | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["chain", b"chain", "key", b"key"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chain", b"chain", "key", b"key", "name", b"name", "namespace", b"namespace"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OwnCertificate: _TypeAlias = OwnCertificate  # noqa: Y015
+
+@_typing.final
+class CertificateIssuer(_message.Message):
+    """The key of the cluster's account at an ACME authority, or that of the internal authority with its root."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    ROOT_PEM_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    root_pem: _builtins.str
+    @_builtins.property
+    def key(self) -> Global___SecretVersion: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        key: Global___SecretVersion | None = ...,
+        root_pem: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "key", b"key", "root_pem", b"root_pem"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CertificateIssuer: _TypeAlias = CertificateIssuer  # noqa: Y015
+
+@_typing.final
 class StoredRecord(_message.Message):
     """What a key's value is: one record and the format it was written in. A reader refuses a format newer
     than its own and quarantines what does not parse.
@@ -3754,6 +3956,9 @@ class StoredRecord(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     SECRET_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
+    ISSUED_CERTIFICATE_FIELD_NUMBER: _builtins.int
+    OWN_CERTIFICATE_FIELD_NUMBER: _builtins.int
+    CERTIFICATE_ISSUER_FIELD_NUMBER: _builtins.int
     REGISTRY_LOGIN_FIELD_NUMBER: _builtins.int
     CONFIG_FIELD_NUMBER: _builtins.int
     NETWORK_FIELD_NUMBER: _builtins.int
@@ -3815,6 +4020,12 @@ class StoredRecord(_message.Message):
     @_builtins.property
     def volume(self) -> Global___VolumeRecord: ...
     @_builtins.property
+    def issued_certificate(self) -> Global___IssuedCertificate: ...
+    @_builtins.property
+    def own_certificate(self) -> Global___OwnCertificate: ...
+    @_builtins.property
+    def certificate_issuer(self) -> Global___CertificateIssuer: ...
+    @_builtins.property
     def registry_login(self) -> Global___RegistryLogin: ...
     @_builtins.property
     def config(self) -> Global___ConfigRecord: ...
@@ -3852,15 +4063,18 @@ class StoredRecord(_message.Message):
         namespace: Global___NamespaceRecord | None = ...,
         secret: Global___SecretRecord | None = ...,
         volume: Global___VolumeRecord | None = ...,
+        issued_certificate: Global___IssuedCertificate | None = ...,
+        own_certificate: Global___OwnCertificate | None = ...,
+        certificate_issuer: Global___CertificateIssuer | None = ...,
         registry_login: Global___RegistryLogin | None = ...,
         config: Global___ConfigRecord | None = ...,
         network: Global___NetworkRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "record", b"record", "registry_login", b"registry_login", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "certificate_issuer", b"certificate_issuer", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "own_certificate", b"own_certificate", "record", b"record", "registry_login", b"registry_login", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "record", b"record", "registry_login", b"registry_login", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "certificate_issuer", b"certificate_issuer", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "own_certificate", b"own_certificate", "record", b"record", "registry_login", b"registry_login", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "namespace", "secret", "volume", "registry_login", "config", "network"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "namespace", "secret", "volume", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 

@@ -1,0 +1,19 @@
+"""Hash passwords for proxies, by bcrypt."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import string
+
+COST = 10
+_LETTERS = (string.ascii_uppercase + string.ascii_lowercase + string.digits).encode()
+_TO_BCRYPT_ALPHABET = bytes.maketrans(_LETTERS + b"+/", b"./" + _LETTERS)
+
+
+def hash_password(password: str, seed: str) -> str:
+    """Return the same hash for the same `seed`, which no other password may have. Blocks for a tenth of a second."""
+    import bcrypt
+
+    salt = base64.b64encode(hashlib.sha256(seed.encode()).digest()[:16]).rstrip(b"=").translate(_TO_BCRYPT_ALPHABET)
+    return bcrypt.hashpw(password.encode(), b"$2b$%02d$%b" % (COST, salt)).decode()

@@ -1,0 +1,62 @@
+"""Find the stored certificates and issuers, and plan to store them."""
+
+from __future__ import annotations
+
+import hashlib
+
+from cloudless.core import keys
+from cloudless.core.keys import Kind
+from cloudless.core.model import CertificateIssuer, IssuedCertificate, OwnCertificate
+from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.state.view import View
+
+INTERNAL = "internal"
+"""The internal authority, where an ACME authority is named by its directory or by `account_id`."""
+
+
+def find_issued(view: View, host: str) -> IssuedCertificate | None:
+    entry = view.held(Kind.ISSUED_CERTIFICATE).get((host,))
+    return entry.record if entry is not None and isinstance(entry.record, IssuedCertificate) else None
+
+
+def list_issued(view: View) -> list[IssuedCertificate]:
+    records = (entry.record for _, entry in sorted(view.held(Kind.ISSUED_CERTIFICATE).items()))
+    return [record for record in records if isinstance(record, IssuedCertificate)]
+
+
+def list_own(view: View) -> list[OwnCertificate]:
+    records = (entry.record for _, entry in sorted(view.held(Kind.OWN_CERTIFICATE).items()))
+    return [record for record in records if isinstance(record, OwnCertificate)]
+
+
+def find_issuer(view: View, issuer_id: str) -> CertificateIssuer | None:
+    entry = view.held(Kind.CERTIFICATE_ISSUER).get((issuer_id,))
+    return entry.record if entry is not None and isinstance(entry.record, CertificateIssuer) else None
+
+
+def account_id(directory: str) -> str:
+    """Return the id of the issuer that is the cluster's account at this ACME directory."""
+    return "acme-" + hashlib.sha256(directory.encode()).hexdigest()[:16]
+
+
+def key_of(record: IssuedCertificate | OwnCertificate | CertificateIssuer) -> str:
+    """Return where a record is stored, which is also the label that its private keys are sealed under."""
+    match record:
+        case IssuedCertificate():
+            return keys.issued_certificate(record.host)
+        case OwnCertificate():
+            return keys.own_certificate(record.namespace, record.name)
+        case CertificateIssuer():
+            return keys.certificate_issuer(record.id)
+
+
+def unchanged(view: View, key: str) -> Precondition:
+    """Return the condition that the record under `key` is still as `view` has it."""
+    parsed = keys.parse(key)
+    entry = view.held(parsed.kind).get(parsed.parts) if parsed is not None else None
+    return Precondition(key, entry.mod_revision if entry is not None else 0)
+
+
+def plan_put(view: View, record: IssuedCertificate | OwnCertificate | CertificateIssuer, reason: str) -> Change:
+    key = key_of(record)
+    return Change(puts=(PutRecord(key, record),), preconditions=(unchanged(view, key),), reason=reason)
