@@ -60,6 +60,7 @@ from cloudless.coordinator.controllers.events import EventRecorder
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
 from cloudless.coordinator.controllers.node_liveness import LivenessController
 from cloudless.coordinator.controllers.node_reliability import ReliabilityController
+from cloudless.coordinator.controllers.service_addresses import AddressController
 from cloudless.coordinator.controllers.set_aside import SetAside
 from cloudless.coordinator.controllers.volume_mover import VolumeMover
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
@@ -249,6 +250,7 @@ class Components:
             timeout_s=self.settings.node_timeout_s,
             period_s=self.settings.heartbeat_period_s,
         )
+        recorder = EventRecorder(own_id, replica, events, clock, ids)
         return (
             cluster_record,
             *((authorities,) if self.own.api else ()),  # without TLS there are none
@@ -258,7 +260,8 @@ class Components:
             ReliabilityController(replica, clock),
             self.autopilot,
             MaintenanceController(self.maintenance, self.quota, clock),
-            EventRecorder(own_id, replica, events, clock, ids),
+            recorder,
+            AddressController(replica, clock, recorder.tell),
             BackupController(own_id, self.backups, replica, events, clock, ids),
             VolumeMover(replica, self.transfers, clock),
         )

@@ -59,6 +59,7 @@ class Kind(Enum):
     CERTIFICATE_ISSUER = "certificate-issuer"
     VOLUME = "volume"
     NETWORK = "network"
+    SERVICE_ADDRESS = "service-address"
 
     __hash__ = object.__hash__  # members are their own equals; Enum's own way is Python, for every look into a table
 
@@ -82,6 +83,7 @@ AUTOPILOT = PREFIX + "autopilot/spec"
 AUTOPILOT_STATUS = PREFIX + "autopilot/status"
 SCHEDULER = PREFIX + "scheduler/spec"
 NETWORK = PREFIX + "network/spec"
+SERVICE_ADDRESSES = PREFIX + "network/addresses/"
 JOINS = PREFIX + "joins/"
 REPLACEMENTS = PREFIX + "replacements/"
 COORDINATORS = PREFIX + "coordinators/"
@@ -152,6 +154,11 @@ def rollout(namespace: str, name: str) -> str:
 
 def volume(namespace: str, name: str) -> str:
     return f"{VOLUMES}{namespace}/{name}"
+
+
+def service_address(namespace: str, name: str) -> str:
+    """By the workload."""
+    return f"{SERVICE_ADDRESSES}{namespace}/{name}"
 
 
 def task_desired(task_id: str) -> str:
@@ -270,6 +277,8 @@ def parse(key: str) -> Key | None:
             return Key(Kind.SCHEDULER, ())
         case ["network", "spec"]:
             return Key(Kind.NETWORK, ())
+        case ["network", "addresses", namespace, name]:
+            return Key(Kind.SERVICE_ADDRESS, (namespace, name))
         case ["suspicions", term, coordinator_id] if _is_number(term):
             return Key(Kind.SUSPICION, (term, coordinator_id))
         case ["workloads", namespace, name, "spec"]:

@@ -58,6 +58,7 @@ from cloudless.core.model import (
     RolloutRecord,
     SchedulerRecord,
     SecretRecord,
+    ServiceAddress,
     ServiceSpec,
     Suspicion,
     TaskDesired,
@@ -313,6 +314,7 @@ _ARMS: dict[str, tuple[type[Any], Any]] = {
     "autopilot_status": (AutopilotStatus, pb.AutopilotStatus),
     "scheduler": (SchedulerRecord, pb.SchedulerRecord),
     "network": (NetworkRecord, pb.NetworkRecord),
+    "service_address": (ServiceAddress, pb.ServiceAddress),
     "join": (JoinRecord, pb.JoinRecord),
     "replacement": (ReplacementRecord, pb.ReplacementRecord),
     "revision": (RevisionRecord, pb.RevisionRecord),
@@ -362,6 +364,7 @@ _ARM_OF_KIND: dict[Kind, str] = {
     Kind.REGISTRY_LOGIN: "registry_login",
     Kind.VOLUME: "volume",
     Kind.NETWORK: "network",
+    Kind.SERVICE_ADDRESS: "service_address",
 }
 
 
@@ -419,7 +422,7 @@ def _check_names(key: Key, record: Record) -> None:
             | ReplacementRecord()
         ):
             names = (record.id,)
-        case WorkloadRecord() | SecretRecord() | OwnCertificate() | VolumeRecord():
+        case WorkloadRecord() | SecretRecord() | OwnCertificate() | VolumeRecord() | ServiceAddress():
             names = (record.namespace, record.name)
         case RegistryLogin():
             names = (record.namespace, record.registry)

@@ -41,10 +41,15 @@ class EventRecorder:
         self._clock = clock
         self._ids = ids
         self._waiting: deque[EventMessage] = deque(maxlen=QUEUE_LENGTH_MAX)
+        self._wake = asyncio.Event()
+
+    def tell(self, message: EventMessage) -> None:
+        """Record what no change of the state shows."""
+        self._waiting.append(message)
+        self._wake.set()
 
     async def run(self, term: int, committer: Committer) -> None:
-
-        wake = asyncio.Event()
+        wake = self._wake
 
         def on_applied(applied: Applied) -> None:
             for transition in applied.transitions:

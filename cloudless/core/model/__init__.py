@@ -61,6 +61,7 @@ from cloudless.core.model.service import (
     Route,
     RouteProtocol,
     RouteTls,
+    ServiceAddress,
     ServicePort,
     ServiceSpec,
 )
@@ -115,6 +116,7 @@ Record = (
     | CertificateIssuer
     | VolumeRecord
     | NetworkRecord
+    | ServiceAddress
 )
 """Any value that may be stored under a key of the cluster."""
 
@@ -198,6 +200,7 @@ __all__ = [
     "SecretUse",
     "SecretVersion",
     "SecurityContext",
+    "ServiceAddress",
     "ServicePort",
     "ServiceSpec",
     "Severity",

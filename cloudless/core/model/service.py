@@ -112,3 +112,13 @@ class NodeNetwork(Evolving):
     https_port: int = 0
     port_faults: Mapping[str, str] = field(default_factory=dict)
     firewall_cures: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServiceAddress(Evolving):
+    """The address that the leader has given a workload. `released_at_ms`: since when it needs none (0: it does)."""
+
+    namespace: str
+    name: str
+    address: str
+    released_at_ms: int = 0

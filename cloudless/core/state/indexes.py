@@ -294,6 +294,7 @@ _HELD = (
     *(Kind.ISSUED_CERTIFICATE, Kind.OWN_CERTIFICATE, Kind.CERTIFICATE_ISSUER),
     *(Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN, Kind.VOLUME),
     Kind.NETWORK,
+    Kind.SERVICE_ADDRESS,
 )
 """Kinds whose objects are asked for one by one, or which have few."""
 

@@ -26,6 +26,7 @@ from cloudless.coordinator.controllers.events import EventRecorder
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
 from cloudless.coordinator.controllers.node_liveness import LivenessController
 from cloudless.coordinator.controllers.node_reliability import ReliabilityController
+from cloudless.coordinator.controllers.service_addresses import AddressController
 from cloudless.coordinator.controllers.volume_mover import VolumeMover
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
 from cloudless.coordinator.election.leadership import Leadership, LeadershipSettings
@@ -164,6 +165,7 @@ class CoordinatorLife:
 
     def _controllers(self) -> tuple[Controller, ...]:
         world, replica, clock = self._world, self.replica, self.clock
+        recorder = EventRecorder(self.id, replica, self.leases.events, clock, self.ids)
         return (
             ClusterRecordController(
                 self.id,
@@ -180,7 +182,8 @@ class CoordinatorLife:
             ReliabilityController(replica, clock),
             *((self.care.autopilot,) if self.care else ()),
             *((VolumeMover(replica, self.transfers, clock),) if world.moving else ()),
-            EventRecorder(self.id, replica, self.leases.events, clock, self.ids),
+            recorder,
+            AddressController(replica, clock, recorder.tell),
         )
 
     async def _lead(self, term: int, committer: Committer) -> None:
