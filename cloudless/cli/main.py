@@ -68,6 +68,10 @@ _COMMANDS = {
         "cloudless.cli.commands.config:config",
         "Manage configuration files of tasks: set, list, get, delete.",
     ),
+    "network": (
+        "cloudless.cli.commands.network:network",
+        "Show or change service addresses, proxy nodes and ACME: get, set.",
+    ),
     "registry": (
         "cloudless.cli.commands.registry:registry",
         "Log nodes in to the registries of private images: login, list, logout.",

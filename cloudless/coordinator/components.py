@@ -37,6 +37,7 @@ from cloudless.coordinator.api.maintenance import Maintenance
 from cloudless.coordinator.api.members import MemberCalls
 from cloudless.coordinator.api.names import Names
 from cloudless.coordinator.api.namespaces import NamespaceCalls
+from cloudless.coordinator.api.network.settings import NetworkSettingsCalls
 from cloudless.coordinator.api.nodes import Nodes
 from cloudless.coordinator.api.rollouts import Rollouts
 from cloudless.coordinator.api.scheduler import SchedulerCalls
@@ -412,6 +413,7 @@ class Components:
                 UpgradeCalls(access, self.members),
             ),
             "names": (Names(access),),
+            "network": (NetworkSettingsCalls(access),),
             "nodes": (Nodes(access, self.heartbeats.find_silence_s),),
             "workloads": (
                 Workloads(access, self._read_manifests, make_plan),

@@ -62,6 +62,7 @@ SERVICES = (
     "BackupService",
     "IdentityService",
     "NameService",
+    "NetworkService",
     "UsageService",
     "PeerService",
     "MaintenanceService",

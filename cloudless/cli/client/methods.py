@@ -19,6 +19,7 @@ from cloudless.rpc.v1 import (
     identity_pb2,
     maintenance_pb2,
     names_pb2,
+    network_pb2,
     node_pb2,
     secret_pb2,
     usage_pb2,
@@ -142,6 +143,8 @@ EXEC_TASK = _method("TaskService/ExecTask", _x.ExecTaskRequest, _x.ExecTaskRespo
 SET_SECRET = _method("SecretService/SetSecret", _s.SetSecretRequest, _s.SetSecretResponse, attempt_s=10.0)
 LIST_SECRETS = _method("SecretService/ListSecrets", _s.ListSecretsRequest, _s.ListSecretsResponse)
 DELETE_SECRET = _method("SecretService/DeleteSecret", _s.DeleteSecretRequest, _s.DeleteSecretResponse)
+GET_NETWORK = _method("NetworkService/GetNetwork", network_pb2.GetNetworkRequest, network_pb2.GetNetworkResponse)
+SET_NETWORK = _method("NetworkService/SetNetwork", network_pb2.SetNetworkRequest, network_pb2.SetNetworkResponse)
 SET_CONFIG = _method("ConfigService/SetConfig", _s.SetConfigRequest, _s.SetConfigResponse, attempt_s=10.0)
 LIST_CONFIGS = _method("ConfigService/ListConfigs", _s.ListConfigsRequest, _s.ListConfigsResponse)
 GET_CONFIG = _method("ConfigService/GetConfig", _s.GetConfigRequest, _s.GetConfigResponse)

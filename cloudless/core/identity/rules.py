@@ -102,6 +102,8 @@ _OWN_RULES: dict[str, Rule] = {
     "WorkloadService/ReadLogs": _READ,
     "NameService/ListEndpoints": _READ,
     "NameService/WatchEndpoints": _READ,
+    "NetworkService/GetNetwork": _SEE,
+    "NetworkService/SetNetwork": _ADMIN,
     "TaskService/ListTasks": _READ,
     "TaskService/GetTask": _READ,
     "TaskService/RestartTask": _WRITE,

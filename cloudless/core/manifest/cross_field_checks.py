@@ -37,6 +37,10 @@ def check_together(spec: WorkloadSpec, fields: Fields) -> None:
         if use.driver_option:
             _check_driver_option(spec, use.driver_option, fields.at(f"secrets[{index}].driverOption"), fields)
     _check_volumes(spec, fields)
+    if spec.service.aliases and not spec.ports:
+        fields.problems.add(
+            fields.at("aliases"), "need a port in spec.ports: only workloads with ports have an address"
+        )
     for name, probe in (("livenessProbe", spec.liveness_probe), ("readinessProbe", spec.readiness_probe)):
         if probe is not None and probe.kind is not ProbeKind.EXEC:
             _check_probe_port(spec, probe, f"{fields.at(name)}.{probe.kind.value}.port", fields)

@@ -27,6 +27,7 @@ from dataclasses import dataclass, replace
 from cloudless.core.model import (
     ExecutorKind,
     KillMode,
+    PortProtocol,
     SpreadTopology,
     WorkloadMode,
     WorkloadRecord,
@@ -137,7 +138,12 @@ def _find_fields_of_0_3(spec: WorkloadSpec) -> list[str]:
     asked |= {f"spec.files[{index}].config": bool(one.config) for index, one in enumerate(spec.files)}
     asked["spec.after"] = bool(spec.after)
     asked |= {"spec.aliases": bool(spec.service.aliases), "spec.ingress": bool(spec.service.routes)}
-    asked["spec.ports"] = bool(spec.service.ports)
+    served = {one.name: one for one in spec.service.ports}
+    for index, port in enumerate(spec.ports):
+        path = f"spec.ports[{index}]"
+        asked[f"{path}.protocol"] = spec.executor is ExecutorKind.PROCESS and port.protocol is PortProtocol.UDP
+        if numbers := served.get(port.name):
+            asked |= {f"{path}.port": bool(numbers.port), f"{path}.publish": bool(numbers.published)}
     return [path for path, is_asked in asked.items() if is_asked]
 
 

@@ -20,6 +20,7 @@ FOREIGN_FIELDS: Mapping[str, str] = {
     "depends_on": "after",
     "entrypoint": "command",
     "environment": "env",
+    "expose": "ports",
     "healthcheck": "livenessProbe or readinessProbe",
     "labels": "metadata.labels or containerLabels",
     "mem_limit": "resources.limits.memory",
@@ -27,6 +28,7 @@ FOREIGN_FIELDS: Mapping[str, str] = {
     "privileged": "securityContext.privileged",
     "read_only": "securityContext.readOnlyRoot",
     "restart": "restartPolicy",
+    "routes": "ingress",
     "stop_grace_period": "stopGrace",
     "termination_grace_period_seconds": "stopGrace",
     "tolerations": "placement.tolerations",
@@ -62,8 +64,10 @@ def recognise(document: dict[object, object], own_versions: Iterable[str]) -> st
 def _kubernetes_cure(kind: str) -> str:
     if kind in ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Pod", "Job", "CronJob", "List"):
         return f"write its containers as Workloads; {GUIDE}"
-    if kind in ("Service", "Ingress", "Endpoints"):
-        return f"a Workload has its name in DNS without one; {GUIDE}"
+    if kind in ("Service", "Endpoints"):
+        return f"a Workload has its name in DNS without one, and its numbers in spec.ports; {GUIDE}"
+    if kind in ("Ingress", "IngressRoute", "HTTPRoute", "GRPCRoute"):
+        return f"write its hosts and paths in spec.ingress of the Workload; {GUIDE}"
     if kind in ("Secret", "ConfigMap"):
         command = "secret" if kind == "Secret" else "config"
         return f"store each of its values by `cloudless {command} set NAME -f FILE`; {GUIDE}"

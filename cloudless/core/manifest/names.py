@@ -14,6 +14,9 @@ _LABEL_NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._/-]{0,251}[A-Za-z0-9])?")
 LABEL_WORDS = "1 to 253 letters, digits, '-', '_', '.' or '/', beginning and ending with a letter or digit"
 _DNS_LABEL = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?")
 _DNS_WORDS = "must have a letter or digit on both sides of each '.', or DNS could not find it"
+ALIASES_MAX = 16
+_ALIAS = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_-]{0,61}[A-Za-z0-9])?")
+_ALIAS_WORDS = "1 to 63 letters, digits, '-' or '_', beginning and ending with a letter or digit"
 _PART_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?")
 _PART_WORDS = "1 to 32 lower-case letters, digits or '-', beginning and ending with a letter or digit"
 
@@ -53,6 +56,19 @@ def read_part_name(fields: Fields, taken: set[str], kind: str) -> str:
         fields.problems.add(fields.at("name"), f"{quote(name)} is already the name of another {kind}")
     taken.add(name)
     return name
+
+
+def read_aliases(fields: Fields) -> tuple[str, ...]:
+    """Return the workload's further names, in lower case. With a dot one could hide a host of the internet."""
+    found = []
+    for path, alias in fields.items("aliases", count_max=ALIASES_MAX):
+        if not isinstance(alias, str) or not _ALIAS.fullmatch(alias):
+            fields.problems.add(path, f"must be {_ALIAS_WORDS}, not {describe(alias)}")
+        elif alias.isdigit() or alias.lower() == "localhost":
+            fields.problems.add(path, f"{quote(alias)} is never asked of a name server; choose another name")
+        else:
+            found.append(alias.lower())
+    return tuple(dict.fromkeys(found))
 
 
 def is_label_name(text: str) -> bool:

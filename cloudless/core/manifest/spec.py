@@ -9,8 +9,10 @@ from cloudless.core.manifest.container import read_container, read_stop_signal, 
 from cloudless.core.manifest.cross_field_checks import check_together
 from cloudless.core.manifest.files import read_files
 from cloudless.core.manifest.foreign import FOREIGN_FIELDS
-from cloudless.core.manifest.parts import read_ports
+from cloudless.core.manifest.ingress import read_routes
+from cloudless.core.manifest.names import read_aliases
 from cloudless.core.manifest.placement import read_placement
+from cloudless.core.manifest.ports import read_ports
 from cloudless.core.manifest.probes import read_probe
 from cloudless.core.manifest.resources import read_limits, read_requests
 from cloudless.core.manifest.rollout import REPLICAS_MAX, read_rollout
@@ -18,7 +20,7 @@ from cloudless.core.manifest.secrets import read_secrets
 from cloudless.core.manifest.security import read_security_context
 from cloudless.core.manifest.start_order import read_after
 from cloudless.core.manifest.volumes import read_volumes
-from cloudless.core.model import ExecutorKind, RestartCondition, RestartPolicy, WorkloadMode, WorkloadSpec
+from cloudless.core.model import ExecutorKind, RestartCondition, RestartPolicy, ServiceSpec, WorkloadMode, WorkloadSpec
 from cloudless.core.text.fields import Fields, Problems, read_choice
 from cloudless.core.text.quantities import parse_memory_mb
 
@@ -47,13 +49,14 @@ def read_spec(fields: Fields) -> WorkloadSpec:
     limits = read_limits(resources.child("limits"))
     requests = read_requests(resources.child("requests"), base.requests, limits)
     resources.finish()
+    ports, served = read_ports(fields)
     spec = WorkloadSpec(
         executor=fields.choice("executor", ExecutorKind.DOCKER if image else ExecutorKind.PROCESS),
         image=image,
         command=fields.texts("command", count_max=ITEMS_MAX, length_max=16_384),
         args=fields.texts("args", count_max=ITEMS_MAX, length_max=16_384),
         env=fields.text_map("env", _ENV_NAME, _ENV_WORDS, count_max=ITEMS_MAX, length_max=32_768, convert=True),
-        ports=read_ports(fields),
+        ports=ports,
         requests=requests,
         replicas=fields.whole("replicas", base.replicas, least=0, most=REPLICAS_MAX),
         placement=read_placement(fields.child("placement")),
@@ -80,6 +83,7 @@ def read_spec(fields: Fields) -> WorkloadSpec:
         log_size_mb=fields.parsed("logSize", base.log_size_mb, parse_memory_mb),
         container=read_container(fields),
         after=read_after(fields),
+        service=ServiceSpec(aliases=read_aliases(fields), ports=served, routes=read_routes(fields, ports, served)),
     )
     fields.refuse("startupProbe")
     fields.finish(FOREIGN_FIELDS)

@@ -12,6 +12,8 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.core.manifest.defaults import LEVEL, fill_defaults
+from cloudless.core.manifest.ingress import write_route
+from cloudless.core.manifest.ports import write_ports, write_task_port
 from cloudless.core.manifest.rollout import DEFAULT
 from cloudless.core.model import (
     RLIMIT_UNLIMITED,
@@ -19,8 +21,6 @@ from cloudless.core.model import (
     Device,
     ExecutorKind,
     NodeTerm,
-    Port,
-    PortProtocol,
     Probe,
     ProbeKind,
     Rlimit,
@@ -45,7 +45,7 @@ _SHOWN: _Table = (
     ("command", lambda spec: list(spec.command)),
     ("args", lambda spec: list(spec.args)),
     ("env", lambda spec: dict(sorted(spec.env.items()))),
-    ("ports", lambda spec: [_port(port) for port in spec.ports]),
+    ("ports", lambda spec: [write_task_port(port) for port in spec.ports]),
     ("resources.requests.cpu", lambda spec: format_cpu(spec.requests.cpu_millicores)),
     ("resources.requests.memory", lambda spec: format_mb(spec.requests.memory_mb)),
     ("resources.requests.storage", lambda spec: format_mb(spec.requests.storage_mb)),
@@ -135,7 +135,14 @@ _SHOWN_IF_SET: _Table = (
     ("secrets", lambda spec: [_secret(use) for use in spec.secrets]),
     ("after", lambda spec: [_after(one) for one in spec.after]),
     ("files", lambda spec: [_file(file) for file in spec.files]),
+    ("aliases", lambda spec: list(spec.service.aliases)),
+    ("ingress", lambda spec: [write_route(route) for route in spec.service.routes]),
 )
+_WITHIN_PORTS: _Table = (
+    ("ports[].port", lambda spec: {one.name: one.port for one in spec.service.ports if one.port}),
+    ("ports[].publish", lambda spec: {one.name: one.published for one in spec.service.ports if one.published}),
+)
+"""Written with the ports, and compared apart from them: they replace no task."""
 _NOT_WRITTEN: _Table = (
     ("secrets[].version", lambda spec: {use.name: use.version for use in spec.secrets}),
     ("files[].version", lambda spec: {file.config: file.version for file in spec.files if file.config}),
@@ -152,7 +159,8 @@ _COMPLETE = replace(_DEFAULT, security_context=SecurityContext(run_as_non_root=T
 
 def diff_fields(before: WorkloadSpec, after: WorkloadSpec) -> tuple[str, ...]:
     """Return the manifest paths of the fields that differ, like `resources.requests.cpu`."""
-    return tuple(path for path, write in _SHOWN + _SHOWN_IF_SET + _NOT_WRITTEN if write(before) != write(after))
+    table = _SHOWN + _SHOWN_IF_SET + _WITHIN_PORTS + _NOT_WRITTEN
+    return tuple(path for path, write in table if write(before) != write(after))
 
 
 def diff_values(before: WorkloadSpec | None, after: WorkloadSpec, level: str = "") -> tuple[tuple[str, str, str], ...]:
@@ -161,7 +169,7 @@ def diff_values(before: WorkloadSpec | None, after: WorkloadSpec, level: str = "
     Without `before`, of those that are not as by default at `level`.
     """
     held = before or _default_of(after, level)
-    table = _SHOWN + _SHOWN_IF_SET + (_NOT_WRITTEN if before else ())
+    table = _SHOWN + _SHOWN_IF_SET + _WITHIN_PORTS + (_NOT_WRITTEN if before else ())
     differing = ((path, write(held), write(after)) for path, write in table)
     return tuple((path, _as_text(old) if before else "", _as_text(new)) for path, old, new in differing if old != new)
 
@@ -194,6 +202,7 @@ def write_spec(spec: WorkloadSpec, level: str = "") -> dict[str, Any]:
     for path, write in _SHOWN_IF_SET:
         if write(spec) != write(default):
             _place(written, path, write(spec))
+    written["ports"] = write_ports(spec)
     return written
 
 
@@ -224,15 +233,6 @@ def _seconds(amount_s: float) -> int | float:
 
 def _share(number: int | None, percent: int) -> int | str | None:
     return f"{percent}%" if percent else number
-
-
-def _port(port: Port) -> dict[str, Any]:
-    written: dict[str, Any] = {"name": port.name, "hostPort": port.host_port}
-    if port.container_port:
-        written["containerPort"] = port.container_port
-    if port.protocol is not PortProtocol.TCP:
-        written["protocol"] = port.protocol.value
-    return written
 
 
 def _file(file: ConfigFile) -> dict[str, Any]:

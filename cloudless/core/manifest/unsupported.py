@@ -21,7 +21,6 @@ PROCESS = (ExecutorKind.PROCESS,)
 UNSUPPORTED: Mapping[str, tuple[ExecutorKind, ...]] = {
     "imagePullPolicy": PROCESS,
     "ports[].containerPort": PROCESS,
-    "ports[].protocol": PROCESS,
     "volumes[].size": PROCESS,
     "volumes[].driver": PROCESS,
     "volumes[].volumeName": PROCESS,

@@ -9,6 +9,7 @@ from cloudless.core.tasks.network_drives import writes_alone
 
 _REPLACES_NO_TASK = frozenset(
     {"mode", "replicas", "priority", "placement", "rollout", "lostAfter", "reconcile", "after"}
+    | {"aliases", "ingress", "ports[]"}
 )
 
 

@@ -59,6 +59,11 @@ class Route(Evolving):
     basic_auth: str = ""
     body_bytes_max: int = 0
 
+    @property
+    def prefixes(self) -> tuple[str, ...]:
+        """Its paths as they are compared: in lower case, and "/" for all."""
+        return tuple(path.lower() for path in self.paths) or ("/",)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServicePort(Evolving):

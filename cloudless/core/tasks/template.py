@@ -7,7 +7,7 @@ replaces tasks.
 
 The rest is the leader's business and touches no task that runs: how many, where and after what (mode, replicas,
 placement, priority, after), how a change is carried out (rollout), what becomes of tasks of an unreachable node
-(lost_after_s, reconcile).
+(lost_after_s, reconcile), how it is reached (service).
 
 A field that a stored record of before does not have is read as its default, so an upgrade changes no template.
 """
@@ -17,6 +17,7 @@ from __future__ import annotations
 from dataclasses import fields, replace
 
 from cloudless.core.model import TaskSpec, WorkloadSpec
+from cloudless.core.tasks.renamed_ports import fit_service
 
 
 def build_task_spec(spec: WorkloadSpec) -> TaskSpec:
@@ -56,6 +57,9 @@ def same_task_template(before: WorkloadSpec, after: WorkloadSpec) -> bool:
 
 
 def with_template(spec: WorkloadSpec, template: WorkloadSpec) -> WorkloadSpec:
-    """Return `spec` with the template of the other one: what makes its tasks is put back, all else stays."""
+    """Return `spec` with the template of the other one: what makes its tasks is put back, all else stays.
+
+    Routes and service numbers follow the ports that are put back.
+    """
     names = (field.name for field in fields(TaskSpec) if field.name != "unknown_fields")
-    return replace(spec, **{name: getattr(template, name) for name in names})
+    return replace(spec, service=fit_service(spec, template), **{name: getattr(template, name) for name in names})

@@ -63,6 +63,16 @@ def parse_storage_mb(value: object) -> int:
     return _parse_bytes(value, STORAGE_MB_MAX, STORAGE_BYTES_FROM)
 
 
+def parse_size_bytes(value: object) -> int:
+    """Return bytes of `10Mi`, `500k` or `100B`. Only 0 needs no unit: a number is MiB here, and bytes in proxies."""
+    if value in (0, "0"):
+        return 0
+    match = _BYTES.fullmatch(value) if isinstance(value, str) and len(value) <= _TEXT_LENGTH_MAX else None
+    if match is None or not (match[2] or match[4]):
+        raise ValueError('must be an amount with a unit, like "10Mi" or "500k"')
+    return _bounded(Fraction(match[1]) * _unit_bytes(match), 1 << 40, "1Ti")
+
+
 def parse_duration_s(value: object) -> float:
     """Return seconds of `1s`, `500ms`, `1m30s`, or a plain number of seconds."""
     wanted = 'must be a duration, like "1s", "500ms", "1m30s", or a number of seconds'
@@ -90,6 +100,17 @@ def format_mb(mb: int) -> str:
     return f"{mb // 1024}Gi" if mb and mb % 1024 == 0 else f"{mb}Mi"
 
 
+def format_bytes(size: int) -> str:
+    """Return the amount in the largest unit that keeps it whole: `10Mi`, `500k`, `100B`."""
+    units = (("Gi", 1 << 30), ("G", 10**9), ("Mi", 1 << 20), ("M", 10**6), ("Ki", 1 << 10), ("k", 1000), ("B", 1))
+    return next(f"{size // factor}{unit}" for unit, factor in units if size % factor == 0)
+
+
+def _unit_bytes(match: re.Match[str]) -> int:
+    power = _PREFIXES.index(match[2].lower()) + 1 if match[2] else 0
+    return int((1024 if match[3] else 1000) ** power)
+
+
 def _parse_bytes(value: object, mb_max: int, bytes_from: int) -> int:
     wanted = 'must be an amount, like "128Mi", "1Gi", "512M", or a whole number of MiB'
     if isinstance(value, str) and _DIGITS.fullmatch(value):
@@ -100,8 +121,7 @@ def _parse_bytes(value: object, mb_max: int, bytes_from: int) -> int:
             raise ValueError(wanted)
         amount = Fraction(match[1])
         if match[2] or match[4]:
-            power = _PREFIXES.index(match[2].lower()) + 1 if match[2] else 0
-            amount *= Fraction((1024 if match[3] else 1000) ** power, 1 << 20)
+            amount *= Fraction(_unit_bytes(match), 1 << 20)
     elif isinstance(value, int) and not isinstance(value, bool):
         amount = Fraction(value, 1 << 20) if value >= bytes_from else Fraction(value)
     else:

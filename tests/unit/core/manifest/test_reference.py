@@ -35,7 +35,11 @@ SAME_FIELDS = (
 
 def paths(value: Any, at: str) -> Iterator[str]:
     """Yield the path of every field, and of every list of mappings, in written data."""
-    if isinstance(value, dict) and at not in FREE_MAPPINGS and not at.endswith(("[].labels", "[].driverOptions")):
+    if (
+        isinstance(value, dict)
+        and at not in FREE_MAPPINGS
+        and not at.endswith(("[].labels", "[].driverOptions", "Headers"))
+    ):
         if at.endswith(("Probe", ".http", ".tcp", ".exec")):
             yield at
         for name, held in value.items():

@@ -139,5 +139,5 @@ def test_changing_what_runs_replaces_the_tasks(name: str) -> None:
 
 def test_what_a_task_cannot_know_is_left_out_of_its_template() -> None:
     left = names_of(WorkloadSpec) - TEMPLATE
-    assert left == {"mode", "replicas", "priority", "placement", "rollout", "lost_after_s", "reconcile", "after"}
+    assert left == set("mode replicas priority placement rollout lost_after_s reconcile after service".split())
     assert names_of(WorkloadSpec) > TEMPLATE

@@ -52,7 +52,6 @@ def test_an_executor_may_honour_what_another_does_not() -> None:
 def test_items_of_a_list_are_told_apart() -> None:
     process = replace(FULL, executor=ExecutorKind.PROCESS)
     assert "spec.ports[0].containerPort: is not supported by the process executor" in refused(process)
-    assert "spec.ports[1].protocol: is not supported by the process executor" in refused(process)
-    assert not [line for line in refused(process) if line.startswith("spec.ports[0].protocol")]
+    assert not [line for line in refused(process) if line.startswith("spec.ports[1]")]
     assert not [line for line in refused(FULL) if line.startswith("spec.ports")]
     assert refused(replace(PLAIN, mode=WorkloadMode.REPLICATED)) == []

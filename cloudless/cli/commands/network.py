@@ -1,0 +1,113 @@
+"""`network get|set`: the range of service addresses, who reaches closed ports, proxy nodes, the ACME authority."""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING, Any, BinaryIO
+
+import click
+
+from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.global_options import Command, Options, current
+from cloudless.cli.options.selectors import parse_selector
+
+if TYPE_CHECKING:
+    from cloudless.rpc.v1.network_pb2 import GetNetworkResponse, SetNetworkRequest, SetNetworkResponse
+
+_READ_BYTES_MAX = 1 << 20
+_QUESTION = "Every service gets a new address, and running tasks have to be restarted. Continue?"
+
+
+@click.group(cls=LazyGroup, aliases={"edit": "set"})
+def network() -> None:
+    """Show or change the range of service addresses, trusted ranges, proxy nodes and the ACME authority."""
+
+
+@network.command("get", cls=Command)
+def get() -> None:
+    """Show the network settings of the cluster."""
+    from cloudless.cli.client.methods import GET_NETWORK
+    from cloudless.rpc.v1.network_pb2 import GetNetworkRequest
+
+    options = current()
+    with options.client() as client:
+        _show(options, client.call(GET_NETWORK, GetNetworkRequest(read=options.read())))
+
+
+@network.command("set", cls=Command)
+@click.option("--service-range", metavar="CIDR", help="Take service addresses from this range. Default: 10.218.0.0/16")
+@click.option(
+    "--trusted-ranges", multiple=True, metavar="CIDR,…", help='Hosts that reach closed ports as nodes do; "": none.'
+)
+@click.option(
+    "--proxy-labels",
+    multiple=True,
+    metavar="KEY=VALUE,…",
+    help='Run proxies only on nodes that `node label` gave these labels; "": on all.',
+)
+@click.option("--acme-directory", metavar="URL", help='Directory of the ACME authority; "": Let\'s Encrypt.')
+@click.option("--acme-email", metavar="ADDRESS", help='Contact for the ACME account; "": none.')
+@click.option(
+    "--acme-roots",
+    type=click.File("rb"),
+    metavar="FILE",
+    help="Certificates (PEM) to trust the authority's server by, beside the system's; /dev/null: none.",
+)
+@click.option("--yes", "-y", is_flag=True, help="Do not ask before services get new addresses.")
+@click.option("--if-revision", default=0, metavar="N", help="Apply only if the settings are still at revision N.")
+@click.option(
+    "--request-id", default="", metavar="ID", help="Request id. Retrying with the same id has no second effect."
+)
+def set_(yes: bool, if_revision: int, request_id: str, **given: Any) -> None:
+    """Change settings. Options that are not given keep their value; a list replaces the one there is."""
+    from cloudless.cli.client.methods import GET_NETWORK, SET_NETWORK
+    from cloudless.rpc.v1.network_pb2 import GetNetworkRequest
+
+    request = _build_request(**given)
+    if not request.ListFields():
+        raise click.UsageError("nothing to change; `cloudless network set --help` lists what there is")
+    request.options.request_id = request_id
+    request.options.if_revision = if_revision
+    request.readdress = yes
+    options = current()
+    with options.client() as client:
+        asks = request.service_range and not yes and sys.stdin.isatty()
+        if asks and client.call(GET_NETWORK, GetNetworkRequest()).settings.service_range != request.service_range:
+            request.readdress = click.confirm(_QUESTION, abort=True, err=True)
+        _show(options, client.call(SET_NETWORK, request))
+
+
+def _build_request(
+    trusted_ranges: tuple[str, ...], proxy_labels: tuple[str, ...], acme_roots: BinaryIO | None, **texts: Any
+) -> SetNetworkRequest:
+    from cloudless.rpc.v1.network_pb2 import SetNetworkRequest
+
+    return SetNetworkRequest(
+        trusted_ranges=[part for text in trusted_ranges for part in text.replace(",", " ").split()],
+        clear_trusted_ranges=bool(trusted_ranges),
+        proxy_labels=parse_selector(proxy_labels),
+        clear_proxy_labels=bool(proxy_labels),
+        acme_roots=acme_roots.read(_READ_BYTES_MAX).decode("ascii", "ignore") if acme_roots else None,
+        **texts,
+    )
+
+
+def _show(options: Options, answer: GetNetworkResponse | SetNetworkResponse) -> None:
+    from cloudless.cli.output.formats import show_fields, show_plain
+    from cloudless.cli.output.plain import to_plain
+
+    if options.output in ("json", "yaml"):
+        return show_plain(options, to_plain(answer))
+    settings = answer.settings
+    labels = " ".join(f"{name}={value}" for name, value in sorted(settings.proxy_labels.items()))
+    chosen = ", ".join(answer.proxy_nodes) or f"none; choose one by `cloudless node label NODE {labels}`"
+    roots = settings.acme_roots.count("BEGIN CERTIFICATE")
+    fields = [
+        ("service range", settings.service_range),
+        ("trusted ranges", ", ".join(settings.trusted_ranges) or "none"),
+        ("proxy nodes", f"those with {labels}: {chosen}" if labels else "all"),
+        ("ACME directory", settings.acme_directory or "Let's Encrypt"),
+        ("ACME email", settings.acme_email or "none"),
+        ("ACME roots", f"the system's and {roots} more" if roots else "the system's"),
+    ]
+    show_fields(options, fields)

@@ -1,0 +1,1 @@
+"""NetworkService: the settings of the service network, and how workloads are reached."""

@@ -1,0 +1,86 @@
+"""NetworkService, the part about settings: the service range, trusted ranges, proxy nodes, the ACME authority."""
+
+from __future__ import annotations
+
+import ssl
+from dataclasses import replace
+from typing import Any
+
+from cloudless.coordinator.api.access import Access, Decided, check_revision, content_of
+from cloudless.core import keys
+from cloudless.core.membership.records import revision_of
+from cloudless.core.network.settings import LEVEL, is_proxy_node, network_of
+from cloudless.core.network.settings_checks import check_network, count_services
+from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.state.view import View, feature_level_of
+from cloudless.core.versions import has_reached
+from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.rpc import codec
+from cloudless.rpc.v1 import network_pb2 as pb
+from cloudless.rpc.v1 import objects_pb2
+
+_TEXTS = ("service_range", "acme_directory", "acme_email", "acme_roots")
+
+
+class NetworkSettingsCalls:
+    """What NetworkService answers about settings. Any coordinator does."""
+
+    def __init__(self, access: Access) -> None:
+        self._access = access
+
+    async def GetNetwork(self, request: pb.GetNetworkRequest, context: Any) -> pb.GetNetworkResponse:
+        view = await self._access.settle(request.read, context)
+        return pb.GetNetworkResponse(header=self._access.header(), **_describe(view))
+
+    async def SetNetwork(self, request: pb.SetNetworkRequest, context: Any) -> pb.SetNetworkResponse:
+        content = content_of(request)
+        written = await self._access.write(request.options, content, lambda view: self._decide(view, request), context)
+        return pb.SetNetworkResponse(header=self._access.header(written.revision), **_describe(self._access.view))
+
+    def _decide(self, view: View, request: pb.SetNetworkRequest) -> Decided:
+        if not has_reached(feature_level_of(view), LEVEL):
+            cure = "finish the upgrade by `cloudless cluster upgrade --finish`"
+            raise Conflict(f"network settings need the feature level {LEVEL}", hint=cure)
+        held, revision, given = network_of(view), revision_of(view, keys.NETWORK), _read_given(request)
+        check_revision(revision, request.options, "the record of the network's settings")
+        wanted = replace(held, **given)
+        if problems := check_network(view, held, wanted) or _try_roots(request.acme_roots):
+            raise InvalidSpec(problems)
+        if wanted == held:
+            return Decided(None, {})
+        if wanted.service_range != held.service_range and count_services(view) and not request.readdress:
+            raise Conflict(
+                "another service range gives every service a new address, and running tasks have to be restarted",
+                hint="confirm it by --yes (in the API: readdress)",
+            )
+        changed = "changed " + ", ".join(name for name, value in given.items() if value != getattr(held, name))
+        puts = (PutRecord(keys.NETWORK, wanted), self._access.event("NetworkSet", "cluster", changed))
+        seen = Precondition(keys.NETWORK, revision)
+        return Decided(Change(puts=puts, preconditions=(seen,), reason=f"network: {changed}"), {})
+
+
+def _read_given(request: Any) -> dict[str, Any]:
+    given = {name: getattr(request, name) for name in _TEXTS if request.HasField(name)}
+    if request.trusted_ranges or request.clear_trusted_ranges:
+        given["trusted_ranges"] = tuple(dict.fromkeys(request.trusted_ranges))
+    if request.proxy_labels or request.clear_proxy_labels:
+        given["proxy_labels"] = dict(request.proxy_labels)
+    return given
+
+
+def _try_roots(roots: str) -> list[Problem]:
+    try:
+        if roots:
+            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=roots)
+    except (ssl.SSLError, ValueError, TypeError):  # the last for text that is not ASCII
+        return [Problem("acme_roots", "must be certificates in PEM")]
+    return []
+
+
+def _describe(view: View) -> dict[str, Any]:
+    settings = network_of(view)
+    return {
+        "settings": codec.to_message(settings, objects_pb2.NetworkRecord),
+        "revision": revision_of(view, keys.NETWORK),
+        "proxy_nodes": [name for name, node in sorted(view.nodes.items()) if is_proxy_node(node, settings)],
+    }
