@@ -156,6 +156,7 @@ class AgentSettings:
     otlp_endpoint: str = ""
     trace_ratio: float = 1.0
     stop_tasks_on_exit: bool = False
+    service_network: str = "auto"
     docker: str = "auto"
     docker_host: str = DOCKER_HOST
     cgroup_parent: str = CGROUP_PARENT
@@ -246,6 +247,7 @@ _AGENT: dict[str, tuple[str, Callable[[str], Any]]] = {
     "TLS_ENABLED": ("tls", read_boolean),
     "IDENTITY_DIR": ("identity_dir", _read_path),
     "STOP_TASKS_ON_EXIT": ("stop_tasks_on_exit", read_boolean),
+    "SERVICE_NETWORK": ("service_network", choice_reader("auto", "false")),
     "DOCKER_ENABLED": ("docker", choice_reader("auto", "true", "false")),
     "DOCKER_HOST": ("docker_host", read_docker_host),
     "DISK_RESERVE_MB": ("disk_reserve_mb", integer_reader(0, 1 << 20)),

@@ -3714,6 +3714,7 @@ class NodeNetwork(_message.Message):
     HTTPS_PORT_FIELD_NUMBER: _builtins.int
     PORT_FAULTS_FIELD_NUMBER: _builtins.int
     FIREWALL_CURES_FIELD_NUMBER: _builtins.int
+    ADDRESSES_FIELD_NUMBER: _builtins.int
     kernel_fault: _builtins.str
     """Of service addresses, closed and published ports."""
     names_fault: _builtins.str
@@ -3729,6 +3730,10 @@ class NodeNetwork(_message.Message):
     def firewall_cures(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Commands that open what the host's firewall blocks."""
 
+    @_builtins.property
+    def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What it calls other nodes from, beside its advertised address."""
+
     def __init__(
         self,
         *,
@@ -3739,10 +3744,11 @@ class NodeNetwork(_message.Message):
         https_port: _builtins.int = ...,
         port_faults: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         firewall_cures: _abc.Iterable[_builtins.str] | None = ...,
+        addresses: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["firewall_cures", b"firewall_cures", "http_port", b"http_port", "https_port", b"https_port", "kernel_fault", b"kernel_fault", "names_fault", b"names_fault", "port_faults", b"port_faults", "proxy_fault", b"proxy_fault"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "firewall_cures", b"firewall_cures", "http_port", b"http_port", "https_port", b"https_port", "kernel_fault", b"kernel_fault", "names_fault", b"names_fault", "port_faults", b"port_faults", "proxy_fault", b"proxy_fault"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,39 @@
+"""Find the ports that programs of this host listen on."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from contextlib import suppress
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from pathlib import Path
+
+from cloudless.core.network.kernel.host import HostPort
+
+_WAITING = {"tcp": "0A", "udp": "07"}
+"""The state of a socket that takes calls from anybody."""
+
+
+def find_listeners() -> tuple[frozenset[HostPort], frozenset[HostPort]]:
+    """Return the ports that are in use for other hosts, and those in use on the loopback."""
+    found = [one for protocol in _WAITING for table in (protocol, f"{protocol}6") for one in _read(protocol, table)]
+    return (
+        frozenset(port for port, address in found if not address.is_loopback),
+        frozenset(port for port, address in found if address.is_loopback),
+    )
+
+
+def _read(protocol: str, table: str) -> Iterator[tuple[HostPort, IPv4Address | IPv6Address]]:
+    with suppress(FileNotFoundError), Path("/proc/thread-self/net", table).open(encoding="ascii") as lines:
+        next(lines)
+        for _, local, _, state, *_ in map(str.split, lines):
+            if state == _WAITING[protocol]:
+                address, _, number = local.partition(":")
+                yield HostPort(protocol, int(number, 16)), _read_address(address)
+            elif protocol == "tcp":
+                return  # listeners come first, and connections may be many
+
+
+def _read_address(text: str) -> IPv4Address | IPv6Address:
+    address = ip_address(b"".join(struct.pack("=I", int(text[at : at + 8], 16)) for at in range(0, len(text), 8)))
+    return (address.ipv4_mapped or address) if isinstance(address, IPv6Address) else address

@@ -1,0 +1,218 @@
+"""Keep this node's kernel in step with the service map, its own tasks and its host.
+
+A task's ports are closed before it starts, or it does not start. Once a second, without starting a program, the node
+is checked for signs of change: any nftables transaction, a route, a task's end. What leaves no sign (a new listener,
+legacy iptables) is found by the next survey. A node whose cluster has no port yet is left untouched.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TypeVar
+
+from loguru import logger
+
+from cloudless.adapters.nftables import links
+from cloudless.adapters.nftables.footprint import has_footprint, read_footprint, remove_rules
+from cloudless.agent.config import AgentLimits, read_boot_id
+from cloudless.agent.network.kernel.inquiries import Inquiries
+from cloudless.agent.network.kernel.mode import advertised_host
+from cloudless.agent.network.kernel.writer import RuleWriter
+from cloudless.core.model import ExecutorKind, Instance, NodeNetwork, TaskDesired
+from cloudless.core.network.kernel.faults import find_port_faults, list_faults, list_openings
+from cloudless.core.network.kernel.firewall import Opening, list_cures
+from cloudless.core.network.kernel.host import list_host_names, read_network
+from cloudless.core.network.kernel.own_tasks import LIVING, TaskPort, attempt_key, list_closed, list_task_ports
+from cloudless.core.network.service_map import ProxySecrets, ServiceMap
+from cloudless.core.tasks.local_task import LocalTask
+from cloudless.errors import ExecutorAway
+from cloudless.ports import StartRequest
+from cloudless.settings import AgentSettings
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Periods:
+    """How often signs of change are checked, the host is surveyed, and others are asked; and what is waited for.
+
+    `answer_s`: for a removed task to answer a connection. `lookup_s`: for the address of a node that is new.
+    """
+
+    check_s: float = 1.0
+    survey_s: float = 15.0
+    firewalld_s: float = 120.0
+    answer_s: float = 0.3
+    lookup_s: float = 0.5
+
+
+class KernelRules:
+    """The kernel's part of the service network, and a start hook. Others change `tasks` meanwhile."""
+
+    def __init__(
+        self,
+        settings: AgentSettings,
+        agent_id: str,
+        tasks: Mapping[str, LocalTask],
+        on_changed: Callable[[], None],
+        periods: Periods | None = None,
+    ) -> None:
+        self._settings = settings
+        self._tasks = tasks
+        self._on_changed = on_changed
+        self._periods = periods or Periods()
+        self._footprint = read_footprint(settings.data_dir, read_boot_id())
+        self._has_rules = has_footprint(settings.data_dir)
+        self._inquiries = Inquiries(settings.docker_host, agent_id, self._footprint)
+        self._writer = RuleWriter(settings, self._footprint.forwarding)
+        # One thread keeps the writer's calls in order, also when whoever waited for one was cancelled.
+        self._thread = ThreadPoolExecutor(1, "kernel-rules")
+        self._services: ServiceMap | None = None
+        self._stale = asyncio.Event()
+        self._fault = ""
+        self._told = NodeNetwork()
+        self._firewall = self._inquiries.firewalld
+        self._openings: list[Opening] = []
+
+    async def apply(self, services: ServiceMap, secrets: ProxySecrets) -> None:
+        if read_network(services.service_range) is None:
+            return
+        self._services = services
+        if lookups := self._inquiries.look_up(list_host_names(services), again=False):
+            await asyncio.wait(lookups, timeout=self._periods.lookup_s)
+        await self._write()
+
+    async def send_names_to(self, port: int) -> None:
+        """Have what local tasks send to the name server's address arrive at a local port (0: nowhere)."""
+        if port != self._footprint.names_port:
+            self._footprint.names_port = port
+            await self._write()
+
+    async def before_start(self, desired: TaskDesired, request: StartRequest) -> StartRequest:
+        """Close the attempt's ports. Raises ExecutorAway if they would stand open."""
+        if request.ports:
+            living = {attempt_key(task.id, task.attempt) for task in self._tasks.values() if task.state in LIVING}
+            chosen = {key: ports for key, ports in self._footprint.chosen.items() if key in living}
+            self._footprint.chosen = chosen | {attempt_key(desired.id, request.attempt): request.ports}
+        in_container = desired.spec.executor is ExecutorKind.DOCKER
+        if self._services is None or not (request.ports or in_container):
+            return request
+        if in_container:
+            await self._inquiries.ask_docker()
+        await self._write()
+        closed = {one.port for one in list_closed(self._services, self._list_own()) if one.task_id == desired.id}
+        if self._fault and not closed <= {one.port for one in self._writer.own}:
+            raise ExecutorAway(f"its ports cannot be closed: {self._fault}")
+        return request
+
+    async def after_start(self, desired: TaskDesired, instance: Instance) -> None:
+        if self._services is not None and desired.spec.executor is ExecutorKind.DOCKER and desired.spec.ports:
+            await self._inquiries.ask_docker()
+            await self._write()
+
+    async def run(self) -> None:
+        try:
+            async with asyncio.TaskGroup() as group:
+                for loop in (self._repair, self._survey, self._move_connections, self._follow_firewalld):
+                    group.create_task(loop())
+        finally:
+            self._inquiries.close()
+            self._thread.submit(self._writer.table.close)
+
+    def describe(self, told: NodeNetwork) -> NodeNetwork:
+        """`told` has the proxy's ports already, which a firewall has to let in too."""
+        agent_port = int(self._settings.listen_address.rpartition(":")[2])
+        served = [Opening("tcp", port, port) for port in (agent_port, told.http_port, told.https_port) if port]
+        return replace(
+            told,
+            kernel_fault=self._told.kernel_fault,
+            port_faults=self._told.port_faults,
+            addresses=self._told.addresses,
+            firewall_cures=list_cures(self._firewall, served + self._openings),
+        )
+
+    async def take_down(self) -> None:
+        self._services = None
+        try:
+            if self._has_rules:
+                await self._call(partial(remove_rules, self._settings.data_dir, self._footprint.boot_id))
+        except OSError as error:
+            logger.warning("the kernel's rules cannot be removed: {}", error)
+        await self._call(self._writer.table.close)
+
+    async def _repair(self) -> None:
+        seen = None
+        while True:
+            await asyncio.sleep(self._periods.check_s)
+            with suppress(OSError):  # the next survey tells
+                signs = await self._call(self._read_signs) if self._has_rules else None
+                if (now := (signs, self._list_own(), replace(self._footprint))) != seen:
+                    seen = now
+                    await self._write(look=True)
+
+    async def _survey(self) -> None:
+        while True:
+            if self._services is not None:
+                self._inquiries.look_up(list_host_names(self._services), again=True)
+            if any(task.desired.spec.executor is ExecutorKind.DOCKER for task in self._tasks.values()):
+                await self._inquiries.ask_docker()
+            await self._write(look=True)
+            await asyncio.sleep(self._periods.survey_s)
+
+    async def _move_connections(self) -> None:
+        while await self._stale.wait():
+            self._stale.clear()
+            with suppress(OSError):  # tried again after the next write
+                while self._writer.has_stale_connections:
+                    await self._call(self._writer.move_connections)
+                    await asyncio.sleep(self._periods.answer_s)
+
+    async def _follow_firewalld(self) -> None:
+        while True:
+            await self._inquiries.ask_firewalld()
+            await asyncio.sleep(self._periods.firewalld_s)
+
+    async def _write(self, *, look: bool = False) -> None:
+        services, own = self._services, self._list_own()
+        if services is None:
+            return
+        self._has_rules |= bool(own or self._footprint.names_port or any(one.ports for one in services.services))
+        if not self._has_rules:
+            return
+        try:
+            await self._call(partial(self._writer.write, services, own, replace(self._footprint), look=look))
+            self._fault = ""
+        except OSError as error:
+            self._fault = f"the kernel's rules cannot be brought up to date ({error}); the agent keeps trying"
+        self._stale.set()
+        self._tell(services, own)
+
+    def _tell(self, services: ServiceMap, own: list[TaskPort]) -> None:
+        host, limits = self._writer.host, AgentLimits()
+        told = NodeNetwork(
+            kernel_fault=self._fault or "; ".join(list_faults(services, host)),
+            port_faults=find_port_faults(services, host, own),
+            addresses=tuple(sorted(set(host.sources.values()) - {advertised_host(self._settings)})),
+        )
+        firewall = host.firewall or self._inquiries.firewalld
+        chosen = range(limits.port_lowest, limits.port_highest + 1)
+        openings = list(list_openings(services, host, own, chosen)) if firewall else []
+        if told.kernel_fault and told.kernel_fault != self._told.kernel_fault:
+            logger.warning("{}", told.kernel_fault)
+        if (told, firewall, openings) != (self._told, self._firewall, self._openings):
+            self._told, self._firewall, self._openings = told, firewall, openings
+            self._on_changed()
+
+    def _list_own(self) -> list[TaskPort]:
+        return list_task_ports(self._tasks.values(), self._footprint.chosen, self._footprint.containers)
+
+    def _read_signs(self) -> object:
+        return self._writer.table.read_generation(), links.read_signature()
+
+    async def _call(self, work: Callable[[], T]) -> T:
+        return await asyncio.get_running_loop().run_in_executor(self._thread, work)

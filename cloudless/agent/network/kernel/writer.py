@@ -1,0 +1,112 @@
+"""Bring the kernel to what is wanted: the table first, then what would be unsafe without it.
+
+Everything here blocks and raises OSError, and calls must not overlap.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from cloudless.adapters.nftables import iptables, links
+from cloudless.adapters.nftables.conntrack import forget_flows, list_movable_flows
+from cloudless.adapters.nftables.footprint import Footprint, write_footprint
+from cloudless.adapters.nftables.nft import KernelTable
+from cloudless.agent.network.kernel.mode import advertised_host
+from cloudless.agent.network.kernel.survey import Survey, observe_host
+from cloudless.core.network.kernel.flows import Flow, find_outdated_protocols, find_stale
+from cloudless.core.network.kernel.forwards import Forward, Target, list_published, plan_forwards
+from cloudless.core.network.kernel.host import Host, find_overlaps, read_network
+from cloudless.core.network.kernel.own_tasks import TaskPort
+from cloudless.core.network.kernel.ruleset import build_table
+from cloudless.core.network.service_map import ServiceMap
+from cloudless.settings import AgentSettings
+
+
+class RuleWriter:
+    """`own` are the ports of the node's tasks that the table in the kernel was made of."""
+
+    def __init__(self, settings: AgentSettings, forwarding: tuple[str, ...]) -> None:
+        self.table = KernelTable()
+        self.own: Sequence[TaskPort] = ()
+        self._settings = settings
+        self._forwarding = forwarding
+        self._survey = Survey(host=Host(node_id=settings.node_id), own_routes={})
+        self._surveyed_for: object = None
+        self._written: object = None
+        self._noted: Footprint | None = None
+        self._forwards: Sequence[Forward] = ()
+        self._names = Target("", 0)
+        self._outdated: set[str] = set()
+        self._unanswered: set[Flow] = set()
+
+    @property
+    def host(self) -> Host:
+        return self._survey.host
+
+    @property
+    def has_stale_connections(self) -> bool:
+        return "tcp" in self._outdated
+
+    def write(self, services: ServiceMap, own: Sequence[TaskPort], footprint: Footprint, *, look: bool) -> None:
+        """Put the rules in place. The host is looked at anew with `look`, or if more than endpoints have changed."""
+        footprint = replace(footprint, forwarding=self._forwarding)
+        grounds = (replace(services, revision=0, services=()), list(list_published(services)), footprint)
+        if look := look or grounds != self._surveyed_for:
+            self._surveyed_for = None
+            self._survey = observe_host(self._survey, advertised_host(self._settings), services, footprint)
+            self._forwarding = footprint.forwarding = tuple(link.name for link in self.host.forwarding)
+        self._put_table(services, own)
+        if look:
+            self._prepare_host(services)
+            self._note(footprint)
+            links.set_forwarding(self._forwarding, on=True)
+            self._surveyed_for = grounds
+        if "udp" in self._outdated:
+            forget_flows(self._find_stale("udp"))
+            self._outdated.discard("udp")
+
+    def move_connections(self) -> None:
+        """Forget connections that a removed task has not answered since the last call.
+
+        One that is seen for the first time may be about to be answered by a task that drains, and would be cut.
+        """
+        stale = set(self._find_stale("tcp"))
+        forget_flows(stale & self._unanswered)
+        self._unanswered = stale - self._unanswered
+        if not self._unanswered:
+            self._outdated.discard("tcp")
+
+    def _put_table(self, services: ServiceMap, own: Sequence[TaskPort]) -> None:
+        if self._written == (services, own, self.host) and self.table.is_intact():
+            return
+        forwards = plan_forwards(services, self.host, own)
+        names = Target(services.name_server, self.host.names_port)
+        if self.table.put(build_table(services, self.host, own, forwards)) or names != self._names:
+            self._outdated |= {"tcp", "udp"}
+        self._outdated |= find_outdated_protocols(self._forwards, forwards)
+        self._written = (services, own, self.host)
+        self._forwards, self._names, self.own = forwards, names, own
+
+    def _prepare_host(self, services: ServiceMap) -> None:
+        survey, host = self._survey, self.host
+        network = str(read_network(services.service_range))
+        is_routed = host.address and network not in find_overlaps(services, host)
+        links.put_routes(survey.own_routes, {network: host.address} if is_routed else {})
+        bridges = {bridge.name for bridge in host.bridges if host.filters_bridges}
+        for link in survey.links:
+            if link.bridge in bridges and not link.hairpin:
+                links.allow_hairpin(link.name)
+        iptables.add_passes(survey.iptables)
+
+    def _note(self, footprint: Footprint) -> None:
+        """A full disk stops only new forwarding: the next agent would take that for the owner's, and not guard it."""
+        if footprint != self._noted:
+            may_fail = all(map(links.is_forwarding, footprint.forwarding))
+            with suppress(OSError) if may_fail else suppress():
+                write_footprint(self._settings.data_dir, footprint)
+                self._noted = footprint
+
+    def _find_stale(self, protocol: str) -> list[Flow]:
+        return find_stale(list_movable_flows(protocol), self._forwards, self._survey.addresses, self._names)

@@ -1,0 +1,91 @@
+"""Judge what a host's firewall, ufw or firewalld, keeps out over IPv4, and name the commands that let it in."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from ipaddress import IPv4Network
+
+UFW = "ufw"
+FIREWALLD = "firewalld"
+ANYWHERE = IPv4Network("0.0.0.0/0")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FirewallRule:
+    """A rule for what comes in. `protocol` and `link` "" stand for any."""
+
+    allows: bool = True
+    protocol: str = ""
+    ports: range = range(65536)
+    source: IPv4Network = ANYWHERE
+    destination: IPv4Network = ANYWHERE
+    link: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Firewall:
+    """An active firewall: the first of `rules` that matches decides, and what none matches is kept out."""
+
+    name: str
+    rules: tuple[FirewallRule, ...] = ()
+    zone: str = ""
+
+    def rules_for(self, protocol: str, number: int) -> list[FirewallRule]:
+        return [rule for rule in self.rules if rule.protocol in ("", protocol) and number in rule.ports]
+
+
+@dataclass(frozen=True, slots=True)
+class Opening:
+    """Ports that `source` has to reach. None: whoever the host's owner wants, as long as that is anybody."""
+
+    protocol: str
+    lowest: int
+    highest: int
+    source: IPv4Network | None = None
+
+
+def list_cures(firewall: Firewall | None, needed: Iterable[Opening]) -> tuple[str, ...]:
+    """Return the commands, for root, after which `firewall` lets in all that is needed."""
+    if firewall is None:
+        return ()
+    write = _write_for_ufw if firewall.name == UFW else _write_for_firewalld
+    cures = tuple(dict.fromkeys(write(firewall, one) for one in needed if not _is_open(firewall, one)))
+    return (*cures, "firewall-cmd --reload") if cures and firewall.name == FIREWALLD else cures
+
+
+def _is_open(firewall: Firewall, opening: Opening) -> bool:
+    rules = (_find_deciding(firewall, opening, number) for number in (opening.lowest, opening.highest))
+    return all(rule is not None and rule.allows for rule in rules)
+
+
+def _find_deciding(firewall: Firewall, opening: Opening, number: int) -> FirewallRule | None:
+    """Which link and address a client comes by is not known: the owner is taken to have named the right ones."""
+    for rule in firewall.rules_for(opening.protocol, number):
+        covers = (opening.source or ANYWHERE).subnet_of(rule.source)
+        if (covers or opening.source is None) if rule.allows else (covers and not rule.link):
+            return rule
+    return None
+
+
+def _write_for_ufw(firewall: Firewall, opening: Opening) -> str:
+    ports = _write_ports(opening, ":")
+    denying = _find_deciding(firewall, opening, opening.lowest)
+    # ufw puts a rule in the place of one that differs only in its action; a wider one has to be overtaken.
+    is_wider = denying and (opening.source or not denying.protocol or len(denying.ports) > 1)
+    verb = "ufw prepend allow" if is_wider else "ufw allow"
+    if opening.source is None:
+        return f"{verb} {ports}/{opening.protocol}"
+    return f"{verb} proto {opening.protocol} from {str(opening.source).removesuffix('/32')} to any port {ports}"
+
+
+def _write_for_firewalld(firewall: Firewall, opening: Opening) -> str:
+    command, ports = f"firewall-cmd --permanent --zone={firewall.zone}", _write_ports(opening, "-")
+    if opening.source is None:
+        return f"{command} --add-port={ports}/{opening.protocol}"
+    rule = f"rule family=ipv4 source address={opening.source} port port={ports} protocol={opening.protocol} accept"
+    return f"{command} --add-rich-rule='{rule}'"
+
+
+def _write_ports(opening: Opening, between: str) -> str:
+    return str(opening.lowest) if opening.lowest == opening.highest else f"{opening.lowest}{between}{opening.highest}"

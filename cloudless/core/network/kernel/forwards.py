@@ -1,0 +1,115 @@
+"""Decide where this node sends new connections to service addresses and published ports.
+
+A service address spreads them evenly over the tasks of this zone, else of this region, else over all. A task on this
+very node counts as no nearer than its zone: it would else take all the load of a client, whatever the replicas.
+A published port does prefer this node's tasks, since only they see the client's address.
+Tasks of a silent node are used only when there are no others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import NamedTuple
+
+from cloudless.core.network.kernel.host import Host, HostPort, find_ipv4
+from cloudless.core.network.kernel.own_tasks import TaskPort
+from cloudless.core.network.service_map import MappedNode, MappedPort, MappedService, MappedTask, ServiceMap
+
+PORTS = range(1, 65536)
+
+
+class Target(NamedTuple):
+    address: str
+    port: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Forward:
+    """New connections to `port` of `address` ("": of this node) go to `targets`. Flows may stay with all of `usable`."""
+
+    address: str
+    port: HostPort
+    targets: tuple[Target, ...]
+    usable: frozenset[Target]
+
+
+class _Distance(IntEnum):
+    NODE = 0
+    ZONE = 1
+    REGION = 2
+    FAR = 3
+    DOUBTFUL = 4
+
+
+def plan_forwards(services: ServiceMap, host: Host, own: Sequence[TaskPort]) -> list[Forward]:
+    """Return one forward for each port of a service address, and for each published port that is free here."""
+    places = _Places(services, host, own)
+    found: dict[tuple[str, HostPort], Forward] = {}
+    for service in services.services:
+        for port in service.ports:
+            targets = places.find_targets(service, port)
+            for address, front in _list_fronts(service, port, host):
+                found.setdefault((address, front), _build_forward(address, front, targets))
+    return list(found.values())
+
+
+def list_published(services: ServiceMap) -> dict[HostPort, MappedService]:
+    return {
+        HostPort(port.protocol.value, port.published): service
+        for service in services.services
+        for port in service.ports
+        if port.published in PORTS
+    }
+
+
+def _list_fronts(service: MappedService, port: MappedPort, host: Host) -> Iterator[tuple[str, HostPort]]:
+    if address := find_ipv4(service.address, host):
+        yield from ((address, HostPort(port.protocol.value, number)) for number in port.numbers if number in PORTS)
+    published = HostPort(port.protocol.value, port.published)
+    if port.published in PORTS and published not in host.listening:
+        yield "", published
+
+
+def _build_forward(address: str, port: HostPort, targets: dict[Target, _Distance]) -> Forward:
+    near = max(min(targets.values(), default=_Distance.NODE), _Distance.ZONE if address else _Distance.NODE)
+    usable = max(near, _Distance.FAR)
+    return Forward(
+        address=address,
+        port=port,
+        targets=tuple(sorted(target for target, distance in targets.items() if distance <= near)),
+        usable=frozenset(target for target, distance in targets.items() if distance <= usable),
+    )
+
+
+class _Places:
+    """Where tasks are reached from this node, and how far away they are."""
+
+    def __init__(self, services: ServiceMap, host: Host, own: Sequence[TaskPort]) -> None:
+        here = next((node for node in services.nodes if node.id == host.node_id), MappedNode(id="", host=""))
+        hosts = {task.host for service in services.services for task in service.tasks}
+        self._host = host
+        self._own = {(port.task_id, port.name): port for port in own}
+        self._distances = {node.id: _measure(here, node) for node in services.nodes}
+        self._addresses = {text: find_ipv4(text, host) for text in sorted(hosts)}
+
+    def find_targets(self, service: MappedService, port: MappedPort) -> dict[Target, _Distance]:
+        located = (self._locate(task, port.name) for task in service.tasks)
+        return {target: distance for target, distance in located if target.address and target.port in PORTS}
+
+    def _locate(self, task: MappedTask, name: str) -> tuple[Target, _Distance]:
+        number = task.ports.get(name, 0)
+        if task.node_id != self._host.node_id:
+            distance = _Distance.DOUBTFUL if task.doubtful else self._distances.get(task.node_id, _Distance.FAR)
+            return Target(self._addresses[task.host], number), distance
+        # A connection's destination is changed only once, so Docker's rule for the host port would not follow ours.
+        own = self._own.get((task.id, name))
+        inside = [Target(address, own.inside) for address in own.container if ":" not in address] if own else []
+        return inside[0] if inside else Target(self._host.address, number), _Distance.NODE
+
+
+def _measure(here: MappedNode, there: MappedNode) -> _Distance:
+    if here.region != there.region:
+        return _Distance.FAR
+    return _Distance.ZONE if here.zone == there.zone else _Distance.REGION
