@@ -21,7 +21,7 @@ good part of the file is free, and is not repeated before a rest: pages become f
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 
 from cloudless.core.diagnosis.amounts import size
@@ -112,6 +112,7 @@ def plan_maintenance(
     if nospace:
         members = _without_silent(members)
     pressed = nospace or since.ordered or any(_in_use(member) >= COMPACT_AT for member in members)
+    members = _with_true_use(members, since)
     due = [member for member in members if _pays(member, since.ordered, nospace)]
     if not pressed and not due:
         return MaintenanceDecision(MaintenanceStep.REST)
@@ -137,6 +138,21 @@ def _without_silent(members: Sequence[MemberSpace]) -> Sequence[MemberSpace]:
     """
     answering = [member for member in members if not member.silent]
     return answering if len(answering) > len(members) // 2 else members
+
+
+def _with_true_use(members: Sequence[MemberSpace], since: Since) -> Sequence[MemberSpace]:
+    """Return the members; one that seems full, with no more in use than the others need for the same data.
+
+    etcd counts what a compaction has freed only at a later write, and a full store gets none. The count is right at the
+    member that was asked to compact, and at one that was defragmented since.
+    """
+    counts = [member.in_use_bytes for member in members if not member.unhealthy and not member.learner]
+    return [
+        replace(member, in_use_bytes=min([member.in_use_bytes, *counts]))
+        if _in_use(member) >= URGENT_AT and member.rested_s >= since.compacted_s
+        else member
+        for member in members
+    ]
 
 
 def _may_compact(since: Since, nospace: bool) -> bool:
