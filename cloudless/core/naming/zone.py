@@ -35,7 +35,7 @@ LABELS_MAX = 40
 """Names of more labels do not exist: bounds how many ways there are to read one."""
 SERVICES, SERVERS = "svc", "dns"
 _PROTOCOLS = ("_tcp", "_udp")
-_PRIORITY_STEP = 10
+PRIORITY_STEP = 10
 
 
 class RecordType(Enum):
@@ -189,14 +189,17 @@ def _find_workload(view: View, labels: tuple[str, ...]) -> tuple[str, str] | Non
 
 def _service(zone: Zone, endpoint: Endpoint) -> DnsRecord:
     target = endpoint.host if not _is_address(endpoint.host) else _task_name(zone, endpoint)
-    priority = _PRIORITY_STEP * (int(endpoint.distance) + (endpoint.doubtful * len(Distance)))
+    priority = PRIORITY_STEP * (int(endpoint.distance) + (endpoint.doubtful * len(Distance)))
     return DnsRecord("", RecordType.SRV, ServiceAddress(priority, 1, endpoint.port, target))
 
 
 def _task_name(zone: Zone, endpoint: Endpoint) -> str:
-    task_id = endpoint.task_id
-    named = task_id.removeprefix(f"{endpoint.workload}-") if _is_too_long(task_id) else task_id
-    return zone.under(named, endpoint.workload, endpoint.namespace, SERVICES)
+    return zone.under(task_label(endpoint.workload, endpoint.task_id), endpoint.workload, endpoint.namespace, SERVICES)
+
+
+def task_label(workload: str, task_id: str) -> str:
+    """Return what a task is called below its workload's name: its id, or the end of one that is too long for DNS."""
+    return task_id.removeprefix(f"{workload}-") if _is_too_long(task_id) else task_id
 
 
 def _whole_id(workload: str, named: str) -> str:

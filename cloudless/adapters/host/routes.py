@@ -1,0 +1,19 @@
+"""This host's IPv4 routes."""
+
+from __future__ import annotations
+
+import sys
+
+
+def read_routes() -> list[tuple[str, int, int]]:
+    """Return interface, network and mask of each route in the main table; none if it cannot be read."""
+    try:
+        with open("/proc/net/route", encoding="utf-8", errors="replace") as file:
+            rows = [line.split() for line in file][1:]
+    except OSError:
+        return []
+    return [(row[0], _to_number(row[1]), _to_number(row[7])) for row in rows]
+
+
+def _to_number(text: str) -> int:
+    return int.from_bytes(bytes.fromhex(text), sys.byteorder)

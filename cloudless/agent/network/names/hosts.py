@@ -1,0 +1,50 @@
+"""The addresses of nodes that advertise a host name, which perhaps only this host's /etc/hosts knows."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import time
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+from cloudless.core.discovery.addresses import is_ip
+from cloudless.core.network.service_map import ServiceMap
+
+LOOKUPS_MAX = 2
+FIRST_WAIT_S = 0.3
+KEPT_S = 15.0
+
+
+class HostAddresses:
+    """Looks names up in the background. The last address counts while there is no answer."""
+
+    def __init__(self) -> None:
+        self._addresses: dict[str, str] = {}
+        self._lookups: dict[str, tuple[float, asyncio.Future[None]]] = {}
+        self._threads = ThreadPoolExecutor(LOOKUPS_MAX, thread_name_prefix="node-names")
+
+    async def find(self, services: ServiceMap) -> Mapping[str, str]:
+        """Return the addresses that are known, by host name. Only a new name is waited for, and briefly."""
+        hosts = {node.host for node in services.nodes if node.host and not is_ip(node.host.strip("[]"))}
+        for host, (begun_s, lookup) in list(self._lookups.items()):
+            if host not in hosts:
+                del self._lookups[host]
+                self._addresses.pop(host, None)
+            elif lookup.done() and time.monotonic() - begun_s > KEPT_S:
+                self._begin(host)
+        if new := [self._begin(host) for host in hosts - self._lookups.keys()]:
+            await asyncio.wait(new, timeout=FIRST_WAIT_S)
+        return dict(self._addresses)
+
+    def _begin(self, host: str) -> asyncio.Future[None]:
+        lookup = asyncio.get_running_loop().run_in_executor(self._threads, self._look_up, host)
+        self._lookups[host] = time.monotonic(), lookup
+        return lookup
+
+    def _look_up(self, host: str) -> None:
+        with suppress(OSError, ValueError):
+            found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+            *_, address = min(found, key=lambda one: one[0] != socket.AF_INET)
+            self._addresses[host] = str(address[0])

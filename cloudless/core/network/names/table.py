@@ -1,0 +1,163 @@
+"""All that a node's name server answers by itself, from the service map.
+
+::
+
+    <workload or alias>.<namespace>.<domain>    A         its service address; without one, the hosts of its tasks
+    ….svc.<domain>                                        as coordinators answer it (`core.naming.zone`)
+    `upstream_name`                             SRV       for the proxy: the usable tasks of a port, not to be cached
+    `address_name`                              A, AAAA   what those point to
+    ….in-addr.arpa                              PTR       the name of a service address
+
+Names are in lower case, without the last dot. One without records exists all the same (NODATA).
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from ipaddress import ip_address
+
+from cloudless.core.naming import Distance
+from cloudless.core.naming.zone import ADDRESSES_MAX, PRIORITY_STEP, SERVICES, SERVICES_MAX, task_label
+from cloudless.core.network.names.bridges import bridge_name
+from cloudless.core.network.names.domains import full_name, namespace_domain
+from cloudless.core.network.names.upstreams import address_name, upstream_name
+from cloudless.core.network.service_map import MappedNode, MappedService, MappedTask, ServiceMap
+
+TTL_S = 5
+UPSTREAMS_MAX = 500
+"""So many fit the largest message."""
+
+Records = tuple[str, ...]
+"""Each as in a zone file: `5 A 10.0.0.1`."""
+_Entries = Iterator[tuple[str, Records]]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NameTable:
+    """`address`: where tasks ask. `searches`: by bridge, the domain in which its containers' names are tried first."""
+
+    domain: str = ""
+    address: str = ""
+    names: Mapping[str, Records] = field(default_factory=dict)
+    searches: Mapping[str, str] = field(default_factory=dict)
+
+
+def build_table(services: ServiceMap, node_id: str, resolved: Mapping[str, str]) -> NameTable:
+    """Return the table of a node. `resolved` has the addresses of those hosts that are names, as far as known."""
+    node, domain = _Viewpoint(services, node_id, resolved), services.domain
+    names: dict[str, Records] = {domain: (), f"{SERVICES}.{domain}": ()}
+    lesser: dict[str, Records] = {
+        address_name(domain, address): (_address_record(address),) for address in node.addresses.values()
+    }
+    # Of two ways to read a name below `svc`, that with the shorter namespace comes last, and wins.
+    for service in sorted(services.services, key=lambda one: -one.namespace.count(".")):
+        tasks = node.rank(service.tasks)
+        names.update(_workload_names(node, service, tasks))
+        names.update(_port_names(node, service, tasks))
+        lesser.update(_lesser_names(node, service, names[full_name(domain, service.namespace, service.name)]))
+    namespaces = sorted({service.namespace for service in services.services})
+    return NameTable(
+        domain=domain,
+        address=services.name_server,
+        names=_with_parents({**lesser, **names}, f".{SERVICES}.{domain}"),
+        searches={bridge_name(namespace): namespace_domain(domain, namespace) for namespace in namespaces},
+    )
+
+
+class _Viewpoint:
+    """The cluster's hosts as one node sees them."""
+
+    def __init__(self, services: ServiceMap, node_id: str, resolved: Mapping[str, str]) -> None:
+        self.domain = services.domain
+        self._node_id = node_id
+        here = next((node for node in services.nodes if node.id == node_id), None)
+        self._distances = {node.id: _distance(here, node) for node in services.nodes}
+        hosts = {task.host for service in services.services for task in service.tasks}
+        hosts.update(node.host for node in services.nodes)
+        self.addresses = {host: found for host in sorted(hosts) if (found := _as_address(resolved.get(host, host)))}
+
+    def priority(self, task: MappedTask) -> int:
+        return PRIORITY_STEP * (self._distances.get(task.node_id, Distance.REST) + task.doubtful * len(Distance))
+
+    def rank(self, tasks: Sequence[MappedTask]) -> list[MappedTask]:
+        """Return the usable tasks, near ones first, and equally near ones in an order of this node's own."""
+        usable = [task for task in tasks if not task.doubtful] or tasks
+        return sorted(usable, key=lambda task: (self.priority(task), zlib.crc32(f"{task.id}{self._node_id}".encode())))
+
+    def host_records(self, tasks: Sequence[MappedTask]) -> Records:
+        addresses = dict.fromkeys(self.addresses[task.host] for task in tasks if task.host in self.addresses)
+        if tasks and not addresses:
+            return (f"{TTL_S} CNAME {tasks[0].host}",)
+        return tuple(map(_address_record, addresses))[:ADDRESSES_MAX]
+
+    def srv_record(self, task: MappedTask, port_name: str, target: str, ttl_s: int) -> str:
+        target = target if task.host in self.addresses else task.host
+        return f"{ttl_s} SRV {self.priority(task)} 1 {task.ports[port_name]} {target}"
+
+
+def _workload_names(node: _Viewpoint, service: MappedService, tasks: Sequence[MappedTask]) -> _Entries:
+    name, hosts = full_name(node.domain, service.namespace, service.name), node.host_records(tasks)
+    yield _svc_name(node, service), hosts
+    yield namespace_domain(node.domain, service.namespace), ()
+    yield name, (_address_record(service.address),) if service.address else hosts
+    if service.address:
+        yield ip_address(service.address).reverse_pointer, (f"{TTL_S} PTR {name}",)
+
+
+def _port_names(node: _Viewpoint, service: MappedService, tasks: Sequence[MappedTask]) -> _Entries:
+    for port in service.ports:
+        serving = [task for task in tasks if task.ports.get(port.name)]
+        by_task = (node.srv_record(task, port.name, _task_name(node, service, task), TTL_S) for task in serving)
+        yield f"_{port.name}._{port.protocol.value}.{_svc_name(node, service)}", tuple(by_task)[:SERVICES_MAX]
+        by_address = (
+            node.srv_record(task, port.name, address_name(node.domain, node.addresses.get(task.host, "")), 0)
+            for task in serving[:UPSTREAMS_MAX]
+        )
+        yield upstream_name(node.domain, service.namespace, service.name, port.name), tuple(by_address)
+
+
+def _lesser_names(node: _Viewpoint, service: MappedService, own: Records) -> _Entries:
+    """Give the names that yield to a workload which is called the same."""
+    for alias in service.aliases:
+        yield full_name(node.domain, service.namespace, alias), own
+    for task in service.tasks:
+        yield _task_name(node, service, task), node.host_records([task])
+
+
+def _with_parents(names: dict[str, Records], suffix: str) -> dict[str, Records]:
+    """Add the names between those below `suffix`. Not within a namespace's domain: NODATA would end musl's search."""
+    for name in list(names):
+        parent = name.partition(".")[2]
+        while parent not in names and parent.endswith(suffix):
+            names[parent] = ()
+            parent = parent.partition(".")[2]
+    return names
+
+
+def _svc_name(node: _Viewpoint, service: MappedService) -> str:
+    return f"{service.name}.{service.namespace}.{SERVICES}.{node.domain}"
+
+
+def _task_name(node: _Viewpoint, service: MappedService, task: MappedTask) -> str:
+    return f"{task_label(service.name, task.id)}.{_svc_name(node, service)}"
+
+
+def _address_record(address: str) -> str:
+    return f"{TTL_S} {'AAAA' if ':' in address else 'A'} {address}"
+
+
+def _as_address(host: str) -> str:
+    try:
+        return str(ip_address(host.strip("[]")))
+    except ValueError:
+        return ""
+
+
+def _distance(here: MappedNode | None, there: MappedNode) -> Distance:
+    if here is None or here.region != there.region:
+        return Distance.REST
+    if here.id == there.id:
+        return Distance.NODE
+    return Distance.ZONE if here.zone and here.zone == there.zone else Distance.REGION
