@@ -62,6 +62,9 @@ class DockerDaemon:
     Its storage driver is the first that works here: overlay2, or at last vfs, which copies every layer.
     """
 
+    network_flags: tuple[str, ...] = ("--iptables=false", "--ip-masq=false", "--ip-forward=false")
+    """Others are only for an engine in a network namespace of its own."""
+
     def __init__(self, root: Path) -> None:
         self.root = root
         self.host = f"unix://{root}/docker.sock"
@@ -82,7 +85,7 @@ class DockerDaemon:
                 [
                     "dockerd", f"--data-root={self.root}/data", f"--exec-root={self.root}/exec",
                     f"--pidfile={self.root}/docker.pid", f"--host={self.host}", f"--bridge={self.bridge}",
-                    f"--fixed-cidr={self._network}", "--iptables=false", "--ip-masq=false", "--ip-forward=false",
+                    f"--fixed-cidr={self._network}", *self.network_flags,
                     f"--cgroup-parent=/cloudless-{self.bridge}", "--shutdown-timeout=2",
                 ],
                 stdout=log, stderr=log, cwd=self.root, start_new_session=True,

@@ -6,7 +6,6 @@ Everything here blocks and raises OSError, and calls must not overlap.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
 
 from cloudless.adapters.nftables import iptables, links
@@ -102,11 +101,13 @@ class RuleWriter:
 
     def _note(self, footprint: Footprint) -> None:
         """A full disk stops only new forwarding: the next agent would take that for the owner's, and not guard it."""
-        if footprint != self._noted:
-            may_fail = all(map(links.is_forwarding, footprint.forwarding))
-            with suppress(OSError) if may_fail else suppress():
+        try:
+            if footprint != self._noted:
                 write_footprint(self._settings.data_dir, footprint)
                 self._noted = footprint
+        except OSError:
+            if not all(map(links.is_forwarding, footprint.forwarding)):
+                raise
 
     def _find_stale(self, protocol: str) -> list[Flow]:
         return find_stale(list_movable_flows(protocol), self._forwards, self._survey.addresses, self._names)

@@ -14,7 +14,7 @@ from cloudless.core.network.kernel.host import HostPort
 
 
 class Flow(NamedTuple):
-    """What was sent to `port` of `address` goes to `target`; `steered`: by our rules. `handle` names it to the kernel."""
+    """What was sent to `port` of `address` goes to `target`; `steered`: by our rules. `handle` is its identity."""
 
     address: str
     port: HostPort

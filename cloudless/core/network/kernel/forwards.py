@@ -27,7 +27,7 @@ class Target(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Forward:
-    """New connections to `port` of `address` ("": of this node) go to `targets`. Flows may stay with all of `usable`."""
+    """New connections to `port` of `address` ("": of this node) go to `targets`. Flows may stay with any `usable`."""
 
     address: str
     port: HostPort

@@ -48,7 +48,7 @@ class Host:
     """A node as its agent finds it. `address` is IPv4: where its processes are reached, and what they call from.
 
     `bridges` have only containers on them; `filters_bridges`: what crosses one passes the rules (br_netfilter).
-    `forwarding` are the links that forward only because we asked. Programs listen on `listening`, and on `loopback_only`
+    `forwarding` are the links that forward only for us. Programs listen on `listening`, and on `loopback_only`
     for this host alone; with `sees_sockets` rules can tell that by themselves. `resolved` has the addresses of host
     names, `sources` this node's address on the way to each other one.
     """
