@@ -47,7 +47,7 @@ def test_datagrams_and_unanswered_connections_leave_a_dead_node(lan):
     flow, waiting = lan.a.open("udp"), lan.a.open()
     flow.connect((WEB, 80))
     assert talk(flow).startswith("two")
-    lan.b.run("nft 'add table ip dead; add chain ip dead all { type filter hook input priority 0; policy drop; }'")
+    lan.b.run("nft 'add table ip dead; add chain ip dead deaf { type filter hook input priority 0; policy drop; }'")
     waiting.setblocking(False)
     waiting.connect_ex((WEB, 80))
     lan.apply(web(one, replace(two, doubtful=True)))
