@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from cloudless.agent.network.kernel.mode import NoRules, find_kernel_fault
+from cloudless.agent.network.kernel.rules import KernelRules
 from cloudless.agent.network.part import NetworkParts
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.settings import AgentSettings
@@ -14,4 +16,9 @@ async def build_parts(
 ) -> NetworkParts:
     """Return the parts, of which none has begun anything. `tasks` holds the node's tasks by the time that they do."""
     parts = NetworkParts()
+    kernel_fault = await find_kernel_fault(settings)
+    rules = None if kernel_fault else KernelRules(settings, agent_id, tasks, on_changed)
+    parts.kernel = rules or NoRules(settings, kernel_fault)
+    if rules is not None:
+        parts.start_hooks.append(rules)  # last: it has to find the bridge that another hook has made
     return parts

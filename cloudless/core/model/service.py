@@ -108,7 +108,7 @@ class NodeNetwork(Evolving):
     `kernel_fault`: of service addresses, closed and published ports. `names_fault`: of DNS for tasks. `proxy_fault`: of
     a proxy that should run; `http_port` and `https_port` are where it listens (0: nowhere). `port_faults`: by published
     port, as in "5432/tcp". `firewall_cures` are commands that open what the host's firewall blocks.
-    `addresses`: what the node calls other nodes from, beside its advertised address.
+    `addresses`: what the node calls other nodes from, beside its advertised address. `plain`: it has no rules at all.
     """
 
     kernel_fault: str = ""
@@ -119,6 +119,7 @@ class NodeNetwork(Evolving):
     port_faults: Mapping[str, str] = field(default_factory=dict)
     firewall_cures: tuple[str, ...] = ()
     addresses: tuple[str, ...] = ()
+    plain: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

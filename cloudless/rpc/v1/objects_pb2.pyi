@@ -3715,6 +3715,7 @@ class NodeNetwork(_message.Message):
     PORT_FAULTS_FIELD_NUMBER: _builtins.int
     FIREWALL_CURES_FIELD_NUMBER: _builtins.int
     ADDRESSES_FIELD_NUMBER: _builtins.int
+    PLAIN_FIELD_NUMBER: _builtins.int
     kernel_fault: _builtins.str
     """Of service addresses, closed and published ports."""
     names_fault: _builtins.str
@@ -3722,6 +3723,8 @@ class NodeNetwork(_message.Message):
     http_port: _builtins.int
     """Where its proxy listens; 0: nowhere."""
     https_port: _builtins.int
+    plain: _builtins.bool
+    """It has no rules at all, and `kernel_fault` says why."""
     @_builtins.property
     def port_faults(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """By published port, as in "5432/tcp"."""
@@ -3745,10 +3748,11 @@ class NodeNetwork(_message.Message):
         port_faults: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         firewall_cures: _abc.Iterable[_builtins.str] | None = ...,
         addresses: _abc.Iterable[_builtins.str] | None = ...,
+        plain: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "firewall_cures", b"firewall_cures", "http_port", b"http_port", "https_port", b"https_port", "kernel_fault", b"kernel_fault", "names_fault", b"names_fault", "port_faults", b"port_faults", "proxy_fault", b"proxy_fault"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "firewall_cures", b"firewall_cures", "http_port", b"http_port", "https_port", b"https_port", "kernel_fault", b"kernel_fault", "names_fault", b"names_fault", "plain", b"plain", "port_faults", b"port_faults", "proxy_fault", b"proxy_fault"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

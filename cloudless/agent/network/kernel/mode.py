@@ -58,7 +58,7 @@ class NoRules:
         await asyncio.Event().wait()
 
     def describe(self, told: NodeNetwork) -> NodeNetwork:
-        return replace(told, kernel_fault=self._fault)
+        return replace(told, kernel_fault=self._fault, plain=True)
 
     async def take_down(self) -> None:
         """Nothing was made."""
