@@ -33,11 +33,12 @@ from cloudless.agent.coordinators.cluster_check import refuse_two_clusters
 from cloudless.agent.coordinators.contact import Contact
 from cloudless.agent.coordinators.hold import StartHold, find_place
 from cloudless.agent.coordinators.links import Links
-from cloudless.agent.coordinators.session import SessionParts
+from cloudless.agent.coordinators.session_parts import SessionParts
 from cloudless.agent.coordinators.stream import grpc_dial
 from cloudless.agent.credentials import NodeCredentials
 from cloudless.agent.description import NodeDescription
 from cloudless.agent.metrics import AgentMetrics
+from cloudless.agent.network.map_files import MapFiles
 from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.agent.network.wiring import build_parts
 from cloudless.agent.sampling import Sources
@@ -63,6 +64,7 @@ from cloudless.core.tasks.node_features import (
     MOVE_VOLUMES,
     NEWER_FIELDS,
     SECRETS,
+    SERVICE_MAP,
 )
 from cloudless.settings import DETECT, AgentSettings
 
@@ -88,7 +90,8 @@ class Components:
         self._reach = Reachability(settings.node_id, self._on_changed)
         seeds = [parse_seed(seed) for seed in settings.coordinators]
         self._seeds = SeedResolver(seeds, NetworkLookup(settings.dns_servers), self._clock)
-        self.network = ServiceNetwork()
+        host = settings.advertise_address.rpartition(":")[0]
+        self.network = ServiceNetwork(host, self._clock, self._on_changed, lambda: self._contact.unanswered_s())
         self._build_stores()
         self._build_runner()
 
@@ -182,7 +185,8 @@ class Components:
         self._hold.begin(head.place, find_place(self._settings.data_dir, read_boot_id()), self._clock.monotonic_s())
         head = await begin_life(head, self._journal, self._clock.wall_ms(), secrets.token_hex(8))
         await self._volumes.load(head.agent_id)
-        await self.network.load(await build_parts(self._settings, head.agent_id, self.runner.tasks, self._on_changed))
+        parts = await build_parts(self._settings, head.agent_id, self.runner.tasks, self._on_changed)
+        await self.network.load(parts, MapFiles(self._settings.data_dir, head.agent_id, self.network.held, self._clock))
         return head, tasks
 
     async def _recover(self, head: Head, tasks: Sequence[LocalTask]) -> None:
@@ -207,6 +211,7 @@ class Components:
             NEWER_FIELDS: "",
             KEEP_VOLUMES: "",
             CONFIGS: "",
+            SERVICE_MAP: "",
         }
         return NodeDescription(
             build_node_info(self._settings, (self._process.name,), head.agent_id, features, head.incarnation),
@@ -258,6 +263,7 @@ class Components:
             secrets=self._files.store,
             on_cordoned=self._reach.take_cordoned,
             logins=self._logins,
+            network=self.network,
         )
 
 

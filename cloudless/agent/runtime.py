@@ -44,8 +44,7 @@ async def run_agent(settings: AgentSettings, limits: AgentLimits | None = None) 
         await agent.open()
         await _run_until(stop, agent, end_tasks=settings.stop_tasks_on_exit)
         agent.runner.leave()
-        if settings.stop_tasks_on_exit:
-            await agent.network.take_down()
+        await agent.network.leave(take_down=settings.stop_tasks_on_exit)
 
 
 async def _unless(stop: asyncio.Event, work: Coroutine[Any, Any, A]) -> A | None:

@@ -136,9 +136,9 @@ class Components:
         self._started_ms = self.clock.wall_ms()
         self._etcd_version = str(formation.binary.version)
         self._build_state(metrics)
+        self._build_sessions()
         self._build_election_and_links(formation, metrics)
         self._build_member_care(formation, inspect)
-        self._build_sessions(formation)
         self._build_identity()
         self.backups = BackupMaker(
             settings,
@@ -193,6 +193,7 @@ class Components:
             "progress-notes": partial(self.progress_notes.run, clock),
             # agents
             "sessions": self.sessions.run,
+            "service-map": self.sessions.maps.run,
             # its own member of etcd
             "member-supervision": partial(keep_member_running, self.supervisor, self.settings.node_id),
             "member-probe": partial(log_silence, self.supervisor, self.members, clock),
@@ -299,7 +300,6 @@ class Components:
             counters=_count_commits(metrics, "leader"),
             failover=self._failover,
         )
-        self.heartbeats = HeartbeatTable(self.clock)
         self.peers = Peers(
             self.settings.node_id,
             self.store,
@@ -314,6 +314,7 @@ class Components:
             dial=grpc_dial(self.own.dialler),
             on_suspicion=self._failover.suspected,
             unrecorded=self.unrecorded,
+            maps=self.map_progress,
         )
 
     def _build_member_care(self, formation: Formation, inspect: Inspect) -> None:
@@ -340,6 +341,7 @@ class Components:
             restarts=read_restarts(os.environ),
         )
         self.directory = Directory(formation.datadir.coordinators, self.replica, self.members, self.clock)
+        self.directory.on_change = self.sessions.tell_coordinators
         self.progress_notes = ProgressNotes(
             own_id, formation.datadir.progress, formation.progress, self.members, self.replica
         )
@@ -361,20 +363,25 @@ class Components:
             dialler=own.dialler,
         )
 
-    def _build_sessions(self, formation: Formation) -> None:
+    def _build_sessions(self) -> None:
+        self.heartbeats = HeartbeatTable(self.clock)
         self.sessions = Sessions(
             self.replica,
             self.committer,
             self.heartbeats,
             self.clock,
-            SessionSettings(coordinator_id=self.settings.node_id, heartbeat_period_s=self.settings.heartbeat_period_s),
-            self.directory.told,
+            SessionSettings(
+                coordinator_id=self.settings.node_id,
+                heartbeat_period_s=self.settings.heartbeat_period_s,
+                dns_domain=self.settings.dns_domain,
+            ),
+            lambda: self.directory.told(),
             on_namesake=lambda node_id, words: self.auditor.namesake(node_id, words),
             reach=Reach(),
             # Without certificates nobody proves to be an agent.
             open_sealed=(lambda *sealed: open_sealed(self.issuer, *sealed)) if self.own.api else None,
         )
-        self.directory.on_change = self.sessions.tell_coordinators
+        self.map_progress = self.sessions.maps.progress
 
     def _build_identity(self) -> None:
         own_id, machine = self.settings.node_id, self.replica.machine

@@ -68,7 +68,15 @@ SERVICES = (
     "MaintenanceService",
     OTHER,
 )
-REFUSALS = ("stale-term", "stale-revision", "sequence-gap", "foreign-cluster", "unknown-kind", "revoked")
+REFUSALS = (
+    "stale-term",
+    "stale-revision",
+    "sequence-gap",
+    "foreign-cluster",
+    "unknown-kind",
+    "revoked",
+    "unreadable-map",
+)
 SESSION_ENDS = (
     "unreachable",
     "broken",

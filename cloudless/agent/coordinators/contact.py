@@ -62,7 +62,7 @@ class Contact:
 
     def look(self) -> None:
         """Stop what has gone on for too long."""
-        silence_s = self._unanswered_s()
+        silence_s = self.unanswered_s()
         self._stopped &= self._runner.tasks.keys()
         for task_id in find_overdue(self._runner.tasks.values(), silence_s):
             if task_id in self._stopped:
@@ -92,7 +92,7 @@ class Contact:
         An agent that was frozen may see a task's end, and restart it, before it looks at the clock.
         """
         self.look()
-        if find_overdue(self._runner.tasks.values(), self._unanswered_s()):
+        if find_overdue(self._runner.tasks.values(), self.unanswered_s()):
             return "tasks that are over their stopAfter are being stopped"
         await self._tell_watchdog()
         await self._note()
@@ -115,12 +115,13 @@ class Contact:
                     return
                 self._fed, self._unwatched = news, ""
 
-    def _unanswered_s(self) -> float:
+    def unanswered_s(self) -> float:
+        """Return for how long no coordinator has answered: what `stopAfter` goes by."""
         return self._word.silence_s(self._clock.monotonic_s(), self._boot_id)
 
     def _ask_in_time(self, ask: Callable[[], None]) -> None:
         now_s, silence_max_s = self._clock.monotonic_s(), ASK_SHARE * patience_s(self._runner.tasks.values())
-        if min(self._unanswered_s(), now_s - self._asked_s) >= silence_max_s:
+        if min(self.unanswered_s(), now_s - self._asked_s) >= silence_max_s:
             self._asked_s = now_s
             ask()
 

@@ -28,7 +28,8 @@ from loguru import logger
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.coordinators.addresses import AddressBook, Seeds, read_told
 from cloudless.agent.coordinators.assignments import Gate, Refused
-from cloudless.agent.coordinators.session import EndKind, Session, SessionEnd, SessionOver, SessionParts
+from cloudless.agent.coordinators.session import EndKind, Session, SessionEnd, SessionOver
+from cloudless.agent.coordinators.session_parts import SessionParts
 from cloudless.agent.coordinators.stream import StreamBroken
 from cloudless.agent.coordinators.unanswered import Unanswered
 from cloudless.core.discovery.endpoints import order_endpoints

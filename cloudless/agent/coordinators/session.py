@@ -13,25 +13,22 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import Enum
-from random import Random
 from typing import Any, ClassVar, Protocol
 
 from loguru import logger
 
-from cloudless.agent.config import AgentLimits
 from cloudless.agent.coordinators.addresses import read_told
-from cloudless.agent.coordinators.assignments import Cursor, Gate, Refused, TaskFollower
-from cloudless.agent.coordinators.hold import StartHold
-from cloudless.agent.coordinators.stream import Dial, SessionStream, StreamBroken
-from cloudless.agent.state.registry_logins import RegistryLogins
-from cloudless.agent.state.secrets import Ref, SecretStore
-from cloudless.agent.tasks.reports import Outbox, ReportBook
+from cloudless.agent.coordinators.assignments import Cursor, Refused
+from cloudless.agent.coordinators.map_updates import MapUpdates
+from cloudless.agent.coordinators.session_parts import SessionParts
+from cloudless.agent.coordinators.stream import SessionStream, StreamBroken
+from cloudless.agent.state.secrets import Ref
+from cloudless.agent.tasks.reports import Outbox
 from cloudless.core.heartbeat_period import periods_apart
 from cloudless.core.model import NodeInfo, TaskObserved
 from cloudless.errors import FormationRefused, NodeTaken
-from cloudless.ports import Clock
 from cloudless.rpc.codec import to_message
 from cloudless.rpc.v1 import agent_pb2, objects_pb2, usage_pb2
 
@@ -97,38 +94,6 @@ class SessionOwner(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
-class SessionParts:
-    """What every session of an agent shares. `random` draws pauses and the order of coordinators.
-
-    `measure` returns what the node uses (None: questions for it go unanswered).
-    `info` returns the facts of now; whoever changes them sets `reports.changed`, so that they are told. `on_heard` is
-    called with every word of a coordinator that serves us, not of one that is cut off from its store: when we had asked
-    for it, 0 if it answers nothing. `hold` is told what coordinators think of this agent, `on_reach` why they
-    cannot connect to it, "" if they can, and `on_cordoned` whether its node gets no new tasks. `secrets` says what to
-    ask for, and `logins` are told what images are fetched with.
-    """
-
-    info: Callable[[], NodeInfo]
-    limits: AgentLimits
-    clock: Clock
-    random: Random
-    dial: Dial
-    gate: Gate
-    runner: TaskFollower
-    reports: ReportBook
-    on_round_trip: Callable[[float], None]
-    on_refused: Callable[[str], None]
-    on_resent: Callable[[int], None]
-    on_heard: Callable[[float], None] = lambda asked_s: None
-    measure: Callable[[], Awaitable[usage_pb2.NodeUsage]] | None = None
-    hold: StartHold = field(default_factory=StartHold)
-    on_reach: Callable[[str], None] = lambda fault: None
-    secrets: SecretStore | None = None
-    on_cordoned: Callable[[bool], None] = lambda cordoned: None
-    logins: RegistryLogins | None = None
-
-
 class Session:
     """See the module. `coordinator_id` is known once `welcomed`; `patience_s`: how long one may take who is there."""
 
@@ -144,6 +109,7 @@ class Session:
         self.period_s = parts.limits.heartbeat_period_default_s
         self._promoted = asyncio.Event()
         self._cursor = Cursor()
+        self._maps = MapUpdates(parts.network) if parts.network is not None else None
         self._silent_periods = 0
         self._handling = False
         self._said_s = self._heard_s = 0.0
@@ -263,8 +229,10 @@ class Session:
         self._parts.on_heard(asked_s)
 
     async def _serve(self) -> None:
-        """Run the session's three loops until one of them ends it."""
+        """Run the session's loops until one of them ends it."""
         loops: list[Coroutine[Any, Any, None]] = [self._listen(), self._keep_beating(), self._tell()]
+        if self._maps is not None:
+            loops.append(self._maps.run(self._write))
         tasks = [asyncio.create_task(loop) for loop in loops]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -290,7 +258,11 @@ class Session:
             if message.WhichOneof("body") != "shed" and not self.cut_off:
                 self._parts.on_heard(asked_s)
             self._handling = True
-            await self._handlers[message.WhichOneof("body")](self, message)
+            try:
+                await self._handlers[message.WhichOneof("body")](self, message)
+            except Refused as error:
+                self._parts.on_refused(error.kind)
+                raise SessionOver(EndKind.REFUSED, str(error)) from error
             self._handling = False
 
     async def _keep_beating(self) -> None:
@@ -353,6 +325,8 @@ class Session:
         await self._promoted.wait()
         head = self._parts.gate.head
         change = agent_pb2.ChangeRole(role=PRIMARY, term_seen=head.term_seen, revision_seen=head.revision_seen)
+        if self._maps is not None:
+            change.held_map.CopyFrom(self._maps.describe_held())
         await self._write(agent_pb2.AgentMessage(change_role=change))
         limits, book = self._parts.limits, self._parts.reports
         outbox = Outbox(book, limits.report_resend_s)
@@ -417,12 +391,12 @@ class Session:
         if self.role != PRIMARY:
             logger.debug("{}: assignments on a warm session are not followed", self.address)
             return
-        try:
-            await self._parts.gate.follow(message.assignments, self._cursor, self._parts.runner)
-        except Refused as error:
-            self._parts.on_refused(error.kind)
-            raise SessionOver(EndKind.REFUSED, str(error)) from error
+        await self._parts.gate.follow(message.assignments, self._cursor, self._parts.runner)
         self._parts.hold.release()
+
+    async def _on_map(self, message: agent_pb2.CoordinatorMessage) -> None:
+        if self.role == PRIMARY and self._maps is not None:
+            self._maps.take(message)
 
     async def _on_heartbeat_ack(self, message: agent_pb2.CoordinatorMessage) -> None:
         self._take_period(message.heartbeat_ack.heartbeat_period_s)
@@ -483,6 +457,8 @@ class Session:
         "shed": _on_shed,
         "secret": _on_secret,
         "registries": _on_registries,
+        "map_update": _on_map,
+        "map_spread": _on_map,
         "usage_asked": _on_usage_asked,
         "welcome": _on_other,
         None: _on_other,

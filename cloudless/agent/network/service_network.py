@@ -1,38 +1,113 @@
-"""Hold this node's kernel rules, name server and proxy, and have them follow the service map."""
+"""Hold this node's kernel rules, name server and proxy, and have them follow the service map.
+
+::
+
+    primary session ─┐               ┌─► applier ─► kernel, names, proxy
+    own tasks ───────┼─► held_map ───┼─► drain
+    map_files ───────┘               └─► map_files
+
+Whoever brings a change does not wait for the parts. Only tasks do, for a while: to start, and to be stopped.
+"""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
+from dataclasses import replace
 
+from cloudless.agent.network.applier import MapApplier
+from cloudless.agent.network.changes import Changes
+from cloudless.agent.network.drain import Drain
+from cloudless.agent.network.held_map import Arrived, HeldMap
+from cloudless.agent.network.map_files import MapFiles
 from cloudless.agent.network.part import NetworkParts
 from cloudless.agent.tasks.hooks import TaskHooks
 from cloudless.core.model import Instance, NodeNetwork, TaskDesired
-from cloudless.ports import StartRequest
+from cloudless.core.network.map.own_tasks import derive_own_entry
+from cloudless.core.tasks.local_task import LocalTask
+from cloudless.ports import Clock, StartRequest
+from cloudless.rpc.v1.service_map_pb2 import MapUpdate
+
+START_WAIT_S = 10.0
 
 
 class ServiceNetwork(TaskHooks):
-    """`load` it before tasks are recovered, then `run` it."""
+    """Of the node at `host`. `load` it before tasks are recovered, then `run` it.
 
-    def __init__(self) -> None:
+    `on_changed` is called when `describe` differs; for `find_unanswered_s` see `Drain`.
+    """
+
+    def __init__(
+        self, host: str, clock: Clock, on_changed: Callable[[], None], find_unanswered_s: Callable[[], float] = float
+    ) -> None:
+        self.held = HeldMap()
+        self.changes = Changes()
+        self.applier = MapApplier(self.held, self.changes, clock)
+        self.drain = Drain(self.held, self.changes, find_unanswered_s)
+        self.files: MapFiles | None = None
+        self._host = host
+        self._on_changed = on_changed
         self._parts = NetworkParts()
 
-    async def load(self, parts: NetworkParts) -> None:
+    async def load(self, parts: NetworkParts, files: MapFiles | None = None) -> None:
+        """Take the parts, and the map that `files` has kept (None: it is held in memory only)."""
         self._parts = parts
+        self.applier.parts = parts.by_name()
+        self.files = files
+        if files is not None:
+            await files.load()
+        self.applier.note_change()
 
     async def run(self) -> None:
-        await asyncio.gather(asyncio.Event().wait(), *(part.run() for part in self._parts.by_name().values()))
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self.applier.run(), name="network-parts")
+            group.create_task(self._tell_faults(), name="network-faults")
+            if self.files is not None:
+                group.create_task(self.files.run(), name="network-files")
 
-    def describe(self) -> NodeNetwork:
-        told = NodeNetwork()
-        for part in self._parts.by_name().values():
+    def take(self, arrived: Arrived, last: MapUpdate) -> None:
+        """Take a coordinator's update. Raises Malformed, changing nothing."""
+        if not self.held.revision:
+            self._on_changed()
+        self.held.take(arrived, last)
+        if last.restored:
+            self.drain.take_spread(0)
+        self.applier.note_change()
+        if self.files is not None:
+            self.files.note_change()
+
+    def describe(self) -> NodeNetwork | None:
+        """Return what the parts have to say, None before there is a map: the cluster may not store it yet."""
+        if not self.held.revision:
+            return None
+        told, faults = NodeNetwork(), self.applier.faults
+        for part in self.applier.parts.values():
             told = part.describe(told)
-        return told
+        return replace(
+            told,
+            kernel_fault=faults.get("kernel", told.kernel_fault),
+            names_fault=faults.get("names", told.names_fault),
+            proxy_fault=faults.get("proxy", told.proxy_fault),
+        )
 
-    async def take_down(self) -> None:
-        for part in reversed(self._parts.by_name().values()):
+    async def leave(self, *, take_down: bool) -> None:
+        """Keep the newest map for the next life. The parts go on, unless the tasks have ended too."""
+        for part in reversed(self._parts.by_name().values()) if take_down else ():
             await part.take_down()
+        if self.files is not None:
+            await self.files.save()
+
+    async def _tell_faults(self) -> None:
+        told: dict[str, str] = {}
+        while await self.changes.until(lambda: self.applier.faults != told):
+            told.clear()
+            told.update(self.applier.faults)
+            self._on_changed()
+
+    # --- what the task runner calls ---
 
     async def before_start(self, desired: TaskDesired, request: StartRequest) -> StartRequest:
+        await self.applier.wait_for(("kernel", "names"), START_WAIT_S)
         for hook in self._parts.start_hooks:
             request = await hook.before_start(desired, request)
         return request
@@ -40,3 +115,14 @@ class ServiceNetwork(TaskHooks):
     async def after_start(self, desired: TaskDesired, instance: Instance) -> None:
         for hook in self._parts.start_hooks:
             await hook.after_start(desired, instance)
+
+    def after_step(self, task: LocalTask) -> None:
+        if self.held.assembly.take_own(task.id, derive_own_entry(task, self._host)):
+            self.applier.note_change()
+
+    async def before_stop(self, task: LocalTask) -> None:
+        await self.drain.wait(task)
+
+    def forget(self, task_id: str) -> None:
+        if self.held.assembly.take_own(task_id, None):
+            self.applier.note_change()

@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import asyncio
 
+from cloudless.coordinator.agents.map.feed import MapFeed
 from cloudless.core.heartbeat_period import periods_apart
 from cloudless.core.model import NodeInfo
+from cloudless.core.tasks.node_features import SERVICE_MAP
 from cloudless.rpc.v1 import agent_pb2 as pb
 
 
@@ -35,6 +37,8 @@ class AgentSession:
         self.volumes_due = False
         self.logins_due = False
         self.logins_told: dict[tuple[str, str], str] | None = None
+        self.follows_map = SERVICE_MAP in info.capabilities
+        self.feed: MapFeed | None = None
         self.shed_reason = ""
         self.unreached: str | None = None
         self.closed = False

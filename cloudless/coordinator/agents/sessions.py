@@ -24,6 +24,7 @@ from cloudless.coordinator.agents.admission import CATCH_UP_TIMEOUT_S, AgentAdmi
 from cloudless.coordinator.agents.agent_session import AgentSession
 from cloudless.coordinator.agents.assignments import build_assignments
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
+from cloudless.coordinator.agents.map.publisher import MapPublisher
 from cloudless.coordinator.agents.node_info import check_info
 from cloudless.coordinator.agents.reach import Reach
 from cloudless.coordinator.agents.registry_logins import build_registries
@@ -47,6 +48,7 @@ from cloudless.ports import Clock
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
+from cloudless.rpc.v1.service_map_pb2 import HeldMap
 
 SESSIONS_MAX = 10_000
 HELLO_TIMEOUT_S = 5.0
@@ -71,10 +73,11 @@ class SessionSettings:
     coordinator_id: str
     heartbeat_period_s: float = 1.0
     admissions_max: int = 500
+    dns_domain: str = "cloudless"
 
 
 class Sessions:
-    """Serves AgentService. `run` watches the state for it.
+    """Serves AgentService. `run` watches the state for it, and `maps` is to be run beside it.
 
     `list_coordinators` returns id → API address of all who belong to the cluster; whoever gives it also calls
     `tell_coordinators` when that changes. Without it agents are told of the living ones. `reach` looks whether agents
@@ -118,6 +121,7 @@ class Sessions:
         self._cut_off = False
         self.heartbeats_missed_total = 0
         self.usage = UsageDesk()
+        self.maps = MapPublisher(replica, clock, settings.dns_domain, open_sealed)
 
     @property
     def count(self) -> int:
@@ -134,6 +138,7 @@ class Sessions:
         """Hand state changes to the sessions; tell agents while this coordinator is stale."""
         stop_listening = self._replica.listen(self._on_applied)
         enrolling = asyncio.create_task(self._admission.run(self._sessions), name="node-facts")
+        self.maps.take_coordinators(self._list_coordinators())
         self._tell_enrolled()
         try:
             while True:
@@ -192,6 +197,7 @@ class Sessions:
 
     def tell_coordinators(self) -> None:
         """Send every agent the list of coordinators: it has changed."""
+        self.maps.take_coordinators(self._list_coordinators())
         for session in self._sessions.values():
             session.addresses_due = True
             session.wake.set()
@@ -229,6 +235,7 @@ class Sessions:
         await self._admission.admit(hello, info)
         session = self._open(info, hello.incarnation)
         session.become(hello.role)  # before anything is read: a change of role must not be undone
+        self.maps.follow(session, HeldMap())
         writer = ReportWriter(info.id, self._committer, self._replica, self._clock, session.acknowledge)
         reading = asyncio.create_task(self._read(requests, session, writer), name=f"session-read-{info.id}")
         reaching = asyncio.create_task(self._reach.watch(session, info.address), name=f"session-reach-{info.id}")
@@ -240,6 +247,7 @@ class Sessions:
         finally:
             # An agent that hangs up while we end cancels us at the first await: nothing may be left to do after it.
             session.closed = True
+            self.maps.forget(session)
             if self._sessions.get(info.id) is session:
                 del self._sessions[info.id]
             reading.cancel()
@@ -304,6 +312,9 @@ class Sessions:
                     case "change_role":
                         await self._replica.wait_for(message.change_role.revision_seen, timeout_s=CATCH_UP_TIMEOUT_S)
                         session.become(message.change_role.role)
+                        self.maps.follow(session, message.change_role.held_map)
+                    case "map_status":
+                        self.maps.take_status(session, message.map_status)
                     case "info":
                         await self._take_info(codec.from_message(message.info, NodeInfo), session)
                     case "usage":
@@ -351,10 +362,18 @@ class Sessions:
             # Before the assignments: a task that needs one may be among them, or come while these are on their way.
             while logins := build_registries(self._replica.machine, session, self._open_sealed):
                 yield pb.CoordinatorMessage(registries=logins)
-            if session.primary and (session.complete_due or session.changed or session.volumes_due):
-                yield pb.CoordinatorMessage(assignments=build_assignments(self._replica.machine, session))
+            for message in self._build_map_and_assignments(session):
+                yield message
 
     # --- messages ---
+
+    def _build_map_and_assignments(self, session: AgentSession) -> list[pb.CoordinatorMessage]:
+        """Return what is due of both. Made without awaiting: the assignments are not newer than the map before them."""
+        messages = self.maps.build_messages(session)
+        due = session.primary and (session.complete_due or session.changed or session.volumes_due)
+        if not self.maps.holds_up(session) and due:
+            messages.append(pb.CoordinatorMessage(assignments=build_assignments(self._replica.machine, session)))
+        return messages
 
     def _period_s(self) -> float:
         return heartbeat_period_s(len(self._replica.machine.nodes), self._settings.heartbeat_period_s)

@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 from loguru import logger
 
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
+from cloudless.coordinator.agents.map.progress import MapProgress
 from cloudless.coordinator.peers.progress import ProgressTable
 from cloudless.coordinator.peers.stream import LinkBroken, PeerDial, PeerStream
 from cloudless.coordinator.state.replica import Replica
@@ -75,6 +76,7 @@ class News:
     within_s: float
     count_unplaced: Callable[[], int] = int
     unrecorded: UnrecordedRequests | None = None
+    maps: MapProgress | None = None
     told: dict[str, Told] = field(default_factory=dict)
 
     def fill(self, beat: _Beat, sequence: int, to: str) -> _Beat:
@@ -91,12 +93,16 @@ class News:
             for done in tuple(self.unrecorded.unwritten())[-UNRECORDED_MAX:]:
                 request = to_message(done.request, objects_pb2.RequestRecord)
                 beat.unrecorded.add(request=request, revision=done.revision)
+        if self.maps is not None:
+            self.maps.fill(beat, to)
         return beat
 
     def take(self, told: pb.PeerBeat | pb.PeerBeatAck) -> None:
         for agent in told.heard:
             self.heartbeats.hear(agent.node_id, age_s=agent.age_ms / 1000, own=False)
         self.progress.take(told.coordinator_id, told.progress)
+        if self.maps is not None:
+            self.maps.take(told)
         if self.unrecorded is not None:
             for done in told.unrecorded:
                 self.unrecorded.hear(from_message(done.request, RequestRecord), done.revision)
@@ -104,7 +110,9 @@ class News:
             self.told[told.coordinator_id] = Told(told.ailment, told.tasks_unplaced, self.clock.monotonic_s())
 
     def is_urgent(self) -> bool:
-        """Return whether the others must know something before a client asks them the same."""
+        """Return whether the others must know something before a client asks them the same, or are waited for."""
+        if self.maps is not None and self.maps.is_awaited:
+            return True
         return self.unrecorded is not None and next(self.unrecorded.unwritten(), None) is not None
 
     def lately(self) -> dict[str, Told]:
@@ -230,6 +238,7 @@ class Peers:
         settings: PeerSettings | None = None,
         on_suspicion: Callable[[Candidate], None] = lambda leader: None,
         unrecorded: UnrecordedRequests | None = None,
+        maps: MapProgress | None = None,
     ) -> None:
         """`on_suspicion` is told, now and again, of a leader whose link is lost."""
         self._on_suspicion = on_suspicion
@@ -250,6 +259,7 @@ class Peers:
             self._settings.news_within_s,
             count_unplaced,
             unrecorded,
+            maps,
         )
         self._links: dict[str, tuple[Link, asyncio.Task[None]]] = {}
         self._changed = asyncio.Event()

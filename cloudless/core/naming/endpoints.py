@@ -95,7 +95,7 @@ def find_endpoints(
     found = [
         endpoint
         for id in ids
-        if (task := view.tasks[id]).desired.workload_uid == held.record.uid and _serves(task)
+        if (task := view.tasks[id]).desired.workload_uid == held.record.uid and serves(task)
         for endpoint in _endpoints_of(view, task, asker, here)
     ]
     return tuple(sorted(found, key=lambda endpoint: endpoint.rank))
@@ -106,7 +106,8 @@ def usable_endpoints(endpoints: tuple[Endpoint, ...]) -> tuple[Endpoint, ...]:
     return tuple(endpoint for endpoint in endpoints if not endpoint.doubtful) or endpoints
 
 
-def _serves(task: Task) -> bool:
+def serves(task: Task) -> bool:
+    """Return whether the task is wanted, and its agent says that it runs and is ready."""
     observed = task.observed
     return task.active and observed is not None and observed.state is TaskState.RUNNING and observed.ready
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from cloudless.core.model import TaskState
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.core.tasks.states import is_final
 
@@ -49,7 +50,7 @@ class TaskLimit:
 
 def find_limits(tasks: Iterable[LocalTask]) -> tuple[TaskLimit, ...]:
     """Return the limits of the tasks that have one, in order."""
-    bounded = sorted((task for task in tasks if _is_bounded(task)), key=lambda task: task.id)
+    bounded = sorted((task for task in tasks if _is_bounded(task) or _may_drain(task)), key=lambda task: task.id)
     return tuple(
         TaskLimit(task.id, task.desired.spec.executor.value, _stop_after_s(task), task.desired.spec.stop_grace_s)
         for task in bounded
@@ -78,6 +79,16 @@ def note_period_s(tasks: Iterable[LocalTask]) -> float | None:
     """Return how old the note of the last word may become; None: no task asks for it."""
     limit_s = patience_s(tasks)
     return min(NOTE_PERIOD_MAX_S, limit_s * NOTE_SHARE) if limit_s < float("inf") else None
+
+
+def is_fenced(task: LocalTask) -> bool:
+    """Return whether a task with a limit is being stopped for a reason of its node's: its signal does not wait."""
+    return _stop_after_s(task) > 0 and task.state is TaskState.STOPPING and bool(task.unhealthy)
+
+
+def _may_drain(task: LocalTask) -> bool:
+    """Return whether a task with a limit may still wait for its stop signal, which an agent that dies never sends."""
+    return _stop_after_s(task) > 0 and task.state is TaskState.STOPPING and bool(task.ports) and not is_fenced(task)
 
 
 def _is_bounded(task: LocalTask) -> bool:

@@ -23,6 +23,7 @@ SECRETS, FILES, KEEP_VOLUMES = "secrets", "files", "keep-volumes"
 GPUS, CONTAINER_GPUS = "give-gpus", "give-containers-gpus"
 MOVE_VOLUMES = "move-volumes"
 CONFIGS = "configs"
+SERVICE_MAP = "service-map"
 """Had by every agent since 0.3."""
 NEWER_FIELDS = "fields-of-0.2"
 """Had by every agent since 0.2: one for all fields that an older one would overlook."""
@@ -41,6 +42,7 @@ WORDS: Mapping[str, str] = {
     SECRETS: "give tasks secrets",
     FILES: "give tasks files",
     CONFIGS: "give tasks stored configuration files until its agent is upgraded",
+    SERVICE_MAP: "follow the service map until its agent is upgraded",
     NEWER_FIELDS: "read newer fields of the manifest until its agent is upgraded",
     KEEP_VOLUMES: "keep persistent volumes",
     GPUS: "hand over GPUs",

@@ -4,6 +4,7 @@ isort:skip_file
 Between agents and coordinators."""
 
 from cloudless.rpc.v1 import objects_pb2 as _objects_pb2
+from cloudless.rpc.v1 import service_map_pb2 as _service_map_pb2
 from cloudless.rpc.v1 import usage_pb2 as _usage_pb2
 from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
@@ -49,6 +50,7 @@ class AgentMessage(_message.Message):
     INFO_FIELD_NUMBER: _builtins.int
     USAGE_FIELD_NUMBER: _builtins.int
     SECRETS_WANTED_FIELD_NUMBER: _builtins.int
+    MAP_STATUS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def hello(self) -> Global___AgentHello: ...
     @_builtins.property
@@ -69,6 +71,10 @@ class AgentMessage(_message.Message):
 
     @_builtins.property
     def secrets_wanted(self) -> Global___SecretsWanted: ...
+    @_builtins.property
+    def map_status(self) -> _service_map_pb2.MapStatus:
+        """Only to a coordinator that has sent a MapUpdate."""
+
     def __init__(
         self,
         *,
@@ -79,12 +85,13 @@ class AgentMessage(_message.Message):
         info: _objects_pb2.NodeInfo | None = ...,
         usage: _usage_pb2.NodeUsage | None = ...,
         secrets_wanted: Global___SecretsWanted | None = ...,
+        map_status: _service_map_pb2.MapStatus | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "change_role", b"change_role", "heartbeat", b"heartbeat", "hello", b"hello", "info", b"info", "reports", b"reports", "secrets_wanted", b"secrets_wanted", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "change_role", b"change_role", "heartbeat", b"heartbeat", "hello", b"hello", "info", b"info", "map_status", b"map_status", "reports", b"reports", "secrets_wanted", b"secrets_wanted", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "change_role", b"change_role", "heartbeat", b"heartbeat", "hello", b"hello", "info", b"info", "reports", b"reports", "secrets_wanted", b"secrets_wanted", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "change_role", b"change_role", "heartbeat", b"heartbeat", "hello", b"hello", "info", b"info", "map_status", b"map_status", "reports", b"reports", "secrets_wanted", b"secrets_wanted", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["hello", "heartbeat", "reports", "change_role", "info", "usage", "secrets_wanted"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["hello", "heartbeat", "reports", "change_role", "info", "usage", "secrets_wanted", "map_status"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 
@@ -182,19 +189,23 @@ class ChangeRole(_message.Message):
     ROLE_FIELD_NUMBER: _builtins.int
     TERM_SEEN_FIELD_NUMBER: _builtins.int
     REVISION_SEEN_FIELD_NUMBER: _builtins.int
+    HELD_MAP_FIELD_NUMBER: _builtins.int
     role: Global___SessionRole.ValueType
     term_seen: _builtins.int
     revision_seen: _builtins.int
+    @_builtins.property
+    def held_map(self) -> _service_map_pb2.HeldMap: ...
     def __init__(
         self,
         *,
         role: Global___SessionRole.ValueType = ...,
         term_seen: _builtins.int = ...,
         revision_seen: _builtins.int = ...,
+        held_map: _service_map_pb2.HeldMap | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["held_map", b"held_map"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["revision_seen", b"revision_seen", "role", b"role", "term_seen", b"term_seen"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["held_map", b"held_map", "revision_seen", b"revision_seen", "role", b"role", "term_seen", b"term_seen"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -214,6 +225,8 @@ class CoordinatorMessage(_message.Message):
     ENROLLED_FIELD_NUMBER: _builtins.int
     SECRET_FIELD_NUMBER: _builtins.int
     REGISTRIES_FIELD_NUMBER: _builtins.int
+    MAP_UPDATE_FIELD_NUMBER: _builtins.int
+    MAP_SPREAD_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def welcome(self) -> Global___Welcome: ...
     @_builtins.property
@@ -244,6 +257,14 @@ class CoordinatorMessage(_message.Message):
     def registries(self) -> Global___RegistryCredentials:
         """Sent before the assignments that need them, and whenever they change. Agents of before ignore it."""
 
+    @_builtins.property
+    def map_update(self) -> _service_map_pb2.MapUpdate:
+        """To agents with the capability "service-map", before the assignments of the same revision."""
+
+    @_builtins.property
+    def map_spread(self) -> _service_map_pb2.MapSpread:
+        """Answer to a MapStatus that awaits a revision."""
+
     def __init__(
         self,
         *,
@@ -257,12 +278,14 @@ class CoordinatorMessage(_message.Message):
         enrolled: Global___EnrolledCoordinators | None = ...,
         secret: Global___SecretValue | None = ...,
         registries: Global___RegistryCredentials | None = ...,
+        map_update: _service_map_pb2.MapUpdate | None = ...,
+        map_spread: _service_map_pb2.MapSpread | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "coordinators", b"coordinators", "enrolled", b"enrolled", "heartbeat_ack", b"heartbeat_ack", "registries", b"registries", "reports_ack", b"reports_ack", "secret", b"secret", "shed", b"shed", "usage_asked", b"usage_asked", "welcome", b"welcome"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "coordinators", b"coordinators", "enrolled", b"enrolled", "heartbeat_ack", b"heartbeat_ack", "map_spread", b"map_spread", "map_update", b"map_update", "registries", b"registries", "reports_ack", b"reports_ack", "secret", b"secret", "shed", b"shed", "usage_asked", b"usage_asked", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "coordinators", b"coordinators", "enrolled", b"enrolled", "heartbeat_ack", b"heartbeat_ack", "registries", b"registries", "reports_ack", b"reports_ack", "secret", b"secret", "shed", b"shed", "usage_asked", b"usage_asked", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "coordinators", b"coordinators", "enrolled", b"enrolled", "heartbeat_ack", b"heartbeat_ack", "map_spread", b"map_spread", "map_update", b"map_update", "registries", b"registries", "reports_ack", b"reports_ack", "secret", b"secret", "shed", b"shed", "usage_asked", b"usage_asked", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["welcome", "assignments", "heartbeat_ack", "reports_ack", "coordinators", "shed", "usage_asked", "enrolled", "secret", "registries"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["welcome", "assignments", "heartbeat_ack", "reports_ack", "coordinators", "shed", "usage_asked", "enrolled", "secret", "registries", "map_update", "map_spread"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 

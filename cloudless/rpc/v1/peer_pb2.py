@@ -23,25 +23,26 @@ _sym_db = _symbol_database.Default()
 
 
 from cloudless.rpc.v1 import objects_pb2 as cloudless_dot_rpc_dot_v1_dot_objects__pb2
+from cloudless.rpc.v1 import service_map_pb2 as cloudless_dot_rpc_dot_v1_dot_service__map__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x63loudless/rpc/v1/peer.proto\x12\x10\x63loudless.rpc.v1\x1a\x1e\x63loudless/rpc/v1/objects.proto\"\xf7\x01\n\x08PeerBeat\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\x12\x10\n\x08sequence\x18\x02 \x01(\x03\x12+\n\x05heard\x18\x03 \x03(\x0b\x32\x1c.cloudless.rpc.v1.HeardAgent\x12\x32\n\x08progress\x18\x04 \x01(\x0b\x32 .cloudless.rpc.v1.MemberProgress\x12\x0f\n\x07\x61ilment\x18\x05 \x01(\t\x12\x16\n\x0etasks_unplaced\x18\x06 \x01(\x03\x12\x37\n\nunrecorded\x18\x07 \x03(\x0b\x32#.cloudless.rpc.v1.UnrecordedRequest\"W\n\x11UnrecordedRequest\x12\x30\n\x07request\x18\x01 \x01(\x0b\x32\x1f.cloudless.rpc.v1.RequestRecord\x12\x10\n\x08revision\x18\x02 \x01(\x03\"-\n\nHeardAgent\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0e\n\x06\x61ge_ms\x18\x02 \x01(\x03\"Y\n\x0eMemberProgress\x12\x11\n\tmember_id\x18\x01 \x01(\x04\x12\x12\n\nraft_index\x18\x02 \x01(\x04\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x0e\n\x06\x64igest\x18\x04 \x01(\x0c\"\xfa\x01\n\x0bPeerBeatAck\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\x12\x10\n\x08sequence\x18\x02 \x01(\x03\x12+\n\x05heard\x18\x03 \x03(\x0b\x32\x1c.cloudless.rpc.v1.HeardAgent\x12\x32\n\x08progress\x18\x04 \x01(\x0b\x32 .cloudless.rpc.v1.MemberProgress\x12\x0f\n\x07\x61ilment\x18\x05 \x01(\t\x12\x16\n\x0etasks_unplaced\x18\x06 \x01(\x03\x12\x37\n\nunrecorded\x18\x07 \x03(\x0b\x32#.cloudless.rpc.v1.UnrecordedRequest2T\n\x0bPeerService\x12\x45\n\x04Link\x12\x1a.cloudless.rpc.v1.PeerBeat\x1a\x1d.cloudless.rpc.v1.PeerBeatAck(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x63loudless/rpc/v1/peer.proto\x12\x10\x63loudless.rpc.v1\x1a\x1e\x63loudless/rpc/v1/objects.proto\x1a\"cloudless/rpc/v1/service_map.proto\"\xc1\x02\n\x08PeerBeat\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\x12\x10\n\x08sequence\x18\x02 \x01(\x03\x12+\n\x05heard\x18\x03 \x03(\x0b\x32\x1c.cloudless.rpc.v1.HeardAgent\x12\x32\n\x08progress\x18\x04 \x01(\x0b\x32 .cloudless.rpc.v1.MemberProgress\x12\x0f\n\x07\x61ilment\x18\x05 \x01(\t\x12\x16\n\x0etasks_unplaced\x18\x06 \x01(\x03\x12\x37\n\nunrecorded\x18\x07 \x03(\x0b\x32#.cloudless.rpc.v1.UnrecordedRequest\x12\x14\n\x0bmap_awaited\x18\xa0\x01 \x01(\x08\x12\x32\n\x0bmap_applied\x18\xa1\x01 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MapApplied\"W\n\x11UnrecordedRequest\x12\x30\n\x07request\x18\x01 \x01(\x0b\x32\x1f.cloudless.rpc.v1.RequestRecord\x12\x10\n\x08revision\x18\x02 \x01(\x03\"-\n\nHeardAgent\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0e\n\x06\x61ge_ms\x18\x02 \x01(\x03\"Y\n\x0eMemberProgress\x12\x11\n\tmember_id\x18\x01 \x01(\x04\x12\x12\n\nraft_index\x18\x02 \x01(\x04\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x0e\n\x06\x64igest\x18\x04 \x01(\x0c\"\xc4\x02\n\x0bPeerBeatAck\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\x12\x10\n\x08sequence\x18\x02 \x01(\x03\x12+\n\x05heard\x18\x03 \x03(\x0b\x32\x1c.cloudless.rpc.v1.HeardAgent\x12\x32\n\x08progress\x18\x04 \x01(\x0b\x32 .cloudless.rpc.v1.MemberProgress\x12\x0f\n\x07\x61ilment\x18\x05 \x01(\t\x12\x16\n\x0etasks_unplaced\x18\x06 \x01(\x03\x12\x37\n\nunrecorded\x18\x07 \x03(\x0b\x32#.cloudless.rpc.v1.UnrecordedRequest\x12\x14\n\x0bmap_awaited\x18\xa0\x01 \x01(\x08\x12\x32\n\x0bmap_applied\x18\xa1\x01 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MapApplied2T\n\x0bPeerService\x12\x45\n\x04Link\x12\x1a.cloudless.rpc.v1.PeerBeat\x1a\x1d.cloudless.rpc.v1.PeerBeatAck(\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.rpc.v1.peer_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_PEERBEAT']._serialized_start=82
-  _globals['_PEERBEAT']._serialized_end=329
-  _globals['_UNRECORDEDREQUEST']._serialized_start=331
-  _globals['_UNRECORDEDREQUEST']._serialized_end=418
-  _globals['_HEARDAGENT']._serialized_start=420
-  _globals['_HEARDAGENT']._serialized_end=465
-  _globals['_MEMBERPROGRESS']._serialized_start=467
-  _globals['_MEMBERPROGRESS']._serialized_end=556
-  _globals['_PEERBEATACK']._serialized_start=559
-  _globals['_PEERBEATACK']._serialized_end=809
-  _globals['_PEERSERVICE']._serialized_start=811
-  _globals['_PEERSERVICE']._serialized_end=895
+  _globals['_PEERBEAT']._serialized_start=118
+  _globals['_PEERBEAT']._serialized_end=439
+  _globals['_UNRECORDEDREQUEST']._serialized_start=441
+  _globals['_UNRECORDEDREQUEST']._serialized_end=528
+  _globals['_HEARDAGENT']._serialized_start=530
+  _globals['_HEARDAGENT']._serialized_end=575
+  _globals['_MEMBERPROGRESS']._serialized_start=577
+  _globals['_MEMBERPROGRESS']._serialized_end=666
+  _globals['_PEERBEATACK']._serialized_start=669
+  _globals['_PEERBEATACK']._serialized_end=993
+  _globals['_PEERSERVICE']._serialized_start=995
+  _globals['_PEERSERVICE']._serialized_end=1079
 # @@protoc_insertion_point(module_scope)

@@ -4,6 +4,7 @@ isort:skip_file
 Between coordinators."""
 
 from cloudless.rpc.v1 import objects_pb2 as _objects_pb2
+from cloudless.rpc.v1 import service_map_pb2 as _service_map_pb2
 from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -30,12 +31,16 @@ class PeerBeat(_message.Message):
     AILMENT_FIELD_NUMBER: _builtins.int
     TASKS_UNPLACED_FIELD_NUMBER: _builtins.int
     UNRECORDED_FIELD_NUMBER: _builtins.int
+    MAP_AWAITED_FIELD_NUMBER: _builtins.int
+    MAP_APPLIED_FIELD_NUMBER: _builtins.int
     coordinator_id: _builtins.str
     sequence: _builtins.int
     ailment: _builtins.str
     """What is wrong with the sender's own store, in words; "" if nothing is."""
     tasks_unplaced: _builtins.int
     """From the leader: how many tasks no node fits."""
+    map_awaited: _builtins.bool
+    """Somebody at the sender waits for all nodes to apply a service map: tell how far yours are."""
     @_builtins.property
     def heard(self) -> _containers.RepeatedCompositeFieldContainer[Global___HeardAgent]:
         """Agents heard by the sender since its beat before, with the age of the newest sign of life in ms."""
@@ -48,6 +53,8 @@ class PeerBeat(_message.Message):
     def unrecorded(self) -> _containers.RepeatedCompositeFieldContainer[Global___UnrecordedRequest]:
         """Requests that the sender has done while the store was full, and could not write down yet."""
 
+    @_builtins.property
+    def map_applied(self) -> _containers.RepeatedCompositeFieldContainer[_service_map_pb2.MapApplied]: ...
     def __init__(
         self,
         *,
@@ -58,10 +65,12 @@ class PeerBeat(_message.Message):
         ailment: _builtins.str = ...,
         tasks_unplaced: _builtins.int = ...,
         unrecorded: _abc.Iterable[Global___UnrecordedRequest] | None = ...,
+        map_awaited: _builtins.bool = ...,
+        map_applied: _abc.Iterable[_service_map_pb2.MapApplied] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ailment", b"ailment", "coordinator_id", b"coordinator_id", "heard", b"heard", "progress", b"progress", "sequence", b"sequence", "tasks_unplaced", b"tasks_unplaced", "unrecorded", b"unrecorded"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ailment", b"ailment", "coordinator_id", b"coordinator_id", "heard", b"heard", "map_applied", b"map_applied", "map_awaited", b"map_awaited", "progress", b"progress", "sequence", b"sequence", "tasks_unplaced", b"tasks_unplaced", "unrecorded", b"unrecorded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -156,10 +165,13 @@ class PeerBeatAck(_message.Message):
     AILMENT_FIELD_NUMBER: _builtins.int
     TASKS_UNPLACED_FIELD_NUMBER: _builtins.int
     UNRECORDED_FIELD_NUMBER: _builtins.int
+    MAP_AWAITED_FIELD_NUMBER: _builtins.int
+    MAP_APPLIED_FIELD_NUMBER: _builtins.int
     coordinator_id: _builtins.str
     sequence: _builtins.int
     ailment: _builtins.str
     tasks_unplaced: _builtins.int
+    map_awaited: _builtins.bool
     @_builtins.property
     def heard(self) -> _containers.RepeatedCompositeFieldContainer[Global___HeardAgent]:
         """The same news the other way: one of the two directions may not be dialable."""
@@ -168,6 +180,8 @@ class PeerBeatAck(_message.Message):
     def progress(self) -> Global___MemberProgress: ...
     @_builtins.property
     def unrecorded(self) -> _containers.RepeatedCompositeFieldContainer[Global___UnrecordedRequest]: ...
+    @_builtins.property
+    def map_applied(self) -> _containers.RepeatedCompositeFieldContainer[_service_map_pb2.MapApplied]: ...
     def __init__(
         self,
         *,
@@ -178,10 +192,12 @@ class PeerBeatAck(_message.Message):
         ailment: _builtins.str = ...,
         tasks_unplaced: _builtins.int = ...,
         unrecorded: _abc.Iterable[Global___UnrecordedRequest] | None = ...,
+        map_awaited: _builtins.bool = ...,
+        map_applied: _abc.Iterable[_service_map_pb2.MapApplied] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ailment", b"ailment", "coordinator_id", b"coordinator_id", "heard", b"heard", "progress", b"progress", "sequence", b"sequence", "tasks_unplaced", b"tasks_unplaced", "unrecorded", b"unrecorded"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ailment", b"ailment", "coordinator_id", b"coordinator_id", "heard", b"heard", "map_applied", b"map_applied", "map_awaited", b"map_awaited", "progress", b"progress", "sequence", b"sequence", "tasks_unplaced", b"tasks_unplaced", "unrecorded", b"unrecorded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

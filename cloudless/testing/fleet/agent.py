@@ -14,7 +14,7 @@ from cloudless.adapters.system import SystemClock
 from cloudless.agent.config import AgentLimits, build_node_info
 from cloudless.agent.coordinators.assignments import Gate, TaskFollower
 from cloudless.agent.coordinators.links import Links
-from cloudless.agent.coordinators.session import SessionParts
+from cloudless.agent.coordinators.session_parts import SessionParts
 from cloudless.agent.coordinators.stream import grpc_dial
 from cloudless.agent.state.journal import Head, Journal
 from cloudless.agent.tasks.reports import ReportBook

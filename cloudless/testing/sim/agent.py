@@ -16,7 +16,7 @@ from cloudless.agent.components import begin_life
 from cloudless.agent.config import AgentLimits, build_node_info
 from cloudless.agent.coordinators.assignments import Cursor, Gate, TaskFollower
 from cloudless.agent.coordinators.links import Links
-from cloudless.agent.coordinators.session import SessionParts
+from cloudless.agent.coordinators.session_parts import SessionParts
 from cloudless.agent.coordinators.stream import StreamBroken
 from cloudless.agent.state.journal import Head, Journal, _from_entry, _to_entry
 from cloudless.agent.state.volumes import Note

@@ -77,6 +77,16 @@ class CoordinatorLife:
             on_lease=self._register,
             settings=LeadershipSettings(lease_ttl_s=world.lease_ttl_s),
         )
+        issuer = world.find_issuer(self)
+        self.sessions = Sessions(
+            self.replica,
+            self.committer,
+            self.heartbeats,
+            clock,
+            SessionSettings(coordinator_id=own_id, heartbeat_period_s=world.heartbeat_period_s),
+            self._list_coordinators,
+            open_sealed=partial(open_sealed, issuer) if issuer is not None else None,
+        )
         self.peers = Peers(
             own_id,
             self.store,
@@ -88,16 +98,7 @@ class CoordinatorLife:
             health_problem=lambda: self.care.health_problem() if self.care else "",
             dial=self._dial,
             settings=PeerSettings(beat_period_s=PEER_BEAT_PERIOD_S),
-        )
-        issuer = world.find_issuer(self)
-        self.sessions = Sessions(
-            self.replica,
-            self.committer,
-            self.heartbeats,
-            clock,
-            SessionSettings(coordinator_id=own_id, heartbeat_period_s=world.heartbeat_period_s),
-            self._list_coordinators,
-            open_sealed=partial(open_sealed, issuer) if issuer is not None else None,
+            maps=self.sessions.maps.progress,
         )
         self.orchestrator = WorkloadScheduler(self.replica, clock)
         self.access = Access(own_id, self.replica, self.committer, self.leases, clock, self.ids)
@@ -131,6 +132,7 @@ class CoordinatorLife:
             async with asyncio.TaskGroup() as group:
                 for part in (self.replica, self.committer, self.peers, self.sessions, self.leadership):
                     group.create_task(part.run(), name=type(part).__name__.lower())
+                group.create_task(self.sessions.maps.run(), name="service-map")
                 group.create_task(self.leases.run(self.clock), name="leases")
                 if self.certificates is not None:
                     group.create_task(self.certificates.run(), name="trust")

@@ -17,7 +17,8 @@ from cloudless.agent.config import AgentLimits
 from cloudless.agent.coordinators.addresses import Seeds
 from cloudless.agent.coordinators.assignments import Gate
 from cloudless.agent.coordinators.links import Links
-from cloudless.agent.coordinators.session import EndKind, SessionParts
+from cloudless.agent.coordinators.session import EndKind
+from cloudless.agent.coordinators.session_parts import SessionParts
 from cloudless.agent.coordinators.stream import StreamBroken
 from cloudless.agent.state.journal import Head, Journal
 from cloudless.agent.tasks.reports import ReportBook

@@ -1,0 +1,73 @@
+"""The service map within one session: take its updates in, and say what is applied and what a task waits for."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Callable
+
+from cloudless.agent.coordinators.assignments import Refused
+from cloudless.agent.network.held_map import Arrived
+from cloudless.agent.network.service_network import ServiceNetwork
+from cloudless.rpc.codec import Malformed
+from cloudless.rpc.v1 import service_map_pb2 as pb
+from cloudless.rpc.v1.agent_pb2 import AgentMessage, CoordinatorMessage
+
+UNAPPLIED_KEPT = 256
+
+
+class MapUpdates:
+    """Of one session: an update of which only some parts have come ends with it."""
+
+    def __init__(self, network: ServiceNetwork) -> None:
+        self._network = network
+        self._arrived = Arrived()
+        self._sequence = 0
+        self._applied_sequence = 0
+        self._unapplied: deque[tuple[int, int]] = deque(maxlen=UNAPPLIED_KEPT)
+        self._told = pb.MapStatus()
+
+    def describe_held(self) -> pb.HeldMap:
+        return pb.HeldMap(revision=self._network.held.revision, digest=self._network.held.entries.digest)
+
+    def take(self, message: CoordinatorMessage) -> None:
+        """Take what the primary coordinator says of the map. Raises Refused."""
+        if message.HasField("map_spread"):
+            self._network.drain.take_spread(message.map_spread.revision)
+            return
+        try:
+            self._take_part(message.map_update)
+        except Malformed as error:
+            raise Refused("unreadable-map", f"sent a service map that cannot be read: {error}") from error
+
+    async def run(self, write: Callable[[AgentMessage], Awaitable[None]]) -> None:
+        """Tell the status whenever it changes, until the session ends."""
+        try:
+            while await self._network.changes.until(lambda: self._sequence > 0 and self._read_status() != self._told):
+                self._told = self._read_status()
+                await write(AgentMessage(map_status=self._told))
+        finally:
+            if self._sequence and self._network.files is not None:  # this may have been the last coordinator
+                self._network.files.note_change(urgent=True)
+
+    def _take_part(self, part: pb.MapUpdate) -> None:
+        self._arrived.add_entries(part.entries)
+        if part.HasField("secrets"):
+            self._arrived.secrets.append(part.secrets)
+        if part.more:
+            return
+        held_revision = self._network.held.revision
+        if part.revision < held_revision and not part.restored:
+            raise Refused("stale-revision", f"sent the service map of revision {part.revision}, seen {held_revision}")
+        if part.sequence != self._sequence + 1:
+            raise Refused("sequence-gap", f"sent map update {part.sequence}, expected {self._sequence + 1}")
+        self._network.take(self._arrived, part)
+        self._arrived = Arrived()
+        self._sequence = part.sequence
+        self._unapplied.append((part.sequence, self._network.applier.version))
+
+    def _read_status(self) -> pb.MapStatus:
+        while self._unapplied and self._network.applier.has_applied(self._unapplied[0][1]):
+            self._applied_sequence, _ = self._unapplied.popleft()
+        return pb.MapStatus(
+            applied_sequence=self._applied_sequence, awaited_revision=self._network.drain.awaited_revision
+        )

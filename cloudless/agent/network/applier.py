@@ -1,0 +1,115 @@
+"""Apply the newest map to each part, in a loop of its own, so that a slow one skips maps and holds no other up.
+
+A part lets the one before it go first, for a moment. One that raises has a bug, which the same map would show on every
+node and after every restart: so it is tried again and told as its fault, and the agent goes on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Iterable, Mapping
+
+from loguru import logger
+
+from cloudless.agent.network.changes import Changes
+from cloudless.agent.network.held_map import HeldMap
+from cloudless.agent.network.part import NetworkPart
+from cloudless.core.network.service_map import ProxySecrets, ServiceMap
+from cloudless.ports import Clock
+
+ORDER_WAIT_S = 1.0
+PAUSE_S = 0.02
+RETRY_S = 5.0
+WAITING_KEPT = 1_024
+
+
+class MapApplier:
+    """`version` counts the changes of the held map. `faults` has what parts raised, by their names."""
+
+    def __init__(self, held: HeldMap, changes: Changes, clock: Clock) -> None:
+        self.parts: Mapping[str, NetworkPart] = {}
+        self.version = 0
+        self.faults: dict[str, str] = {}
+        self._held = held
+        self._changes = changes
+        self._clock = clock
+        self._applied: dict[str, int] = {}
+        self._given: dict[str, tuple[ServiceMap, ProxySecrets]] = {}
+        self._waiting: deque[tuple[int, float]] = deque()
+
+    def note_change(self) -> None:
+        if self._held.revision:
+            self.version += 1
+            if len(self._waiting) < WAITING_KEPT:
+                self._waiting.append((self.version, self._clock.monotonic_s()))
+            self._changes.notify()
+
+    def has_applied(self, version: int, names: Iterable[str] | None = None) -> bool:
+        """Return whether all parts, or those named, go by this version or a later one."""
+        asked = self.parts if names is None else names
+        return all(self._applied.get(name, 0) >= version for name in asked if name in self.parts)
+
+    async def wait_for(self, names: Iterable[str], timeout_s: float) -> None:
+        """Return once those of these parts that work go by the map of now, or after `timeout_s`."""
+        version, asked = self.version, set(names)
+        await self._changes.until(lambda: self.has_applied(version, asked - self.faults.keys()), timeout_s)
+
+    def find_lag_s(self) -> float:
+        """Return the age of the oldest change that some part has not applied."""
+        self._forget_applied()
+        return self._clock.monotonic_s() - self._waiting[0][1] if self._waiting else 0.0
+
+    async def run(self) -> None:
+        names = list(self.parts)
+        async with asyncio.TaskGroup() as group:
+            for place, name in enumerate(names):
+                group.create_task(self._keep_running(name), name=f"network-{name}")
+                group.create_task(self._follow(name, names[:place]), name=f"network-{name}-apply")
+
+    async def _keep_running(self, name: str) -> None:
+        while True:
+            try:
+                return await self.parts[name].run()
+            except Exception as error:
+                self._note_fault(name, error)
+            await self._clock.sleep(RETRY_S)
+
+    async def _follow(self, name: str, earlier: list[str]) -> None:
+        while True:
+            await self._changes.until(lambda: name in self.faults or not self.has_applied(self.version, [name]))
+            try:
+                await self._apply(name, earlier)
+            except Exception as error:
+                self._note_fault(name, error)
+                await self._wait_for_next()
+            await self._clock.sleep(PAUSE_S)
+
+    async def _wait_for_next(self) -> None:
+        failed = self.version
+        await self._changes.until(lambda: self.version > failed, RETRY_S)
+
+    async def _apply(self, name: str, earlier: list[str]) -> None:
+        version = self.version
+        wanted = (self._held.assembly.build(self._held.revision), self._held.secrets)
+        if version and wanted != self._given.get(name):
+            await self.wait_for(earlier, ORDER_WAIT_S)
+            await self.parts[name].apply(*wanted)
+            self._given[name] = wanted
+        self._applied[name] = version
+        self.faults.pop(name, None)
+        self._forget_applied()
+        self._changes.notify()
+
+    def _forget_applied(self) -> None:
+        while self._waiting and self.has_applied(self._waiting[0][0]):
+            self._waiting.popleft()
+
+    def _note_fault(self, name: str, error: Exception) -> None:
+        # Only its type: the fault is for everybody to read, and the part was handed private keys.
+        fault = f"it fails with {type(error).__name__}: see the agent's log"
+        if self.faults.get(name) != fault:
+            logger.opt(exception=error).error("the service network's {} part has failed and is tried again", name)
+        self.faults[name] = fault
+        self._given.pop(name, None)
+        self._changes.notify()

@@ -1,0 +1,143 @@
+"""Keep the service map and, sealed, the proxy's secrets on disk, for a start without any coordinator.
+
+A change is written at once while changes are few. A cluster that never rests would wear an SD card out, so writes have
+a budget. That does not count when the disk is about to be needed: the coordinator is lost, or the agent stops.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import zlib
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from google.protobuf.message import DecodeError
+from loguru import logger
+
+from cloudless.adapters.host.durable import write_durably
+from cloudless.agent.network.held_map import Arrived, HeldMap, decode_secrets
+from cloudless.agent.state.sealed_files import SealedFiles
+from cloudless.core.network.service_map import ProxySecrets
+from cloudless.errors import BadCredentials
+from cloudless.ports import Clock
+from cloudless.rpc.codec import Malformed, to_message
+from cloudless.rpc.v1 import service_map_pb2 as pb
+
+MAP_FILE = "service-map"
+SECRETS_DIRECTORY = "proxy-secrets"
+SECRETS_FILE = "secrets"
+PAUSE_S = 0.5
+RETRY_S = 5.0
+BYTES_A_SECOND = 1_200
+"""100 MB a day."""
+BURST_S = 3_600.0
+"""So much of the budget is saved up."""
+WRITE_BYTES_LEAST = 32 * 1024
+"""What a small file costs, with the file system's journal."""
+WAIT_MAX_S = 600.0
+
+
+class MapFiles:
+    """The files of the agent `agent_id`. `fault` says why they are out of date, "" if that is by no fault."""
+
+    def __init__(self, data_dir: Path, agent_id: str, held: HeldMap, clock: Clock) -> None:
+        self.fault = ""
+        self._path = data_dir / MAP_FILE
+        self._sealed = SealedFiles(data_dir / SECRETS_DIRECTORY)
+        self._agent_id = agent_id
+        self._held = held
+        self._clock = clock
+        self._digest = 0
+        self._secrets = ProxySecrets()
+        self._changed = asyncio.Event()
+        self._urgent = asyncio.Event()
+        self._writing: asyncio.Task[None] | None = None
+        self._paid_until_s = float("-inf")
+
+    async def load(self) -> None:
+        """Read what was kept. What is damaged, or of an earlier agent, waits for a coordinator."""
+        with suppress(Malformed):
+            sealed = await asyncio.to_thread(self._sealed.read)
+            self._held.secrets = self._secrets = decode_secrets(sealed.get(SECRETS_FILE, b""))
+        try:
+            kept = await asyncio.to_thread(self._read_map)
+            if kept.agent_id == self._agent_id:
+                arrived = Arrived()
+                arrived.add_entries(kept.entries)
+                self._held.take(arrived, pb.MapUpdate(revision=kept.revision))
+                self._digest = self._held.entries.digest
+        except FileNotFoundError:
+            pass
+        except (OSError, zlib.error, DecodeError, Malformed) as error:
+            logger.warning("the kept service map cannot be read, and waits for a coordinator: {}", error)
+
+    def note_change(self, *, urgent: bool = False) -> None:
+        self._changed.set()
+        if urgent or self._find_secrets() != self._secrets:
+            self._urgent.set()
+
+    async def run(self) -> None:
+        while True:
+            await self._changed.wait()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(max(0.0, self._paid_until_s - self._clock.monotonic_s())):
+                    await self._urgent.wait()
+            self._changed.clear()
+            self._urgent.clear()
+            await self.save()
+            await self._clock.sleep(RETRY_S if self.fault else PAUSE_S)
+
+    async def save(self) -> None:
+        """Write what has changed. A write goes on when its caller is cancelled, and the next one waits for it."""
+        while self._writing is not None and not self._writing.done():
+            await asyncio.shield(self._writing)
+        self._writing = asyncio.create_task(self._save(), name="service-map-save")
+        await asyncio.shield(self._writing)
+
+    async def _save(self) -> None:
+        fault = ""
+        for save in (self._save_secrets, self._save_map):
+            try:
+                await save()
+            except (OSError, BadCredentials) as error:
+                fault = str(error)
+                self._changed.set()
+        if fault and not self.fault:
+            logger.warning("the service map is followed, but cannot be kept for the next start: {}", fault)
+        self.fault = fault
+
+    def _find_secrets(self) -> ProxySecrets:
+        """Return what is worth keeping: a challenge is of no use without the leader that waits for it."""
+        return replace(self._held.secrets, challenges={})
+
+    async def _save_secrets(self) -> None:
+        secrets = self._find_secrets()
+        if secrets == self._secrets:
+            return
+        if encoded := to_message(secrets, pb.ProxySecrets).SerializeToString():
+            await asyncio.to_thread(self._sealed.write, SECRETS_FILE, encoded)
+        else:
+            await asyncio.to_thread(self._sealed.delete_others, ())
+        self._secrets = secrets
+
+    async def _save_map(self) -> None:
+        entries, digest = self._held.entries.by_key.values(), self._held.entries.digest
+        if digest == self._digest:
+            return
+        kept = pb.KeptMap(agent_id=self._agent_id, revision=self._held.revision, entries=entries)
+        cost_s = max(WRITE_BYTES_LEAST, await asyncio.to_thread(self._write_map, kept)) / BYTES_A_SECOND
+        self._digest = digest
+        now_s = self._clock.monotonic_s()
+        self._paid_until_s = min(max(self._paid_until_s, now_s - BURST_S) + cost_s, now_s + WAIT_MAX_S)
+
+    def _read_map(self) -> pb.KeptMap:
+        for leftover in self._path.parent.glob(f".{MAP_FILE}.*.tmp"):
+            with suppress(OSError):
+                leftover.unlink()
+        return pb.KeptMap.FromString(zlib.decompress(self._path.read_bytes()))
+
+    def _write_map(self, kept: pb.KeptMap) -> int:
+        packed = zlib.compress(kept.SerializeToString())  # its checksum tells damage
+        write_durably(self._path, packed)
+        return len(packed)

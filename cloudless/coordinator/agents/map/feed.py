@@ -1,0 +1,107 @@
+"""What one agent has of the service map, and what it is sent next. A slow one gets many changes as one."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator
+
+from cloudless.coordinator.agents.map.log import PART_BYTES, Parts
+from cloudless.coordinator.agents.map.secrets import EncodedSecrets, SecretsSource
+from cloudless.coordinator.agents.map.source import MapSource
+from cloudless.coordinator.state.replica import Replica
+from cloudless.rpc.v1 import service_map_pb2 as pb
+
+UNANSWERED_KEPT = 256
+
+
+class MapFeed:
+    """Of a session that became primary at `opened_s`, when its agent `held` a map. `wake` has the session look."""
+
+    def __init__(
+        self,
+        node_id: str,
+        held: pb.HeldMap,
+        opened_s: float,
+        wake: Callable[[], None],
+        sources: tuple[Replica, MapSource, SecretsSource],
+    ) -> None:
+        self.node_id = node_id
+        self.wake = wake
+        self.awaited_revision = 0
+        self.held_up_s: float | None = None
+        self._held = held
+        self._opened_s = opened_s
+        self._replica, self._source, self._secrets = sources
+        self._version = 0
+        self._revision = held.revision
+        self._secrets_told: EncodedSecrets | None = None
+        self._sequence = 0
+        self._sending: Iterator[pb.MapUpdate] | None = None
+        self._unanswered: deque[tuple[int, int]] = deque(maxlen=UNANSWERED_KEPT)
+        self._applied_revision = 0
+
+    @property
+    def behind(self) -> bool:
+        """Whether the agent has not been sent the map of the state as it is now."""
+        return self._sending is not None or not self._source.current or self._version != self._source.log.version
+
+    @property
+    def due(self) -> bool:
+        return self.behind or self._find_new_secrets() is not None
+
+    def find_applied_revision(self) -> int:
+        """Return the newest revision whose map and secrets the node is known to go by."""
+        has_secrets = self._secrets_told is not None and self._secrets_told == self._secrets.find_for(self.node_id)
+        if has_secrets and not self._unanswered and self._version == self._source.log.version:
+            self._applied_revision = self._source.revision
+        return self._applied_revision
+
+    def take_status(self, status: pb.MapStatus) -> None:
+        self.awaited_revision = status.awaited_revision
+        while self._unanswered and self._unanswered[0][0] <= status.applied_sequence:
+            self._applied_revision = max(self._applied_revision, self._unanswered.popleft()[1])
+
+    def build_update(self) -> pb.MapUpdate | None:
+        """Return the next message, None if there is nothing to send now."""
+        if self._sending is None and self._source.catch_up_if_near() and self.due and not self._lags():
+            self._sending = self._begin_update()
+        update = next(self._sending) if self._sending is not None else None
+        if update is not None and not update.more:
+            self._sending = None
+        return update
+
+    def _lags(self) -> bool:
+        """Return whether the agent is ahead of us. If we have had all of the store since it came, that was restored."""
+        return self._source.revision < self._revision and self._replica.fresh_at_s <= self._opened_s
+
+    def _find_new_secrets(self) -> EncodedSecrets | None:
+        secrets = self._secrets.find_for(self.node_id)
+        return secrets if secrets != self._secrets_told else None
+
+    def _begin_update(self) -> Iterator[pb.MapUpdate]:
+        log, revision, secrets = self._source.log, self._source.revision, self._find_new_secrets()
+        parts, complete = log.read_since(self._version or log.find_version(self._held.digest))
+        self._sequence += 1
+        last = pb.MapUpdate(
+            entries=parts[-1],
+            complete=complete,
+            revision=revision,
+            sequence=self._sequence,
+            restored=revision < self._revision,
+            secrets_unsure=secrets is not None and secrets.unsure,
+        )
+        self._version = log.version
+        self._revision = revision
+        self._secrets_told = secrets or self._secrets_told
+        self._unanswered.append((self._sequence, revision if self._secrets.find_for(self.node_id) else 0))
+        return _in_messages(parts[:-1], secrets, last)
+
+
+def _in_messages(parts: Parts, secrets: EncodedSecrets | None, last: pb.MapUpdate) -> Iterator[pb.MapUpdate]:
+    for part in parts:
+        yield pb.MapUpdate(entries=part, more=True)
+    if secrets is not None:
+        for first in range(0, len(secrets.encoded), PART_BYTES):
+            yield pb.MapUpdate(secrets=secrets.encoded[first : first + PART_BYTES], more=True)
+        last.secrets = b""
+    yield last

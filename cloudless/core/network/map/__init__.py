@@ -1,0 +1,1 @@
+"""How the service map is made: coordinators `derive` its `entries` from the state, and agents do their `assembly`."""

@@ -1,0 +1,152 @@
+"""Put the entries of the service map together, at a cost that follows the services which have changed.
+
+An agent knows its own tasks better than any map: what it says of them counts instead. So a node that has rebooted
+without a coordinator sends nothing to a task that has not come back, and finds the others at their new ports.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from cloudless.core.network.map.derive import derive_entry, list_keys
+from cloudless.core.network.map.entries import COORDINATORS, NODES, SERVICES, SETTINGS, TASKS, MapEntry
+from cloudless.core.network.service_map import MappedService, MappedTask, ServiceMap
+from cloudless.core.state.view import View
+
+
+class MapAssembly:
+    """Takes entries, and builds maps in which what did not change is the same object as before."""
+
+    def __init__(self) -> None:
+        self._told: dict[str, MapEntry] = {}
+        self._own: dict[str, MapEntry] = {}
+        self._hosts: dict[str, MapEntry] = {}
+        self._tasks: dict[str, dict[str, MapEntry]] = {}
+        self._services: dict[str, MappedService] = {}
+        self._silent: set[str] = set()
+        self._stale: set[str] = set()
+        self._hosts_stale = False
+        self._built = ServiceMap()
+
+    def has_task(self, task_id: str) -> bool:
+        """Return whether the coordinators say that the task is an endpoint."""
+        return TASKS + task_id in self._told
+
+    def take(self, entry: MapEntry) -> bool:
+        """Take what a coordinator tells; return False if what is held is better."""
+        held = self._told.get(entry.key)
+        if entry.unsure and held is not None and not held.unsure:
+            return False
+        self._set(self._told, entry.key, None if entry.gone else entry)
+        return True
+
+    def take_own(self, task_id: str, entry: MapEntry | None) -> bool:
+        """Take what this node knows of a task (None: nothing any more); return whether the map changes by it."""
+        return self._set(self._own, TASKS + task_id, entry)
+
+    def build(self, revision: int) -> ServiceMap:
+        """Return the map; the last one, with its revision, if nothing in it has changed."""
+        built = self._with_hosts(self._built) if self._hosts_stale else self._built
+        self._hosts_stale = False
+        changed = [key for key in sorted(self._stale) if self._renew_service(key)]
+        self._stale.clear()
+        if changed:
+            services = sorted(self._services.values(), key=lambda service: (service.namespace, service.name))
+            built = replace(built, services=tuple(services))
+        if built != self._built:
+            self._built = replace(built, revision=revision)
+        return self._built
+
+    def _find(self, key: str) -> MapEntry | None:
+        entry = self._own.get(key) or self._told.get(key)
+        return None if entry is None or entry.gone else entry
+
+    def _set(self, table: dict[str, MapEntry], key: str, entry: MapEntry | None) -> bool:
+        before = self._find(key)
+        _put(table, key, entry)
+        after = self._find(key)
+        if after == before:
+            return False
+        if key.startswith(TASKS):
+            self._move_task(before, after)
+        elif key.startswith(SERVICES):
+            self._stale.add(key)
+        else:
+            _put(self._hosts, key, after)
+            self._hosts_stale = True
+        return True
+
+    def _move_task(self, before: MapEntry | None, after: MapEntry | None) -> None:
+        if before is not None:
+            self._stale.add(before.service_key)
+            del self._tasks[before.service_key][before.key]
+            if not self._tasks[before.service_key]:
+                del self._tasks[before.service_key]
+        if after is not None:
+            self._stale.add(after.service_key)
+            self._tasks.setdefault(after.service_key, {})[after.key] = after
+
+    def _with_hosts(self, built: ServiceMap) -> ServiceMap:
+        """Return the map with the settings, nodes and trusted hosts of now."""
+        entries = [self._hosts[key] for key in sorted(self._hosts)]
+        self._note_silent({entry.key.removeprefix(NODES) for entry in entries if entry.silent})
+        nodes = tuple(entry.node for entry in entries if entry.node is not None)
+        trusted = tuple(sorted({host for entry in entries for host in entry.trusted}))
+        settings = self._hosts[SETTINGS].settings if SETTINGS in self._hosts else None
+        return replace(
+            settings or built,
+            revision=built.revision,
+            nodes=built.nodes if nodes == built.nodes else nodes,
+            trusted=built.trusted if trusted == built.trusted else trusted,
+            services=built.services,
+        )
+
+    def _note_silent(self, silent: set[str]) -> None:
+        turned = silent ^ self._silent
+        self._silent = silent
+        for key, tasks in self._tasks.items() if turned else ():
+            if any(entry.task is not None and entry.task.node_id in turned for entry in tasks.values()):
+                self._stale.add(key)
+
+    def _renew_service(self, key: str) -> bool:
+        """Join a service with its tasks; return whether it has changed."""
+        entry = self._told.get(key)
+        if entry is None or entry.service is None:
+            return self._services.pop(key, None) is not None
+        service = replace(entry.service, tasks=self._list_tasks(entry))
+        if service == self._services.get(key):
+            return False
+        self._services[key] = service
+        return True
+
+    def _list_tasks(self, service: MapEntry) -> tuple[MappedTask, ...]:
+        """Return the service's tasks. Those that await promotion are better than none."""
+        held = self._tasks.get(service.key, {})
+        entries = [held[key] for key in sorted(held) if held[key].workload_uid == service.workload_uid]
+        if service.trial_generation:
+            entries = [entry for entry in entries if _is_promoted(entry, service)] or entries
+        return tuple(
+            replace(task, doubtful=True) if task.node_id in self._silent and entry.key not in self._own else task
+            for entry in entries
+            if (task := entry.task) is not None
+        )
+
+
+def build_map(view: View, domain: str = "cloudless", coordinators: Mapping[str, str] | None = None) -> ServiceMap:
+    """Return the whole map, as an agent without tasks puts it together."""
+    assembly = MapAssembly()
+    for key in (*list_keys(view), *(COORDINATORS + id for id in coordinators or ())):
+        assembly.take(derive_entry(view, key, domain, coordinators or {}))
+    return assembly.build(view.revision)
+
+
+def _is_promoted(task: MapEntry, service: MapEntry) -> bool:
+    return task.generation == service.generation if service.generation else task.generation != service.trial_generation
+
+
+def _put(table: dict[str, MapEntry], key: str, entry: MapEntry | None) -> None:
+    if entry is None:
+        table.pop(key, None)
+    else:
+        table[key] = entry
