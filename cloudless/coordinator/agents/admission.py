@@ -12,13 +12,14 @@ from dataclasses import replace
 from loguru import logger
 
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
-from cloudless.coordinator.agents.node_info import check_info
+from cloudless.coordinator.agents.node_info import check_info, shorten_network
 from cloudless.coordinator.state.commit import Committer, PreconditionFailed
 from cloudless.coordinator.state.replica import Replica
 from cloudless.core import keys
 from cloudless.core.heartbeat_period import heartbeat_period_s
 from cloudless.core.identity.namesakes import find_namesake
 from cloudless.core.model import NodeInfo
+from cloudless.core.network.settings import LEVEL as NETWORK_LEVEL
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.view import feature_level_of
 from cloudless.core.versions import has_reached
@@ -126,6 +127,9 @@ class AgentAdmission:
         Without a session it could not be told which tasks to end, and nothing would make room. Raises NodeTaken if
         another agent of that node lives.
         """
+        if info.network is not None:
+            is_stored = has_reached(feature_level_of(self._replica.machine), NETWORK_LEVEL)
+            info = replace(info, network=shorten_network(info.network) if is_stored else None)
         while True:
             node = self._replica.machine.nodes.get(info.id)
             known = node.info if node else None

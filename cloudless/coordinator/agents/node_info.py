@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 
 from cloudless.core import keys
-from cloudless.core.model import HeldVolume, NodeInfo
+from cloudless.core.model import HeldVolume, NodeInfo, NodeNetwork
 from cloudless.core.volumes.names import NODE_VOLUMES_MAX, parse_name
 from cloudless.errors import InvalidSpec, Problem
 
@@ -15,6 +15,7 @@ TEXT_LENGTH_MAX = 1_024
 """Of any text that an agent says of its machine; the record of each is held by every coordinator."""
 WORDS_MAX = 128
 DEVICES_MAX = 256
+NETWORK_ITEMS_MAX = 32
 
 
 def _is_sound(held: HeldVolume) -> bool:
@@ -52,3 +53,22 @@ def check_info(info: NodeInfo) -> None:
         problems.append(Problem("info.devices", problem))
     if problems:
         raise InvalidSpec(problems)
+
+
+def shorten_network(told: NodeNetwork) -> NodeNetwork:
+    """Return it within the limits. It quotes other programs, and too many words of theirs must not cost the session."""
+    port_faults = sorted(told.port_faults.items())[:NETWORK_ITEMS_MAX]
+    return dataclasses.replace(
+        told,
+        kernel_fault=told.kernel_fault[:TEXT_LENGTH_MAX],
+        names_fault=told.names_fault[:TEXT_LENGTH_MAX],
+        proxy_fault=told.proxy_fault[:TEXT_LENGTH_MAX],
+        port_faults={port[:LABEL_LENGTH_MAX]: fault[:TEXT_LENGTH_MAX] for port, fault in port_faults},
+        firewall_cures=_keep_whole(told.firewall_cures),
+        addresses=_keep_whole(told.addresses),
+    )
+
+
+def _keep_whole(texts: tuple[str, ...]) -> tuple[str, ...]:
+    """Half a command or address is worse than none."""
+    return tuple(text for text in texts[:NETWORK_ITEMS_MAX] if len(text) <= TEXT_LENGTH_MAX)

@@ -209,6 +209,7 @@ class MapEntry(_message.Message):
     WORKLOAD_UID_FIELD_NUMBER: _builtins.int
     GENERATION_FIELD_NUMBER: _builtins.int
     TRIAL_GENERATION_FIELD_NUMBER: _builtins.int
+    DECLARED_PORTS_FIELD_NUMBER: _builtins.int
     key: _builtins.str
     unsure: _builtins.bool
     silent: _builtins.bool
@@ -226,6 +227,8 @@ class MapEntry(_message.Message):
     def service(self) -> Global___MappedService: ...
     @_builtins.property
     def task(self) -> Global___MappedTask: ...
+    @_builtins.property
+    def declared_ports(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.Port]: ...
     def __init__(
         self,
         *,
@@ -241,10 +244,11 @@ class MapEntry(_message.Message):
         workload_uid: _builtins.str = ...,
         generation: _builtins.int = ...,
         trial_generation: _builtins.int = ...,
+        declared_ports: _abc.Iterable[_objects_pb2.Port] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "service", b"service", "settings", b"settings", "task", b"task"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["generation", b"generation", "key", b"key", "node", b"node", "service", b"service", "service_key", b"service_key", "settings", b"settings", "silent", b"silent", "task", b"task", "trial_generation", b"trial_generation", "trusted", b"trusted", "unsure", b"unsure", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["declared_ports", b"declared_ports", "generation", b"generation", "key", b"key", "node", b"node", "service", b"service", "service_key", b"service_key", "settings", b"settings", "silent", b"silent", "task", b"task", "trial_generation", b"trial_generation", "trusted", b"trusted", "unsure", b"unsure", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -13,6 +13,7 @@ from cloudless.core.network.map.derive import derive_entry, list_keys
 from cloudless.core.network.map.entries import COORDINATORS, NODES, SERVICES, SETTINGS, TASKS, MapEntry
 from cloudless.core.network.service_map import MappedService, MappedTask, ServiceMap
 from cloudless.core.state.view import View
+from cloudless.core.tasks.renamed_ports import match_ports
 
 
 class MapAssembly:
@@ -126,11 +127,14 @@ class MapAssembly:
         entries = [held[key] for key in sorted(held) if held[key].workload_uid == service.workload_uid]
         if service.trial_generation:
             entries = [entry for entry in entries if _is_promoted(entry, service)] or entries
-        return tuple(
-            replace(task, doubtful=True) if task.node_id in self._silent and entry.key not in self._own else task
-            for entry in entries
-            if (task := entry.task) is not None
-        )
+        return tuple(self._fit(entry.task, entry, service) for entry in entries if entry.task is not None)
+
+    def _fit(self, task: MappedTask, entry: MapEntry, service: MapEntry) -> MappedTask:
+        """Return the task with what is known of its node, and its ports by the names that the service has for them."""
+        if entry.declared_ports != service.declared_ports:
+            names = match_ports(service.declared_ports, entry.declared_ports)
+            task = replace(task, ports={name: task.ports[own] for name, own in names.items() if own in task.ports})
+        return replace(task, doubtful=True) if task.node_id in self._silent and entry.key not in self._own else task
 
 
 def build_map(view: View, domain: str = "cloudless", coordinators: Mapping[str, str] | None = None) -> ServiceMap:

@@ -90,6 +90,7 @@ def build_task_entry(desired: TaskDesired, host: str, ports: Mapping[str, int]) 
         service_key=service_key(desired.namespace, desired.workload),
         workload_uid=desired.workload_uid,
         generation=desired.task_generation,
+        declared_ports=desired.spec.ports,
     )
 
 
@@ -147,7 +148,8 @@ def _derive_node(view: View, node_id: str) -> MapEntry:
         return MapEntry(key=NODES + node_id)
     proxy = keys.NETWORK not in view.quarantined and is_proxy_node(node, network_of(view))
     mapped = MappedNode(id=node_id, host=host, region=node.info.region, zone=node.info.zone, proxy=proxy)
-    return MapEntry(key=NODES + node_id, node=mapped, silent=not node.reachable)
+    others = map(find_host, node.info.network.addresses if node.info.network else ())
+    return MapEntry(key=NODES + node_id, node=mapped, trusted=tuple(filter(is_ip, others)), silent=not node.reachable)
 
 
 def _derive_service(view: View, namespace: str, name: str) -> MapEntry:
@@ -170,6 +172,7 @@ def _derive_service(view: View, namespace: str, name: str) -> MapEntry:
         workload_uid=record.uid,
         generation=trial.stable_generation if trial else 0,
         trial_generation=trial.generation if trial else 0,
+        declared_ports=record.spec.ports,
     )
 
 

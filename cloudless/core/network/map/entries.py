@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from cloudless.core.model import Port
 from cloudless.core.model.evolving import Evolving
 from cloudless.core.network.service_map import MappedNode, MappedService, MappedTask, ServiceMap
 
@@ -25,6 +26,7 @@ class MapEntry(Evolving):
     `unsure`: a record behind it cannot be read, so an agent keeps what it has under this key. `silent`: the node is
     unreachable. A task is of the service `service_key` if their `workload_uid` is the same. While a blue-green rollout
     awaits promotion, its service has `trial_generation`, and the `generation` that serves meanwhile (0: any other).
+    `declared_ports` are those of the service's template, or of the task's, which may have other names for them.
     """
 
     key: str
@@ -39,6 +41,7 @@ class MapEntry(Evolving):
     workload_uid: str = ""
     generation: int = 0
     trial_generation: int = 0
+    declared_ports: tuple[Port, ...] = ()
 
     @property
     def gone(self) -> bool:

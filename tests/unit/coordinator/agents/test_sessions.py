@@ -117,7 +117,7 @@ async def test_a_session_that_is_cancelled_while_it_ends_is_gone_with_its_report
 
 @virtually
 async def test_agents_are_told_that_the_store_is_gone_and_back_and_stay_and_others_are_refused() -> None:
-    async with serving() as (cluster, sessions), running(sessions.run()):
+    async with serving() as (cluster, sessions), running(sessions.run(), sessions.maps.run()):
         agent = Agent(sessions)
         stream = asyncio.create_task(agent.run())
         await eventually(lambda: "assignments" in agent.heard)
@@ -136,7 +136,7 @@ async def test_agents_are_told_that_the_store_is_gone_and_back_and_stay_and_othe
 
 @virtually
 async def test_an_agent_is_told_whether_its_node_gets_new_tasks() -> None:
-    async with serving() as (cluster, sessions), running(sessions.run()):
+    async with serving() as (cluster, sessions), running(sessions.run(), sessions.maps.run()):
         agent = Agent(sessions)
         stream = asyncio.create_task(agent.run())
         await eventually(lambda: "assignments" in agent.heard)
@@ -152,7 +152,7 @@ async def test_an_agent_is_told_whether_its_node_gets_new_tasks() -> None:
 
 @virtually
 async def test_assignments_name_no_term_while_nobody_leads_for_an_agent_may_know_a_later_one() -> None:
-    async with serving() as (cluster, sessions), running(sessions.run()):
+    async with serving() as (cluster, sessions), running(sessions.run(), sessions.maps.run()):
         agent = Agent(sessions)
         stream = asyncio.create_task(agent.run())
         term = await cluster.put(keys.election(1), LeaderRecord(coordinator_id="c1"))
@@ -190,7 +190,7 @@ async def test_a_copy_of_an_agent_gets_in_when_that_is_silent_and_then_it_is_the
             for heartbeats in [HeartbeatTable(CLOCK)]
             for name in ("coordinator-1", "coordinator-2")
         )  # fmt: skip
-        async with running(sessions.run()), running(elsewhere.run()):
+        async with running(sessions.run(), sessions.maps.run()), running(elsewhere.run()):
             first = {"agent_id": "a", "incarnation": 5, "boot_id": "b1"}
             copy = {"agent_id": "a", "incarnation": 6, "boot_id": "b2"}
             original = Agent(sessions, **first)
@@ -246,7 +246,7 @@ async def test_facts_of_a_node_that_change_during_a_session_are_written_and_only
 
 @virtually
 async def test_a_full_store_keeps_no_known_agent_out_and_takes_its_facts_later() -> None:
-    async with serving() as (cluster, sessions), running(sessions.run()):
+    async with serving() as (cluster, sessions), running(sessions.run(), sessions.maps.run()):
         await cluster.add_node("n1")
         await cluster.replica.linearize(timeout_s=5)
         cluster.memory.full = True
@@ -267,7 +267,7 @@ async def test_a_full_store_keeps_no_known_agent_out_and_takes_its_facts_later()
 
 @virtually
 async def test_devices_are_stored_from_their_feature_level_on_also_of_agents_that_were_there_before() -> None:
-    async with serving() as (cluster, sessions), running(sessions.run()):
+    async with serving() as (cluster, sessions), running(sessions.run(), sessions.maps.run()):
         await cluster.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level="0.1"))
         agent = Agent(sessions, agent_id="a")
         stream = asyncio.create_task(agent.run())
@@ -338,7 +338,7 @@ async def test_of_a_crowd_only_so_many_are_let_in_at_once_and_the_rest_is_sent_a
 @virtually
 async def test_agents_are_told_at_once_which_coordinators_are_on_record() -> None:
     c1 = IdentityRecord(name="c1", role=Role.COORDINATOR, key_hashes=("k",))
-    async with serving() as (cluster, sessions), running(sessions.run()):
+    async with serving() as (cluster, sessions), running(sessions.run(), sessions.maps.run()):
         await cluster.put(keys.identity("coordinator", "c1"), c1)
         await cluster.replica.linearize(timeout_s=5)
         agent = Agent(sessions)
@@ -409,7 +409,7 @@ async def with_logins(**passwords: bytes) -> AsyncIterator[tuple[Cluster, Sessio
         for name, password in passwords.items():
             await log_in(cluster, f"{name}.io", password)
         await use_image(cluster, "t1", f"{next(iter(passwords))}.io/team/web")
-        async with running(sessions.run()):
+        async with running(sessions.run(), sessions.maps.run()):
             yield cluster, sessions
 
 
