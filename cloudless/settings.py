@@ -8,6 +8,7 @@ earlier design ended with three separate clusters. All faults are reported toget
 from __future__ import annotations
 
 import difflib
+import ipaddress
 import os
 import socket
 from collections.abc import Callable, Mapping
@@ -133,6 +134,8 @@ class AgentSettings:
     one, `true` the same with a warning while there is none, `false`: none but those that are there.
     `cgroup_parent`: where tasks' control groups are made, a path below the mounted hierarchies (`none`: no groups, so
     no limits). Tasks that run while it is changed keep their groups until the machine restarts.
+    `proxy_host` and the proxy's ports: where routes answer; "" and 0 leave it to the node's mode. An ACME authority
+    asks at port 80, whatever is set.
     `disk_reserve_mb`: with less left on the disk of `data_dir` nothing is started; what runs goes on.
     Logs and traces as for coordinators.
     """
@@ -160,6 +163,9 @@ class AgentSettings:
     docker: str = "auto"
     docker_host: str = DOCKER_HOST
     cgroup_parent: str = CGROUP_PARENT
+    proxy_host: str = ""
+    proxy_http_port: int = 0
+    proxy_https_port: int = 0
     disk_reserve_mb: int = 64
     join_token: str = field(default="", repr=False)
     join_token_file: Path | None = None
@@ -250,6 +256,9 @@ _AGENT: dict[str, tuple[str, Callable[[str], Any]]] = {
     "SERVICE_NETWORK": ("service_network", choice_reader("auto", "false")),
     "DOCKER_ENABLED": ("docker", choice_reader("auto", "true", "false")),
     "DOCKER_HOST": ("docker_host", read_docker_host),
+    "PROXY_HOST": ("proxy_host", lambda raw: str(ipaddress.ip_address(raw))),
+    "PROXY_HTTP_PORT": ("proxy_http_port", integer_reader(1, 65_535)),
+    "PROXY_HTTPS_PORT": ("proxy_https_port", integer_reader(1, 65_535)),
     "DISK_RESERVE_MB": ("disk_reserve_mb", integer_reader(0, 1 << 20)),
     "CGROUP_PARENT": ("cgroup_parent", read_cgroup_parent),
 }
@@ -316,6 +325,8 @@ def read_agent_settings(environ: Mapping[str, str] | None = None) -> AgentSettin
     values, problems = _read(environ, _AGENT, _COORDINATOR)
     _require(values, problems, "node_id", "NODE_ID")
     _require(values, problems, "coordinators", "COORDINATOR_ADDR")
+    if values.get("proxy_http_port", 0) == values.get("proxy_https_port"):
+        problems.append(Problem(f"{PREFIX}PROXY_HTTPS_PORT", f"must be another port than {PREFIX}PROXY_HTTP_PORT"))
     listening = {name: values.get(name, "0.0.0.0:0") for name in ("listen_address", "metrics_address")}
     _require_loopback(values, problems, listening, environ)
     if problems:

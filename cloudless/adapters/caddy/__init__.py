@@ -1,1 +1,1 @@
-"""Caddy, the proxy of routes: where to get it (`find`), how it runs (`process`), and how it is told (`admin`)."""
+"""Caddy, the proxy of routes: where to get it (`find`), and how it is run and reloaded (`server`)."""

@@ -5,6 +5,7 @@
     coordinator-N   gRPC 8080 + 2(N-1)   HTTP 8081 + 2(N-1)   metrics 9089+N   raft 3009+N   etcd client 3019+N
                     enrolment 8069+N (with TLS only)   names (DNS) 8052+N
     agent-N         gRPC 8090 + N                             metrics 9100+N
+                    once there is a route: HTTP 8179+N   HTTPS 8442+N
 
 `--port-offset` is added to every port, so that several clusters fit on one machine. Pure: starts nothing.
 """
@@ -24,6 +25,8 @@ DEFAULT_STATE_DIR = Path(".cloudless/dev")
 FORMER_CONTEXT = "former-context"
 """File that names the context which commands went to before the cluster started."""
 _KEPT_VARIABLES = ("PATH", "HOME", "LANG", "LC_ALL", "TZ")
+# Agents find or fetch Caddy by these.
+_FOR_CADDY = ("CLOUDLESS_CADDY_BIN", "CLOUDLESS_CADDY_RELEASE_URL", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE")
 # How to log and trace is passed on: a cluster on one machine is where that is tried.
 _OBSERVABILITY = ("LOG_FORMAT", "OTLP_ENDPOINT", "TRACE_RATIO")
 
@@ -61,6 +64,8 @@ class AgentPlan:
     name: str
     api_port: int
     metrics_port: int
+    proxy_http_port: int
+    proxy_https_port: int
     zone: str
     type: str
     cpu_cores: int
@@ -164,7 +169,8 @@ class Layout:
             "LOG_LEVEL": "INFO",
         }
         settings |= {key: value for key in _OBSERVABILITY if (value := environ.get(f"CLOUDLESS_{key}"))}
-        return {**_kept(environ), **{f"CLOUDLESS_{key}": value for key, value in settings.items()}}
+        fetching = {k: v for k, v in environ.items() if k.upper() in _FOR_CADDY and isinstance(plan, AgentPlan)}
+        return {**_kept(environ), **fetching, **{f"CLOUDLESS_{key}": value for key, value in settings.items()}}
 
     def _coordinator(self, plan: CoordinatorPlan, etcd_binary: str) -> dict[str, str]:
         return {
@@ -193,6 +199,8 @@ class Layout:
             **({"JOIN_TOKEN_FILE": str(self.token_file(plan.name))} if self.tls else {}),
             "AGENT_ADDR": f"{HOST}:{plan.api_port}",
             "METRICS_ADDR": f"{HOST}:{plan.metrics_port}",
+            "PROXY_HTTP_PORT": str(plan.proxy_http_port),
+            "PROXY_HTTPS_PORT": str(plan.proxy_https_port),
             "REGION": "local",
             "ZONE": plan.zone,
             "CPU_CORES": str(plan.cpu_cores),
@@ -226,6 +234,8 @@ def build_layout(state_dir: Path, port_offset: int = 0, *, tls: bool = False) ->
             name=f"agent-{n}",
             api_port=8090 + n + port_offset,
             metrics_port=9100 + n + port_offset,
+            proxy_http_port=8179 + n + port_offset,
+            proxy_https_port=8442 + n + port_offset,
             zone=zone,
             type=kind,
             cpu_cores=cores,

@@ -1,0 +1,1 @@
+"""The proxy of this node: `proxy` follows the service map, `supervisor` keeps a Caddy that serves it."""

@@ -1,0 +1,77 @@
+"""Where the proxy listens: where the settings say; else at 80 and 443, or in plain mode at high ports that are free.
+
+High ports are remembered, and given up only when another program has taken them.
+"""
+
+from __future__ import annotations
+
+import errno
+import socket
+from contextlib import ExitStack
+from dataclasses import dataclass
+
+from cloudless.adapters.caddy.home import Home
+from cloudless.adapters.caddy.listeners import listening
+from cloudless.adapters.caddy.server import Note
+from cloudless.adapters.host import procfs
+from cloudless.errors import HostNotReady, PortInUse
+from cloudless.settings import AgentSettings
+
+_USUAL = ((80, 443),)
+_HIGH = tuple((8180 + step, 8443 + step) for step in range(50))
+_SETTINGS = "CLOUDLESS_PROXY_HTTP_PORT, CLOUDLESS_PROXY_HTTPS_PORT or CLOUDLESS_PROXY_HOST"
+
+
+@dataclass(frozen=True, slots=True)
+class ProxyAddress:
+    """`choices` are ports for HTTP and HTTPS, the best first."""
+
+    host: str
+    choices: tuple[tuple[int, int], ...]
+
+    def admits(self, note: Note) -> bool:
+        return note.host == self.host and (note.http_port, note.https_port) in self.choices
+
+    def listen(self, home: Home, sockets: ExitStack) -> Note:
+        """Listen on the first ports that are free, until `sockets` is closed. Raises PortInUse, HostNotReady."""
+        kept = home.find_ports()
+        *better, last = sorted(self.choices, key=lambda ports: ports != kept)
+        for ports in better:
+            try:
+                return self._listen(ports, home, sockets)
+            except PortInUse:
+                sockets.close()
+        return self._listen(last, home, sockets)
+
+    def _listen(self, ports: tuple[int, int], home: Home, sockets: ExitStack) -> Note:
+        opened = []
+        for port in ports:
+            try:
+                opened.append(sockets.enter_context(listening(self.host, port, home.user)))
+            except OSError as error:
+                raise self._explain(error, port) from error
+        home.keep_ports(ports)
+        sides = [list(side) for side in zip(*opened, strict=True)]
+        return Note(host=self.host, http_port=ports[0], https_port=ports[1], descriptors=sides)
+
+    def _explain(self, error: OSError, port: int) -> PortInUse | HostNotReady:
+        if error.errno != errno.EADDRINUSE:
+            return HostNotReady(
+                f"cannot listen on port {port} of {self.host}: {error.strerror}", hint=f"set {_SETTINGS}"
+            )
+        pid = procfs.listener_of(port) if len(self.choices) == 1 else None
+        holder = f"{procfs.name_of(pid)}, pid {pid}" if pid else "another program"
+        return PortInUse(f"port {port} is in use by {holder}", hint=f"stop that, or set {_SETTINGS}")
+
+
+def choose_address(settings: AgentSettings, *, kernel_mode: bool) -> ProxyAddress:
+    """In plain mode the proxy is as far open as its agent: `dev up` stays on the loopback."""
+    everywhere = "0.0.0.0"
+    host = everywhere if kernel_mode else settings.listen_address.rpartition(":")[0].strip("[]")
+    if host == everywhere and socket.has_dualstack_ipv6():
+        host = "::"
+    choices = (
+        (settings.proxy_http_port or http, settings.proxy_https_port or https)
+        for http, https in (_USUAL if kernel_mode else _HIGH)
+    )
+    return ProxyAddress(settings.proxy_host or host, tuple(dict.fromkeys(choices)))

@@ -1,0 +1,130 @@
+"""The proxy as a part of the service network.
+
+Tasks and ACME's challenges are in effect when `apply` returns. Routes and certificates need a Caddy that is fetched,
+started or reloaded; `run` does that, so that the next map does not wait for it. What changes meanwhile is one reload.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+
+from loguru import logger
+
+from cloudless.adapters.caddy.home import FOLDER, Home
+from cloudless.adapters.process.users import MAPS, find_range
+from cloudless.agent.network.names.server import NameServer
+from cloudless.agent.network.proxy.address import choose_address
+from cloudless.agent.network.proxy.supervisor import STOP_GRACE_S, Supervisor
+from cloudless.core.model import NodeNetwork
+from cloudless.core.network.proxy.forwarding import FORGETS_AFTER_S
+from cloudless.core.network.proxy.plan import Item, has_lost_tasks, list_upstreams, plan_proxy
+from cloudless.core.network.proxy.terms import CHALLENGES, TOKEN, UNREADY
+from cloudless.core.network.service_map import MappedTask, ProxySecrets, ServiceMap
+from cloudless.errors import CloudlessError
+from cloudless.settings import AgentSettings
+
+_LOOK_S = 1.0
+_RETRY_MAX_S = 30.0
+
+
+class Proxy:
+    """A NetworkPart. Before the first map it leaves alone what an earlier agent has started."""
+
+    def __init__(
+        self,
+        settings: AgentSettings,
+        names: NameServer,
+        on_changed: Callable[[], None],
+        *,
+        kernel_mode: bool,
+        patience_s: float = 20.0,
+    ) -> None:
+        self._node_id = settings.node_id
+        self._names = names
+        self._on_changed = on_changed
+        self._home = Home(settings.data_dir / FOLDER, _find_user())
+        self._supervisor = Supervisor(self._home, choose_address(settings, kernel_mode=kernel_mode), patience_s)
+        self._plan: tuple[Item, ...] | None = None
+        self._planned = asyncio.Event()
+        self._upstreams: dict[str, list[MappedTask]] = {}
+        self._files: dict[str, dict[str, str]] = {}
+        self._shown: dict[str, dict[str, str]] = {}
+        self._fault = ""
+        self._ports = (0, 0)
+
+    async def apply(self, services: ServiceMap, secrets: ProxySecrets) -> None:
+        plan = plan_proxy(services, secrets, self._node_id)
+        if plan != self._plan:
+            self._plan = plan
+            self._planned.set()
+        if not plan and not self._files:
+            return
+        before, self._upstreams = self._upstreams, list_upstreams(services)
+        self._files = {
+            UNREADY: {name: "" for name in before | self._upstreams if not self._upstreams.get(name)},
+            CHALLENGES: {token: answer for token, answer in secrets.challenges.items() if re.fullmatch(TOKEN, token)},
+        }
+        with suppress(OSError):  # `run` tries again, and tells
+            self._show_files()
+        if has_lost_tasks(before, self._upstreams):
+            await asyncio.sleep(FORGETS_AFTER_S)
+
+    async def run(self) -> None:
+        pause_s: float | None = None
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(pause_s):
+                    await self._planned.wait()
+            self._planned.clear()
+            try:
+                self._tell(await self._reconcile())
+                pause_s = _LOOK_S if self._plan else None
+            except (CloudlessError, OSError) as error:
+                self._tell(str(error))
+                pause_s = min(2 * pause_s, _RETRY_MAX_S) if pause_s else _LOOK_S
+
+    def describe(self, told: NodeNetwork) -> NodeNetwork:
+        return replace(told, proxy_fault=self._fault, http_port=self._ports[0], https_port=self._ports[1])
+
+    async def take_down(self) -> None:
+        await self._supervisor.stop()
+
+    async def _reconcile(self) -> str:
+        plan = self._plan
+        if not plan:
+            await self._supervisor.stop(STOP_GRACE_S)
+            if not self._plan:
+                self._files = {}
+            return ""
+        await self._names.require()
+        refused = await self._supervisor.serve(plan, self._names.port)
+        self._show_files()
+        return self._names.fault or refused
+
+    def _show_files(self) -> None:
+        if self._files != self._shown:
+            self._shown = {}
+            self._home.prepare()
+            for folder, files in self._files.items():
+                self._home.show(folder, files)
+            self._shown = self._files
+
+    def _tell(self, fault: str) -> None:
+        if fault and fault != self._fault:
+            logger.warning("proxy: {}", fault)
+        if (fault, self._supervisor.ports) != (self._fault, self._ports):
+            self._fault, self._ports = fault, self._supervisor.ports
+            self._on_changed()
+
+
+def _find_user() -> int | None:
+    """Return as whom root runs Caddy: the number below those that tasks are given."""
+    if os.geteuid() != 0:
+        return None
+    numbers = find_range(*(path.read_text(encoding="ascii") for path in MAPS if path.exists()))
+    return numbers.start - 1 if numbers else None

@@ -1,0 +1,85 @@
+"""Bring this node's Caddy in line with a plan, from whatever is there: none, an earlier agent's, one that hangs."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+
+from loguru import logger
+
+from cloudless.adapters.caddy.home import Home
+from cloudless.adapters.caddy.process import find_process
+from cloudless.adapters.caddy.server import Caddy, Note
+from cloudless.agent.network.proxy.address import ProxyAddress
+from cloudless.agent.network.proxy.checking import Checker
+from cloudless.core.network.proxy.config import build_apps
+from cloudless.core.network.proxy.plan import Item
+from cloudless.core.network.proxy.terms import Json, ProxyPorts
+from cloudless.errors import HostNotReady
+
+STOP_GRACE_S = 5.0
+
+
+class Supervisor:
+    """A Caddy that is silent for `patience_s` hangs. Methods raise StartupError and OSError; calls do not overlap."""
+
+    def __init__(self, home: Home, address: ProxyAddress, patience_s: float) -> None:
+        self._home = home
+        self._address = address
+        self._patience_s = patience_s
+        self._checker = Checker(home)
+        self._caddy: Caddy | None = None
+        self._served: tuple[tuple[Item, ...], int] | None = None
+
+    @property
+    def ports(self) -> tuple[int, int]:
+        return (self._caddy.note.http_port, self._caddy.note.https_port) if self._caddy else (0, 0)
+
+    async def serve(self, plan: tuple[Item, ...], names_port: int) -> str:
+        """Have the plan served, and return what of it is not. Cheap if it is served already."""
+        await self._observe()
+        if self._caddy is None:
+            await self._start(plan, names_port)
+        elif self._served != (plan, names_port):
+            await self._reload(self._caddy, plan, names_port)
+        self._served = (plan, names_port)
+        return self._checker.describe(plan)
+
+    async def stop(self, grace_s: float = 0.0) -> None:
+        process = self._caddy.process if self._caddy else find_process(self._home)
+        if process is not None:
+            await process.stop(grace_s)
+        self._caddy = None
+
+    async def _observe(self) -> None:
+        if self._caddy is None:
+            self._served = None
+            self._caddy = await Caddy.adopt(self._home, self._patience_s)
+        elif not await self._caddy.answers(self._patience_s):
+            logger.warning("the proxy {}", "hangs" if self._caddy.process.lives() else "has ended")
+            await self.stop()
+        if self._caddy and not self._address.admits(self._caddy.note):
+            await self.stop(STOP_GRACE_S)
+
+    async def _start(self, plan: tuple[Item, ...], names_port: int) -> None:
+        binary = await self._checker.get_binary()
+        self._home.prepare()
+        with ExitStack() as sockets:
+            note = self._address.listen(self._home, sockets)
+            apps = _build(await self._checker.check(plan), note, names_port)
+            self._caddy = await Caddy.start(binary, self._home, apps, note)
+        logger.info("the proxy listens on ports {} and {}", *self.ports)
+
+    async def _reload(self, caddy: Caddy, plan: tuple[Item, ...], names_port: int) -> None:
+        if caddy.serves(_build(plan, caddy.note, names_port)):
+            return
+        apps = _build(await self._checker.check(plan), caddy.note, names_port)
+        try:
+            if not caddy.serves(apps):
+                await caddy.reload(apps)
+        except HostNotReady:
+            await self.stop()  # the configuration is sound, so the process is not; and new connections wait for it
+            raise
+
+
+def _build(plan: tuple[Item, ...], note: Note, names_port: int) -> Json:
+    return build_apps(plan, ProxyPorts(http=note.http_port, https=note.https_port, names=names_port))

@@ -1,0 +1,72 @@
+"""What of the service map a proxy is configured by, apart from what changes without a reload: tasks and challenges."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+
+from cloudless.core.model import Route
+from cloudless.core.network.names.upstreams import upstream_name
+from cloudless.core.network.service_map import MappedTask, ProxyCertificate, ProxySecrets, ServiceMap
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServedRoute:
+    """A route of `owner`, NAMESPACE/WORKLOAD. `upstream` is the name of its tasks; `refused`: it answers 503."""
+
+    owner: str
+    route: Route
+    upstream: str
+    logins: str = field(default="", repr=False)
+    refused: bool = False
+
+
+Item = ServedRoute | ProxyCertificate
+"""What can be wrong by itself. A plan is a tuple of them; an empty one needs no proxy."""
+
+
+def plan_proxy(services: ServiceMap, secrets: ProxySecrets, node_id: str) -> tuple[Item, ...]:
+    """Return the routes and certificates that this node serves."""
+    if not any(node.id == node_id and node.proxy for node in services.nodes):
+        return ()
+    routes = tuple(
+        ServedRoute(
+            owner=f"{service.namespace}/{service.name}",
+            route=route,
+            upstream=upstream_name(services.domain, service.namespace, service.name, route.port),
+            logins=secrets.logins.get(f"{service.namespace}/{route.basic_auth}", ""),
+        )
+        for service in services.services
+        for route in service.routes
+    )
+    return (*routes, *secrets.certificates) if routes else ()
+
+
+def list_upstreams(services: ServiceMap) -> dict[str, list[MappedTask]]:
+    """Return the tasks that routes lead to, by the name that the proxy asks for."""
+    return {
+        upstream_name(services.domain, service.namespace, service.name, route.port): [
+            task for task in service.tasks if route.port in task.ports
+        ]
+        for service in services.services
+        for route in service.routes
+        if not route.redirect
+    }
+
+
+def has_lost_tasks(before: dict[str, list[MappedTask]], now: dict[str, list[MappedTask]]) -> bool:
+    return any(task not in now.get(name, ()) for name, tasks in before.items() for task in tasks)
+
+
+def set_aside(plan: tuple[Item, ...], refused: list[Item]) -> tuple[Item, ...]:
+    """Return the plan without what Caddy refuses. A route keeps its place, or one without a login might take it."""
+    return tuple(
+        replace(item, refused=True) if isinstance(item, ServedRoute) and item in refused else item
+        for item in plan
+        if isinstance(item, ServedRoute) or item not in refused
+    )
+
+
+def name_item(item: Item) -> str:
+    if isinstance(item, ServedRoute):
+        return f"the route of {item.owner} for {', '.join(item.route.hosts)}"
+    return f"the certificate for {', '.join(item.hosts)}"

@@ -1,0 +1,122 @@
+"""Which route answers a request, and what is done before a task gets it.
+
+A host is chosen first, an exact one before a wildcard; then the longest of its paths. A request never falls through to
+another host or path: that may be of another namespace, or ask for no login.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+
+from cloudless.core.model import Route, RouteTls
+from cloudless.core.network.proxy.forwarding import build_forwarding, change_headers
+from cloudless.core.network.proxy.plan import ServedRoute
+from cloudless.core.network.proxy.terms import Json, ProxyPorts, always, in_turn, literal, page, redirect, when
+from cloudless.core.text.urls import wildcard_of
+
+HOST = re.compile(r"(\*\.)?[a-z0-9_.-]+")
+_HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'+.^_`|~-]+")
+_LOGIN = re.compile(r"^([^:\n]+):(\$2\S+)\s*$", re.MULTILINE)
+_ADDRESS = re.compile(r"(?:(https?)://)?([^/?#]+)(.*)")
+_NOT_FOUND = always(page(404, "Not Found: no route has this host and path"))
+# Programs disagree on where /a/../b, /a/..;/b and /a\..\b lead. Browsers send none of them.
+_DOTS = {"vars_regexp": {"{http.request.uri.path}": {"pattern": r"[/\\]\.\.?([/\\;]|$)"}}}
+
+
+def build_routes(routes: Sequence[ServedRoute], ports: ProxyPorts, *, secure: bool) -> list[Json]:
+    """Return Caddy's routes for the port of HTTPS (`secure`), or that of HTTP."""
+    hosts = _by_host_and_path(routes)
+    built = []
+    for host in sorted(hosts, key=exact_first):
+        steps = [when(_DOTS, page(400, "Bad Request: the path has . or .. in it"))] if any(hosts[host]) else []
+        for path, served in sorted(hosts[host].items(), key=lambda entry: (-len(entry[0]), entry[0])):
+            is_served = secure or served.route.allow_http or served.route.tls is RouteTls.NONE
+            handlers = _serve(served, path, ports, hosts) if is_served else [_to_https(ports)]
+            steps.append(when(_below(path, served.route), *handlers) if path else always(*handlers))
+        built.append(when({"host": [host]}, in_turn(*steps, _NOT_FOUND)))
+    return [*built, _NOT_FOUND]
+
+
+def exact_first(host: str) -> tuple[bool, str]:
+    return host.startswith("*"), host
+
+
+def _by_host_and_path(routes: Sequence[ServedRoute]) -> dict[str, dict[str, ServedRoute]]:
+    hosts: dict[str, dict[str, ServedRoute]] = {}
+    for served in routes:
+        for host in filter(HOST.fullmatch, served.route.hosts):
+            for path in served.route.paths or ("",):
+                hosts.setdefault(host, {}).setdefault(path.rstrip("/"), served)
+    return hosts
+
+
+def _below(path: str, route: Route) -> Json:
+    """Match the decoded path, in which // is /. A login is asked for whatever some program takes for the same path."""
+    parts = [_quote(part) for part in path.split("/")]
+    if route.basic_auth:
+        return {"path_regexp": {"pattern": "(?i)^" + r"((;[^/]*)?[/\\])+".join(parts) + r"([/\\;]|$)"}}
+    return {"path_regexp": {"pattern": "(?i)^" + "/".join(parts) + "(/|$)"}}
+
+
+def _quote(text: str) -> str:
+    """Return a regular expression of Go that matches just this text."""
+    return re.sub(r"[^A-Za-z0-9_\x80-\U0010ffff-]", lambda found: f"\\x{ord(found[0]):02x}", text)
+
+
+def _as_in_url(path: str) -> str:
+    return "".join(chr(byte) if byte < 0x80 else f"%{byte:02X}" for byte in path.encode())
+
+
+def _serve(served: ServedRoute, path: str, ports: ProxyPorts, hosts: Collection[str]) -> Iterator[Json]:
+    route = served.route
+    if served.refused or not all(map(_HEADER_NAME.fullmatch, [*route.request_headers, *route.response_headers])):
+        yield page(503, "Service Unavailable: this route cannot be served")
+        return
+    if route.response_headers:
+        yield {"handler": "headers", "response": change_headers(route.response_headers) | {"deferred": True}}
+    if route.basic_auth:
+        yield _ask_for_login(served.logins)
+    if route.body_bytes_max:
+        yield _limit_body(route.body_bytes_max)
+    if prefix := _as_in_url(path) if route.strip_path else "":
+        yield {"handler": "rewrite", "strip_path_prefix": literal(prefix)}
+    if route.redirect:
+        yield redirect(_locate(route, ports, hosts))
+    else:
+        yield build_forwarding(served, ports.names, prefix)
+
+
+def _ask_for_login(logins: str) -> Json:
+    hashes = dict(_LOGIN.findall(logins))
+    accounts = [{"username": literal(user), "password": literal(hashed)} for user, hashed in hashes.items()]
+    return {"handler": "authentication", "providers": {"http_basic": {"accounts": accounts, "hash_cache": {}}}}
+
+
+def _limit_body(bytes_max: int) -> Json:
+    """A body that is announced as too large is refused before a task sees its beginning."""
+    length = "{http.request.header.Content-Length}"
+    announced = {"expression": f"{length} != '' && int({length}) > {bytes_max}"}
+    return in_turn(
+        when(announced, page(413, "Request Entity Too Large")),
+        always({"handler": "request_body", "max_size": bytes_max}),
+    )
+
+
+def _to_https(ports: ProxyPorts) -> Json:
+    return redirect("https://{http.request.host}" + _port_of("https", ports) + "{http.request.uri}")
+
+
+def _locate(route: Route, ports: ProxyPorts, hosts: Collection[str]) -> str:
+    """Return where a redirect leads: without a path it keeps path and query, and a host served here gets our port."""
+    address = _ADDRESS.fullmatch(route.redirect)
+    if address is None:
+        return literal(route.redirect)
+    scheme, host, rest = address.groups("http" if route.tls is RouteTls.NONE else "https")
+    port = _port_of(scheme, ports) if host in hosts or wildcard_of(host) in hosts else ""
+    return f"{scheme}://{literal(host)}{port}{literal(rest) or '{http.request.uri}'}"
+
+
+def _port_of(scheme: str, ports: ProxyPorts) -> str:
+    port, usual = (ports.https, 443) if scheme == "https" else (ports.http, 80)
+    return "" if port == usual else f":{port}"

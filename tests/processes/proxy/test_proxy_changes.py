@@ -1,0 +1,127 @@
+"""No request is lost, and no WebSocket closed, while tasks, routes and certificates change."""
+
+import asyncio
+import itertools
+import shutil
+import socket
+import ssl
+from collections import Counter
+from contextlib import asynccontextmanager
+
+import aiohttp
+import pytest
+
+from cloudless.adapters.caddy.admin import read_note
+from tests.free_ports import free_ports
+from tests.processes.proxy.rig import HOST, certificate, route, service
+from tests.waiting import Stopwatch
+
+pytestmark = pytest.mark.integration
+
+APP = route("app.test", allow_http=True)
+STARVED = 4
+"""With a smaller share of a processor, a client may stand still for the whole time of a handover."""
+
+
+@asynccontextmanager
+async def load(node):
+    """POST all the while, by every kind of connection; yield how the requests ended."""
+    ends, numbers, over = Counter(), itertools.count(), asyncio.Event()
+
+    async def post(kind, url):
+        async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(force_close=kind == "fresh")) as client:
+            while not over.is_set():
+                try:
+                    async with client.post(**node.aim(url), data=str(next(numbers))) as answer:
+                        await answer.read()
+                        ends[kind, answer.status] += 1
+                except aiohttp.ClientError as error:
+                    ends[kind, repr(error)] += 1
+                await asyncio.sleep(0.01)
+
+    async def post_from_afar():
+        while not over.is_set():
+            reader, writer = await asyncio.open_connection(HOST, node.http)
+            await asyncio.sleep(0.1)  # as long as a request takes around the world
+            writer.write(b"POST / HTTP/1.0\r\nHost: app.test\r\nContent-Length: 0\r\n\r\n")
+            ends["afar", int((await reader.read())[9:12] or 0)] += 1
+            writer.close()
+
+    async def post_by_http2():
+        words = f"-sk --http2 --noproxy * -d h2 --rate 100/s --resolve app.test:{node.https}:{HOST}".split()
+        words += ["-w", "%{stderr}%{http_code} ", f"https://app.test:{node.https}/[1-50]"]
+        while shutil.which("curl") and not over.is_set():
+            pipe = asyncio.subprocess.PIPE
+            curl = await asyncio.create_subprocess_exec("curl", *words, stdout=pipe, stderr=pipe)
+            ends.update(("h2", int(code)) for code in (await curl.communicate())[1].split() if code.isdigit())
+
+    posts = (post(kind, f"{scheme}://app.test/") for kind in ("kept", "fresh") for scheme in ("http", "https"))
+    clients = asyncio.gather(*posts, post_from_afar(), post_by_http2())
+    try:
+        yield ends
+    finally:
+        over.set()
+        await clients
+
+
+@pytest.mark.parametrize("reloads", [2, pytest.param(100, marks=pytest.mark.slow)])
+async def test_new_tasks_routes_and_certificates_lose_nothing(node, reloads):
+    chat = service("chat", [await node.start_task()], route("app.test", "/ws"))
+    ports = [await node.start_task(), await node.start_task()]
+    await node.apply(chat, service("web", ports[:1], APP))
+    await node.until_served()
+    async with aiohttp.ClientSession() as client:
+        sockets = [await client.ws_connect(**node.aim("https://app.test/ws"))]
+        with Stopwatch() as watch:
+            async with load(node) as ends:
+                for turn in range(reloads):
+                    ports.reverse()
+                    renewed = certificate("app.test", f"new{turn}.test")
+                    web = service("web", ports[:1], APP, route(f"new{turn}.test"))
+                    await node.apply(chat, web, certificates=(renewed,))
+                    await node.until_served(f"https://new{turn}.test/")
+                    sockets.append(await client.ws_connect(**node.aim("https://app.test/ws")))
+                await read_note(node.home, 200)  # the last handover has ended
+        for opened in sockets:
+            await opened.send_str("still there")
+            assert await opened.receive_str() == "still there"
+        trust = ssl.create_default_context(cadata=renewed.chain)
+        assert (await client.get(**node.aim("https://app.test/") | {"ssl": trust})).status == 200
+    print(dict(ends))
+    assert {count for body, count in node.bodies.items() if body.isdigit()} == {1}
+    if {end for _, end in ends} != {200} and watch.slowness > STARVED:
+        pytest.skip(f"the machine is too busy to tell: {ends}")
+    assert {end for _, end in ends} == {200}, ends
+
+
+async def test_tasks_and_challenges_have_changed_when_apply_returns_without_a_reload(node):
+    first, second = await node.start_task(), await node.start_task()
+    await node.apply(service("web", [first], APP))
+    await node.until_served()
+    note = await read_note(node.home, 200)
+    await node.apply(service("web", [second], APP), challenges={"token": "answer"})
+    assert (await node.ask("http://app.test/")).seen["port"] == second
+    assert (await node.ask("http://any.test/.well-known/acme-challenge/token")).text == "answer"
+    await node.apply(service("web", [], APP), challenges={})
+    assert (await node.ask("http://app.test/")).status == 503
+    assert (await node.ask("http://any.test/.well-known/acme-challenge/token")).status == 404
+    await node.apply(service("web", [first], APP))
+    assert (await node.ask("http://app.test/")).seen["port"] == first
+    assert await read_note(node.home, 200) == note
+
+
+async def test_a_post_goes_to_another_task_if_one_refuses_or_is_silent(node):
+    # With its backlog full, a socket answers as little as a node that has died.
+    with socket.create_server((HOST, 0), backlog=0) as silent, socket.create_connection(silent.getsockname()):
+        good = [await node.start_task() for _ in range(4)]
+        await node.apply(service("web", [*good, *free_ports(1), silent.getsockname()[1]], APP))
+        await node.until_served()
+        answers = await asyncio.gather(*(node.ask("http://app.test/", str(number)) for number in range(30)))
+    assert [answer.seen["body"] for answer in answers] == [str(number) for number in range(30)]
+
+
+async def test_a_post_waits_for_a_name_server_that_restarts(node):
+    await node.apply(service("web", [await node.start_task()], APP))
+    await node.until_served()
+    await node.names.take_down()  # the proxy has it started again
+    assert (await node.ask("http://app.test/", "late")).seen["body"] == "late"

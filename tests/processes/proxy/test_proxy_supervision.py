@@ -1,0 +1,112 @@
+"""When a node's Caddy runs, as whom and where."""
+
+import os
+import shutil
+import signal
+import socket
+from contextlib import ExitStack
+
+import psutil
+import pytest
+
+from cloudless.adapters.caddy.admin import read_note
+from cloudless.adapters.caddy.home import Home
+from cloudless.adapters.caddy.listeners import steer
+from cloudless.adapters.caddy.process import end_proxy
+from cloudless.adapters.host import procfs
+from cloudless.agent.network.proxy.address import ProxyAddress
+from tests.free_ports import free_ports
+from tests.processes.proxy.rig import HOST, route, service
+from tests.waiting import until
+
+pytestmark = pytest.mark.integration
+
+
+@pytest.fixture
+async def web(node):
+    return service("web", [await node.start_task()], route("app.test"))
+
+
+@pytest.fixture
+async def pid(node, web):
+    await node.apply(web)
+    await node.until_served()
+    return node.pid
+
+
+async def test_it_runs_from_the_first_route_to_the_last_on_a_chosen_node(node, web):
+    await node.apply(service("web", []))
+    await node.apply(web, chosen=False)
+    assert not node.home.path.exists()
+    await node.apply(web)
+    await node.until_served()
+    caddy = psutil.Process(node.pid)
+    assert 0 not in caddy.uids()
+    assert {one.laddr.port for one in caddy.net_connections() if one.status == "LISTEN"} == {node.http, node.https}
+    assert not node.home.path.stat().st_mode & 0o007
+    await node.apply()
+    await until(lambda: node.told.http_port == 0)
+    assert node.pid is None
+
+
+async def test_it_outlives_its_agent_and_is_adopted_as_it_is(node, web, pid):
+    note = await read_note(node.home, 200)
+    await node.stop_agent()
+    assert (await node.ask("https://app.test/", "alone")).seen["body"] == "alone"
+    steer(HOST, node.https, None if os.geteuid() else psutil.Process(pid).uids().real, 1)  # as in half a reload
+    await node.start_agent()
+    await node.apply(web)
+    await until(lambda: node.told.https_port == node.https)
+    assert (node.pid, await read_note(node.home, 200)) == (pid, note)
+    await node.until_served()
+    await node.apply(web, service("more", list(node.tasks), route("more.test", allow_http=True)))
+    await node.until_served("http://more.test/")
+    assert node.pid == pid
+
+
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])
+async def test_it_is_replaced_when_it_dies_or_hangs(node, web, number):
+    await node.start_agent(patience_s=0.5)
+    await node.apply(web)
+    await node.until_served()
+    await until(lambda: node.pid)
+    os.kill(pid := node.pid, number)
+    await until(lambda: node.pid not in (None, pid))
+    await node.until_served()
+
+
+async def test_a_port_in_use_is_not_shared_but_told_and_tried_again(node, web):
+    with socket.create_server((HOST, node.https), reuse_port=True):
+        await node.apply(web)
+        await until(lambda: node.told.proxy_fault)
+        assert f"port {node.https} is in use" in node.told.proxy_fault
+        assert f"pid {os.getpid()}" in node.told.proxy_fault
+        assert (node.pid, node.told.http_port) == (None, 0)
+    await node.until_served()
+    assert node.told.proxy_fault == ""
+    with pytest.raises(OSError, match="in use"):
+        socket.create_server((HOST, node.https), reuse_port=os.geteuid() == 0)
+
+
+async def test_a_missing_program_is_told_with_its_cure(node, web, monkeypatch):
+    monkeypatch.setenv("CLOUDLESS_CADDY_BIN", "/nonexistent/caddy")
+    await node.apply(web)
+    await until(lambda: "correct CLOUDLESS_CADDY_BIN" in node.told.proxy_fault)
+
+
+@pytest.mark.parametrize("end", [end_proxy, lambda data_dir: shutil.rmtree(data_dir / "proxy")])
+async def test_one_without_an_agent_ends_when_told_or_with_its_directory(node, pid, end):
+    await node.stop_agent()
+    end(node.settings.data_dir)
+    await until(lambda: procfs.start_ticks(pid) is None)
+
+
+def test_agents_on_one_host_get_ports_of_their_own_and_keep_them(tmp_path):
+    address = ProxyAddress(HOST, (tuple(free_ports(2)), tuple(free_ports(2))))
+    first, second = Home(tmp_path / "first"), Home(tmp_path / "second")
+    second.prepare()
+    with ExitStack() as one, ExitStack() as other:
+        assert address.listen(first, one).http_port == address.choices[0][0]
+        assert address.listen(second, other).http_port == address.choices[1][0]
+    with ExitStack() as again:
+        assert address.listen(second, again).http_port == address.choices[1][0]

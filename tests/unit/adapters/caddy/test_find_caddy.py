@@ -1,0 +1,76 @@
+"""Where Caddy comes from. Releases are files here, with a script that names a version."""
+
+import hashlib
+import io
+import platform
+import sys
+import tarfile
+import zipfile
+from dataclasses import replace
+
+import pytest
+
+from cloudless.adapters.caddy.find import find_caddy
+from cloudless.adapters.caddy.releases import RELEASES, Release
+from cloudless.errors import HostNotReady
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
+
+@pytest.fixture
+def environ(tmp_path):
+    return {"PATH": str(tmp_path / "bin"), "XDG_CACHE_HOME": str(tmp_path / "cache")}
+
+
+def program(folder, version):
+    folder.mkdir()
+    (path := folder / "caddy").write_text(f"#!/bin/sh\necho v{version} h1:sum\n")
+    path.chmod(0o755)
+    return path
+
+
+def release(folder, name="caddy.tar.gz"):
+    built, archive = program(folder / "built", "2.12.0"), folder / name
+    if name.endswith(".conda"):
+        with tarfile.open(fileobj=(inner := io.BytesIO()), mode="w") as files:
+            files.add(built, "bin/caddy")
+        with zipfile.ZipFile(archive, "w") as outer:
+            outer.writestr("pkg-caddy.tar.zst", zstd.compress(inner.getvalue()))
+    else:
+        with tarfile.open(archive, "w:gz") as files:
+            files.add(built, "caddy")
+    checksum = f"sha512:{hashlib.sha512(archive.read_bytes()).hexdigest()}"
+    return Release("2.12.0", (platform.machine(),), archive.as_uri(), checksum)
+
+
+def test_one_on_the_path_is_taken_but_not_in_place_of_a_chosen_one(tmp_path, environ):
+    assert program(tmp_path / "bin", "2.11.10") == find_caddy(environ, releases=())
+    with pytest.raises(HostNotReady, match=r"older than.*correct CLOUDLESS_CADDY_BIN"):
+        find_caddy(environ | {"CLOUDLESS_CADDY_BIN": str(program(tmp_path / "own", "2.6.2"))}, releases=())
+
+
+@pytest.mark.parametrize("name", ["caddy.tar.gz", "caddy.conda"])
+def test_beside_an_old_one_the_first_release_that_can_be_had_is_fetched_once(tmp_path, environ, name):
+    program(tmp_path / "bin", "2.6.2")
+    good = release(tmp_path, name)
+    fetched = find_caddy(environ, releases=[replace(good, url=(tmp_path / "gone").as_uri()), good])
+    assert fetched == tmp_path / "cache/cloudless/caddy/2.12.0/caddy" == find_caddy(environ, releases=())
+
+
+def test_a_mirror_has_the_archive_by_its_name(tmp_path, environ):
+    far = replace(release(tmp_path), url=(tmp_path / "far/caddy.tar.gz").as_uri())
+    assert find_caddy(environ | {"CLOUDLESS_CADDY_RELEASE_URL": tmp_path.as_uri()}, releases=[far]).exists()
+
+
+def test_nothing_is_kept_of_an_archive_with_another_checksum(tmp_path, environ):
+    with pytest.raises(HostNotReady, match=r"checksum.*without internet, put Caddy"):
+        find_caddy(environ, releases=[replace(release(tmp_path), checksum="sha256:00")])
+    assert [path.name for path in (tmp_path / "cache/cloudless/caddy").iterdir()] == [".lock"]
+
+
+def test_every_release_has_a_whole_checksum():
+    for algorithm, digits in (known.checksum.split(":") for known in RELEASES):
+        assert len(bytes.fromhex(digits)) == hashlib.new(algorithm).digest_size
