@@ -15,6 +15,7 @@ import signal
 import subprocess
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -141,13 +142,12 @@ def _argv(home: Home, command: str) -> list[str]:
 def _spawn(
     binary: Path, home: Home, command: str, config: Json, output: IO[bytes] | int, descriptors: Sequence[int]
 ) -> subprocess.Popen[bytes]:
-    """The program is named by a descriptor, since Caddy's user may not get to where root keeps it."""
     with open(os.memfd_create("caddy.json"), "w+b") as given, binary.open("rb") as program:
         given.write(json.dumps(config).encode())
         given.seek(0)
-        return subprocess.Popen(
+        spawn = partial(
+            subprocess.Popen[bytes],
             _argv(home, command),
-            executable=f"/proc/self/fd/{program.fileno()}",
             stdin=given,
             stdout=output,
             stderr=subprocess.STDOUT,
@@ -160,3 +160,7 @@ def _spawn(
             umask=0o077,
             start_new_session=True,
         )
+        try:
+            return spawn(executable=binary)
+        except PermissionError:  # Caddy's user does not get to where root keeps it
+            return spawn(executable=f"/proc/self/fd/{program.fileno()}")

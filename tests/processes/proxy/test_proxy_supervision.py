@@ -34,7 +34,9 @@ async def pid(node, web):
     return node.pid
 
 
-async def test_it_runs_from_the_first_route_to_the_last_on_a_chosen_node(node, web):
+async def test_it_runs_from_the_first_route_to_the_last_on_a_chosen_node(node, web, caddy_binary, monkeypatch):
+    (private := node.settings.data_dir / "caddy").symlink_to(caddy_binary)  # where no other user gets to
+    monkeypatch.setenv("CLOUDLESS_CADDY_BIN", str(private))
     await node.apply(service("web", []))
     await node.apply(web, chosen=False)
     assert not node.home.path.exists()

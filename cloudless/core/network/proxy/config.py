@@ -11,6 +11,7 @@ import hashlib
 from collections.abc import Sequence
 
 from cloudless.core.network.proxy import terms
+from cloudless.core.network.proxy.forwarding import build_forwarders
 from cloudless.core.network.proxy.plan import Item, ServedRoute
 from cloudless.core.network.proxy.routing import HOST, build_routes, exact_first
 from cloudless.core.network.proxy.terms import HOME, Json, ProxyPorts, always, has_file, in_turn, page, when
@@ -33,6 +34,7 @@ _CHALLENGE = when(
         )
     ),
 )
+_NO_CLAIMS = always({"handler": "headers", "request": {"delete": ["Forwarded", "X-Forwarded-*"]}})
 _ERRORS = {"routes": [_LAST_ANSWER, always(page("{http.error.status_code}", "{http.error.status_text}"))]}
 _LOG = {
     "level": "WARN",
@@ -46,8 +48,9 @@ def build_apps(plan: Sequence[Item], ports: ProxyPorts) -> Json:
     """Return what is served: the same for the same plan, whichever process serves it."""
     routes = [item for item in plan if isinstance(item, ServedRoute)]
     certificates = [item for item in plan if isinstance(item, ProxyCertificate)]
-    plain = _server(build_routes(routes, ports, secure=False), ["h1", "h2c"])
-    secure = _server(build_routes(routes, ports, secure=True), ["h1", "h2"])
+    forwarders = build_forwarders(routes, ports.names)
+    plain = _server(build_routes(routes, ports, secure=False), forwarders, ["h1", "h2c"])
+    secure = _server(build_routes(routes, ports, secure=True), forwarders, ["h1", "h2"])
     loaded = [{"certificate": one.chain, "key": one.key, "tags": [_tag(one)]} for one in certificates]
     return {
         "http": {
@@ -69,7 +72,8 @@ def build_config(apps: Json, descriptors: Sequence[int], note: Json) -> Json:
         name: apps["http"]["servers"][name] | {"listen": [f"fd/{descriptor}"]}
         for name, descriptor in zip(("http", "https"), descriptors, strict=True)
     }
-    servers["http"]["named_routes"] = {"note": always({"handler": "vars", "@id": NOTE_ID, "note": note})}
+    noted = always({"handler": "vars", "@id": NOTE_ID, "note": note})
+    servers["http"]["named_routes"] = {**servers["http"]["named_routes"], "note": noted}
     return {
         "admin": {"listen": f"unix/{HOME}/{terms.ADMIN_SOCKET}", "config": {"persist": False}},
         "logging": {"logs": {"default": _LOG}},
@@ -77,12 +81,13 @@ def build_config(apps: Json, descriptors: Sequence[int], note: Json) -> Json:
     }
 
 
-def _server(routes: list[Json], protocols: list[str]) -> Json:
+def _server(routes: list[Json], forwarders: Json, protocols: list[str]) -> Json:
     return {
         "automatic_https": {"disable": True},
         "protocols": protocols,
         "read_header_timeout": "30s",
-        "routes": [_LAST_ANSWER, _CHALLENGE, *routes],
+        "routes": [_LAST_ANSWER, _CHALLENGE, _NO_CLAIMS, *routes],
+        "named_routes": forwarders,
         "errors": _ERRORS,
     }
 

@@ -7,9 +7,10 @@ may lead to a node that has died, or be closed by the task at that moment, and n
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import hashlib
+from collections.abc import Mapping, Sequence
 
-from cloudless.core.model import RouteProtocol
+from cloudless.core.model import Route, RouteProtocol
 from cloudless.core.network.proxy.plan import ServedRoute
 from cloudless.core.network.proxy.terms import UNREADY, Json, always, has_file, in_turn, literal, page, when
 
@@ -18,20 +19,22 @@ _STALE_MS = 50
 FORGETS_AFTER_S = (_REFRESH_MS + 2 * _STALE_MS) / 1000
 """By then Caddy picks no task that the name server has stopped naming, even if one lookup failed."""
 
+_UPSTREAM = "{http.vars.upstream}"
 _REPEATABLE = {"method": ["GET", "HEAD"], "header": {"Upgrade": None}}
 _NEVER = {"not": [{}]}
 _KEPT = {"idle_timeout": "1s", "probe_interval": "15s", "max_idle_conns_per_host": 32}
 _NOT_KEPT = {"enabled": False, "probe_interval": "15s"}
 
 
-def build_forwarding(served: ServedRoute, names_port: int, prefix: str) -> Json:
-    """Return the handler. `prefix` is what was taken off the path."""
-    return in_turn(
-        # To Caddy an answer without tasks is a failed lookup, after which it goes on with those that it knew.
-        when(has_file(UNREADY, served.upstream), page(503, "Service Unavailable: no task is ready")),
-        when(_REPEATABLE, _reverse_proxy(served, names_port, prefix, _KEPT)),
-        always(_reverse_proxy(served, names_port, prefix, _NOT_KEPT)),
-    )
+def forward(served: ServedRoute) -> list[Json]:
+    """Return the last handlers of a route, which call its forwarder."""
+    return [{"handler": "vars", "upstream": served.upstream}, {"handler": "invoke", "name": _name(served.route)}]
+
+
+def build_forwarders(routes: Sequence[ServedRoute], names_port: int) -> Json:
+    """Return Caddy's named routes. Routes that differ only in their tasks share one, which makes reloads short."""
+    kinds = {_name(served.route): served.route for served in routes if not served.refused}
+    return {name: always(_forwarder(route, names_port)) for name, route in kinds.items()}
 
 
 def change_headers(headers: Mapping[str, str]) -> Json:
@@ -42,12 +45,26 @@ def change_headers(headers: Mapping[str, str]) -> Json:
     }
 
 
-def _reverse_proxy(served: ServedRoute, names_port: int, prefix: str, keep_alive: Json) -> Json:
+def _name(route: Route) -> str:
+    kind = (route.protocol.value, sorted(route.request_headers.items()))
+    return hashlib.sha256(repr(kind).encode()).hexdigest()[:32]
+
+
+def _forwarder(route: Route, names_port: int) -> Json:
+    return in_turn(
+        # To Caddy an answer without tasks is a failed lookup, after which it goes on with those that it knew.
+        when(has_file(UNREADY, _UPSTREAM), page(503, "Service Unavailable: no task is ready")),
+        when(_REPEATABLE, _reverse_proxy(route, names_port, _KEPT)),
+        always(_reverse_proxy(route, names_port, _NOT_KEPT)),
+    )
+
+
+def _reverse_proxy(route: Route, names_port: int, keep_alive: Json) -> Json:
     return {
         "handler": "reverse_proxy",
         "dynamic_upstreams": {
             "source": "srv",
-            "name": f"{served.upstream}.",
+            "name": f"{_UPSTREAM}.",
             "refresh": f"{_REFRESH_MS}ms",
             "grace_period": f"{_STALE_MS}ms",
             # Caddy does not turn to TCP by itself when the tasks do not fit into a datagram.
@@ -59,8 +76,8 @@ def _reverse_proxy(served: ServedRoute, names_port: int, prefix: str, keep_alive
             "try_interval": "25ms",
             "retry_match": [_NEVER],  # else a GET that makes a task crash is tried on all of them
         },
-        "transport": _transport(served.route.protocol, names_port) | {"keep_alive": keep_alive},
-        "headers": {"request": _request_headers(served.route.request_headers, prefix)},
+        "transport": _transport(route.protocol, names_port) | {"keep_alive": keep_alive},
+        "headers": {"request": _request_headers(route.request_headers)},
         "stream_close_delay": "3650d",  # else a reload closes WebSockets
     }
 
@@ -77,9 +94,8 @@ def _transport(protocol: RouteProtocol, names_port: int) -> Json:
     return transport | {"versions": ["h2c"] if protocol is RouteProtocol.GRPC else ["1.1"]}
 
 
-def _request_headers(headers: Mapping[str, str], prefix: str) -> Json:
-    """Caddy sets X-Forwarded-For, -Host and -Proto. Their relatives are not left to the client either."""
-    forwarded = {"Forwarded": "", "X-Forwarded-Port": "", "X-Forwarded-Prefix": prefix}
-    changes = change_headers(forwarded | {name.title(): value for name, value in headers.items()})
+def _request_headers(headers: Mapping[str, str]) -> Json:
+    """Caddy itself sets X-Forwarded-For, -Host and -Proto."""
+    changes = change_headers(headers)
     usual = {"Host": ["{http.request.hostport}"], "X-Real-Ip": ["{http.request.remote.host}"]}
     return changes | {"set": usual | changes["set"]}

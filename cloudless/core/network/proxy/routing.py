@@ -10,7 +10,7 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 
 from cloudless.core.model import Route, RouteTls
-from cloudless.core.network.proxy.forwarding import build_forwarding, change_headers
+from cloudless.core.network.proxy.forwarding import change_headers, forward
 from cloudless.core.network.proxy.plan import ServedRoute
 from cloudless.core.network.proxy.terms import Json, ProxyPorts, always, in_turn, literal, page, redirect, when
 from cloudless.core.text.urls import wildcard_of
@@ -19,7 +19,8 @@ HOST = re.compile(r"(\*\.)?[a-z0-9_.-]+")
 _HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'+.^_`|~-]+")
 _LOGIN = re.compile(r"^([^:\n]+):(\$2\S+)\s*$", re.MULTILINE)
 _ADDRESS = re.compile(r"(?:(https?)://)?([^/?#]+)(.*)")
-_NOT_FOUND = always(page(404, "Not Found: no route has this host and path"))
+_NOT_FOUND = page(404, "Not Found: no route has this host and path")
+_BAD_PATH = page(400, "Bad Request: the path has . or .. in it")
 # Programs disagree on where /a/../b, /a/..;/b and /a\..\b lead. Browsers send none of them.
 _DOTS = {"vars_regexp": {"{http.request.uri.path}": {"pattern": r"[/\\]\.\.?([/\\;]|$)"}}}
 
@@ -27,19 +28,26 @@ _DOTS = {"vars_regexp": {"{http.request.uri.path}": {"pattern": r"[/\\]\.\.?([/\
 def build_routes(routes: Sequence[ServedRoute], ports: ProxyPorts, *, secure: bool) -> list[Json]:
     """Return Caddy's routes for the port of HTTPS (`secure`), or that of HTTP."""
     hosts = _by_host_and_path(routes)
-    built = []
+    divided = [host for host, paths in hosts.items() if any(paths)]
+    built = [when(_DOTS, in_turn(when({"host": divided}, _BAD_PATH)))] if divided else []
     for host in sorted(hosts, key=exact_first):
-        steps = [when(_DOTS, page(400, "Bad Request: the path has . or .. in it"))] if any(hosts[host]) else []
-        for path, served in sorted(hosts[host].items(), key=lambda entry: (-len(entry[0]), entry[0])):
-            is_served = secure or served.route.allow_http or served.route.tls is RouteTls.NONE
-            handlers = _serve(served, path, ports, hosts) if is_served else [_to_https(ports)]
-            steps.append(when(_below(path, served.route), *handlers) if path else always(*handlers))
-        built.append(when({"host": [host]}, in_turn(*steps, _NOT_FOUND)))
-    return [*built, _NOT_FOUND]
+        handlers = {
+            path: [*_serve(served, path, ports, hosts)] if secure or _takes_http(served.route) else [_to_https(ports)]
+            for path, served in hosts[host].items()
+        }
+        rest = handlers.pop("", [_NOT_FOUND])
+        longest_first = sorted(handlers, key=len, reverse=True)
+        paths = [when(_below(path, hosts[host][path].route), *handlers[path]) for path in longest_first]
+        built.append(when({"host": [host]}, *([in_turn(*paths)] if paths else []), *rest))
+    return [*built, always(_NOT_FOUND)]
 
 
 def exact_first(host: str) -> tuple[bool, str]:
     return host.startswith("*"), host
+
+
+def _takes_http(route: Route) -> bool:
+    return route.allow_http or route.tls is RouteTls.NONE
 
 
 def _by_host_and_path(routes: Sequence[ServedRoute]) -> dict[str, dict[str, ServedRoute]]:
@@ -81,10 +89,11 @@ def _serve(served: ServedRoute, path: str, ports: ProxyPorts, hosts: Collection[
         yield _limit_body(route.body_bytes_max)
     if prefix := _as_in_url(path) if route.strip_path else "":
         yield {"handler": "rewrite", "strip_path_prefix": literal(prefix)}
+        yield {"handler": "headers", "request": change_headers({"X-Forwarded-Prefix": prefix})}
     if route.redirect:
         yield redirect(_locate(route, ports, hosts))
     else:
-        yield build_forwarding(served, ports.names, prefix)
+        yield from forward(served)
 
 
 def _ask_for_login(logins: str) -> Json:
