@@ -68,6 +68,7 @@ _COMMANDS = {
         "cloudless.cli.commands.config:config",
         "Manage configuration files of tasks: set, list, get, delete.",
     ),
+    "ingress": ("cloudless.cli.commands.ingress:ingress", "Show HTTP routes and why one fails: list, explain."),
     "network": (
         "cloudless.cli.commands.network:network",
         "Show or change service addresses, proxy nodes and ACME: get, set.",

@@ -21,6 +21,7 @@ from cloudless.adapters.pki.vault import Vault
 from cloudless.adapters.system import RandomIds, SystemClock
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.agents.reach import Reach
+from cloudless.coordinator.agents.secrets import OpenSealed
 from cloudless.coordinator.agents.sessions import Sessions, SessionSettings
 from cloudless.coordinator.agents.usage import UsageCollector
 from cloudless.coordinator.api.access import Access
@@ -37,6 +38,7 @@ from cloudless.coordinator.api.maintenance import Maintenance
 from cloudless.coordinator.api.members import MemberCalls
 from cloudless.coordinator.api.names import Names
 from cloudless.coordinator.api.namespaces import NamespaceCalls
+from cloudless.coordinator.api.network.ingress import IngressCalls
 from cloudless.coordinator.api.network.settings import NetworkSettingsCalls
 from cloudless.coordinator.api.nodes import Nodes
 from cloudless.coordinator.api.rollouts import Rollouts
@@ -378,10 +380,14 @@ class Components:
             lambda: self.directory.told(),
             on_namesake=lambda node_id, words: self.auditor.namesake(node_id, words),
             reach=Reach(),
-            # Without certificates nobody proves to be an agent.
-            open_sealed=(lambda *sealed: open_sealed(self.issuer, *sealed)) if self.own.api else None,
+            open_sealed=self._open_sealed,
         )
         self.map_progress = self.sessions.maps.progress
+
+    @property
+    def _open_sealed(self) -> OpenSealed | None:
+        """None without certificates: then nobody proves to be an agent."""
+        return (lambda *sealed: open_sealed(self.issuer, *sealed)) if self.own.api else None
 
     def _build_identity(self) -> None:
         own_id, machine = self.settings.node_id, self.replica.machine
@@ -420,10 +426,10 @@ class Components:
                 UpgradeCalls(access, self.members),
             ),
             "names": (Names(access),),
-            "network": (NetworkSettingsCalls(access),),
+            "network": (NetworkSettingsCalls(access), IngressCalls(access, self._open_sealed)),
             "nodes": (Nodes(access, self.heartbeats.find_silence_s),),
             "workloads": (
-                Workloads(access, self._read_manifests, make_plan),
+                Workloads(access, self._read_manifests, make_plan, self.settings.dns_domain),
                 Rollouts(access, make_plan),
                 Logs(access, dialler),
             ),

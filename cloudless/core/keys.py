@@ -58,6 +58,7 @@ class Kind(Enum):
     OWN_CERTIFICATE = "own-certificate"
     CERTIFICATE_ISSUER = "certificate-issuer"
     VOLUME = "volume"
+    CLAIMS = "claims"
     NETWORK = "network"
     SERVICE_ADDRESS = "service-address"
 
@@ -82,6 +83,7 @@ CLUSTER = PREFIX + "cluster"
 AUTOPILOT = PREFIX + "autopilot/spec"
 AUTOPILOT_STATUS = PREFIX + "autopilot/status"
 SCHEDULER = PREFIX + "scheduler/spec"
+CLAIMS = PREFIX + "network/claims"
 NETWORK = PREFIX + "network/spec"
 SERVICE_ADDRESSES = PREFIX + "network/addresses/"
 JOINS = PREFIX + "joins/"
@@ -275,6 +277,8 @@ def parse(key: str) -> Key | None:
             return Key(Kind.AUTOPILOT_STATUS, ())
         case ["scheduler", "spec"]:
             return Key(Kind.SCHEDULER, ())
+        case ["network", "claims"]:
+            return Key(Kind.CLAIMS, ())
         case ["network", "spec"]:
             return Key(Kind.NETWORK, ())
         case ["network", "addresses", namespace, name]:

@@ -34,6 +34,7 @@ from cloudless.core.model import (
     BackupSettings,
     BackupStatus,
     CertificateIssuer,
+    ClaimsMark,
     ClusterRecord,
     ConfigRecord,
     ContainerSettings,
@@ -313,6 +314,7 @@ _ARMS: dict[str, tuple[type[Any], Any]] = {
     "autopilot": (AutopilotRecord, pb.AutopilotRecord),
     "autopilot_status": (AutopilotStatus, pb.AutopilotStatus),
     "scheduler": (SchedulerRecord, pb.SchedulerRecord),
+    "claims": (ClaimsMark, pb.ClaimsMark),
     "network": (NetworkRecord, pb.NetworkRecord),
     "service_address": (ServiceAddress, pb.ServiceAddress),
     "join": (JoinRecord, pb.JoinRecord),
@@ -363,6 +365,7 @@ _ARM_OF_KIND: dict[Kind, str] = {
     Kind.CONFIG: "config",
     Kind.REGISTRY_LOGIN: "registry_login",
     Kind.VOLUME: "volume",
+    Kind.CLAIMS: "claims",
     Kind.NETWORK: "network",
     Kind.SERVICE_ADDRESS: "service_address",
 }

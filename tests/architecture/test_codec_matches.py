@@ -45,6 +45,7 @@ KEY_OF: dict[type[Any], Callable[[Any], Key]] = {
     model.AutopilotRecord: lambda r: Key(Kind.AUTOPILOT, ()),
     model.AutopilotStatus: lambda r: Key(Kind.AUTOPILOT_STATUS, ()),
     model.SchedulerRecord: lambda r: Key(Kind.SCHEDULER, ()),
+    model.ClaimsMark: lambda r: Key(Kind.CLAIMS, ()),
     model.NetworkRecord: lambda r: Key(Kind.NETWORK, ()),
     model.ServiceAddress: lambda r: Key(Kind.SERVICE_ADDRESS, (r.namespace, r.name)),
     model.JoinRecord: lambda r: Key(Kind.JOIN, (r.id,)),

@@ -145,6 +145,10 @@ LIST_SECRETS = _method("SecretService/ListSecrets", _s.ListSecretsRequest, _s.Li
 DELETE_SECRET = _method("SecretService/DeleteSecret", _s.DeleteSecretRequest, _s.DeleteSecretResponse)
 GET_NETWORK = _method("NetworkService/GetNetwork", network_pb2.GetNetworkRequest, network_pb2.GetNetworkResponse)
 SET_NETWORK = _method("NetworkService/SetNetwork", network_pb2.SetNetworkRequest, network_pb2.SetNetworkResponse)
+LIST_ROUTES = _method("NetworkService/ListRoutes", network_pb2.ListRoutesRequest, network_pb2.ListRoutesResponse)
+EXPLAIN_ROUTE = _method(
+    "NetworkService/ExplainRoute", network_pb2.ExplainRouteRequest, network_pb2.ExplainRouteResponse
+)
 SET_CONFIG = _method("ConfigService/SetConfig", _s.SetConfigRequest, _s.SetConfigResponse, attempt_s=10.0)
 LIST_CONFIGS = _method("ConfigService/ListConfigs", _s.ListConfigsRequest, _s.ListConfigsResponse)
 GET_CONFIG = _method("ConfigService/GetConfig", _s.GetConfigRequest, _s.GetConfigResponse)

@@ -52,8 +52,9 @@ def list_nodes(selector: tuple[str, ...]) -> None:
 @node.command("get", cls=Command)
 @click.argument("node_id", type=NODE)
 def get(node_id: str) -> None:
-    """Show NODE_ID in one line."""
+    """Show NODE_ID in one line, with its proxy and network faults."""
     from cloudless.cli.output.formats import show_list, show_plain
+    from cloudless.cli.output.network_views import describe_network
     from cloudless.cli.output.plain import to_plain
     from cloudless.cli.output.views import NODES
 
@@ -64,6 +65,8 @@ def get(node_id: str) -> None:
         show_plain(options, to_plain(found))
     else:
         show_list(options, NODES, [found])
+        for name, text in describe_network(found.info.network) if options.output != "name" else ():
+            click.echo(f"  {name}: {text}", err=True)
     _warn([found])
 
 
@@ -141,6 +144,7 @@ def describe(node_id: str) -> None:
 def _show_facts(found: Node) -> None:
     from cloudless.cli.options.durations import format_age, format_duration
     from cloudless.cli.output.formats import show_fields
+    from cloudless.cli.output.network_views import describe_network
     from cloudless.cli.output.views import format_labels, format_resources, format_taint, now_ms
 
     info, heard_s = found.info, found.last_heard_s
@@ -164,6 +168,7 @@ def _show_facts(found: Node) -> None:
             ("labels", format_labels({**info.labels, **found.spec.labels})),
             ("taints", ", ".join(format_taint(taint) for taint in found.spec.taints)),
             ("address", info.address),
+            *describe_network(info.network),
             ("version", info.version),
             ("enrolled", f"{format_age(info.enrolled_at_ms, now_ms())} ago"),
         ],

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING, TypeVar
 
 import click
@@ -12,9 +13,12 @@ from cloudless.errors import NotFound, StoreTimeout, Unavailable
 
 if TYPE_CHECKING:
     from cloudless.cli.client.sync_client import Client
+    from cloudless.rpc.v1.network_pb2 import Exposure
+    from cloudless.rpc.v1.workload_pb2 import ApplyResult
 
 T = TypeVar("T")
 _POLL_S = 0.2
+_PROXY_START_S = 30.0
 
 
 def wait_for(look: Callable[[], tuple[bool, T, str]], timeout_s: float, goal: str) -> T:
@@ -56,3 +60,21 @@ def wait_deleted(client: Client, namespace: str, name: str, timeout_s: float) ->
         return False, None, f"{namespace}/{name} is being deleted, {left} task(s) left"
 
     wait_for(look, timeout_s, f"deleted: {namespace}/{name}")
+
+
+def wait_exposed(client: Client, applied: ApplyResult, timeout_s: float) -> Exposure:
+    """Return where a workload is reached once the proxies have said where they listen, or what is known by then."""
+    from cloudless.cli.client.methods import GET_WORKLOAD
+    from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
+
+    request = GetWorkloadRequest(namespace=applied.namespace, name=applied.name, with_exposure=True)
+    known = applied.exposure
+
+    def look() -> tuple[bool, None, str]:
+        nonlocal known
+        known = client.call(GET_WORKLOAD, request).exposure
+        return not known.proxy_starting, None, "the proxy is starting"
+
+    with suppress(StoreTimeout, NotFound):  # the rollout has succeeded all the same
+        wait_for(look, min(timeout_s, _PROXY_START_S), "listening")
+    return known

@@ -7,5 +7,6 @@ import click
 new_defaults_option = click.option(
     "--new-defaults",
     is_flag=True,
-    help="Use today's defaults for what the manifest leaves out; else a workload keeps those it was created with.",
+    help="Use today's defaults for what the manifest leaves out; else a workload keeps those it was created with. "
+    "They close its ports to hosts outside the cluster, unless published.",
 )

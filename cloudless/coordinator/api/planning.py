@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from cloudless.coordinator.identity.caller import may_see, only_looks
+from cloudless.core.exposure.changes import diff_defaults, tell_interruptions
 from cloudless.core.manifest import WorkloadManifest, diff_fields, diff_values, hide_env
 from cloudless.core.manifest.warnings import find_warnings
 from cloudless.core.model import TaskDesired, WorkloadRecord
@@ -53,8 +54,12 @@ def plan_manifests(view: View, wanted: Sequence[Wanted], now_ms: int) -> list[pb
 
 
 def _find_warnings(wanted: Wanted) -> tuple[str, ...]:
-    after, before = wanted.change.record.spec, wanted.held.record.spec if wanted.held else None
-    return find_warnings(after, diff_fields(before, after), before.volumes) if before else find_warnings(after)
+    after = wanted.change.record
+    if wanted.held is None:
+        return find_warnings(after.spec)
+    before = wanted.held.record
+    of_spec = find_warnings(after.spec, diff_fields(before.spec, after.spec), before.spec.volumes)
+    return (*of_spec, *tell_interruptions(before, after))
 
 
 def to_diagnoses(unplaced: Iterable[tuple[int, Diagnosis]]) -> list[pb.SlotDiagnosis]:
@@ -83,7 +88,8 @@ def _diff(wanted: Wanted) -> tuple[tuple[str, str, str], ...]:
     before, after = wanted.held.record if wanted.held else None, wanted.change.record
     if only_looks():
         before, after = hide_env(before), hide_env(after)
-    return diff_values(before.spec if before else None, after.spec, after.defaults_level)
+    unwritten = diff_defaults(after.spec, before.defaults_level, after.defaults_level) if before else ()
+    return diff_values(before.spec if before else None, after.spec, after.defaults_level) + unwritten
 
 
 def _to_fields(differing: Iterable[tuple[str, str, str]]) -> list[pb.PlannedField]:

@@ -9,9 +9,10 @@ from typing import Any
 from cloudless.coordinator.api.access import Access, Decided, check_revision, content_of, with_puts
 from cloudless.coordinator.api.workload_messages import to_workload
 from cloudless.coordinator.api.workloads import find_workload, write_manifest
-from cloudless.coordinator.identity.caller import current_actor, require_allowed
+from cloudless.coordinator.identity.caller import current_actor, may_see, require_allowed
 from cloudless.coordinator.workers.plans import MakePlan, plan_here
 from cloudless.core import keys
+from cloudless.core.exposure.claims import claiming
 from cloudless.core.identity.privileges import judge_change
 from cloudless.core.manifest import diff_fields
 from cloudless.core.model import WorkloadRecord, WorkloadSpec
@@ -91,6 +92,7 @@ class Rollouts:
                 preconditions=(Precondition(key, held.mod_revision),),
                 reason=what,
             )
+            change = claiming(view, change, [(held.record, record)], may_see)
             change = relying(view, change, [(held.record, record)])
             subject = f"workload/{record.namespace}/{record.name}"
             return Decided(with_puts(change, self._access.event("RolloutUpdated", subject, what)), {})
@@ -137,7 +139,7 @@ def _describe(record: WorkloadRecord, generation: int, specs: Mapping[int, Workl
     spec = specs[generation]
     older = max((one for one in specs if one < generation), default=0)
     before = specs[older] if older else spec
-    fields = diff_fields(with_template(spec, before), spec)
+    fields = diff_fields(replace(with_template(spec, before), service=spec.service), spec)
     versions = list_versions(spec)
     newer = [one for one in versions if one not in list_versions(before)]
     return {

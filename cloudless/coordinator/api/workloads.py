@@ -18,12 +18,16 @@ from cloudless.coordinator.api.access import (
     read_selector,
     with_puts,
 )
+from cloudless.coordinator.api.network.claim_turns import ClaimTurns
+from cloudless.coordinator.api.network.exposure import Exposures
 from cloudless.coordinator.api.planning import Wanted, plan_manifests, to_diagnoses
 from cloudless.coordinator.api.workload_messages import WorkloadMessages, to_workload
-from cloudless.coordinator.identity.caller import current_actor, only_looks, require_allowed
+from cloudless.coordinator.identity.caller import current_actor, may_see, only_looks, require_allowed
 from cloudless.coordinator.workers.manifests import Manifests, ReadManifests, read_here, read_once
 from cloudless.coordinator.workers.plans import MakePlan, plan_here, refuse_many
 from cloudless.core import keys
+from cloudless.core.exposure.changes import diff_defaults, tell_interruptions
+from cloudless.core.exposure.claims import claiming
 from cloudless.core.identity.privileges import judge_change
 from cloudless.core.manifest import (
     WorkloadManifest,
@@ -39,7 +43,7 @@ from cloudless.core.manifest import (
 )
 from cloudless.core.manifest.defaults import complete_spec, recorded_level
 from cloudless.core.manifest.warnings import find_warnings
-from cloudless.core.model import Volume, WorkloadMode, WorkloadRecord
+from cloudless.core.model import WorkloadMode, WorkloadRecord
 from cloudless.core.orchestration import SpecChange, change_spec, count_planned, explain_workload
 from cloudless.core.orchestration.emptying import remove_now
 from cloudless.core.orchestration.start_order.circles import in_order
@@ -55,17 +59,25 @@ from cloudless.rpc.packed import Packed
 from cloudless.rpc.v1 import workload_pb2 as pb
 
 REPLICAS_MAX = 10_000
+_Changes = dict[tuple[str, str], tuple[WorkloadRecord | None, WorkloadRecord]]
+"""Workloads before and after, by namespace and name."""
 
 
 class Workloads:
     """Everything WorkloadService does but logs. What may take long is done by `read_manifests` and `make_plan`."""
 
     def __init__(
-        self, access: Access, read_manifests: ReadManifests = read_here, make_plan: MakePlan = plan_here
+        self,
+        access: Access,
+        read_manifests: ReadManifests = read_here,
+        make_plan: MakePlan = plan_here,
+        domain: str = "cloudless",
     ) -> None:
         self._access = access
         self._read_manifests = read_manifests
         self._make_plan = make_plan
+        self._domain = domain
+        self._turns = ClaimTurns()
         self._messages = WorkloadMessages(access.replica)
 
     # --- reads ---
@@ -89,6 +101,7 @@ class Workloads:
             header=self._access.header(),
             workload=self._messages.of(workload),
             manifest=write_manifest(workload.record) if request.with_manifest else "",
+            exposure=self._exposures(view).find(workload.record) if request.with_exposure else None,
         )
 
     async def ExplainWorkload(self, request: pb.ExplainWorkloadRequest, context: Any) -> pb.ExplainWorkloadResponse:
@@ -105,6 +118,7 @@ class Workloads:
                 verdict="\n".join(explained.lines),
                 unplaced=to_diagnoses((slot, why) for why, slots in explained.unplaced for slot in slots),
                 waiting=list(explained.waiting),
+                exposure=self._exposures(view).find(workload.record),
             )
 
         return await self._make_plan(view, count_planned(view, namespace, name), current_actor(), explain)
@@ -120,8 +134,12 @@ class Workloads:
                 held, manifest, level = _complete(view, written, request.new_defaults)
                 changed, result = self._apply_one(view, held, manifest, level)
                 renewed = _complete(view, written, new_defaults=True)[1]
-                kept = diff_values(manifest.spec, renewed.spec)
+                kept = diff_values(manifest.spec, renewed.spec) + diff_defaults(
+                    manifest.spec, level, feature_level_of(view)
+                )
                 wanted.append(Wanted(manifest, held, changed or _unchanged(held), result["action"], kept))
+            changes = [(one.held.record if one.held else None, one.change.record) for one in wanted]
+            claiming(view, Change(), changes, may_see)  # refuses what apply would
             planned = plan_manifests(view, wanted, self._access.clock.wall_ms())
             return pb.PlanWorkloadResponse(header=header, workloads=planned)
 
@@ -132,6 +150,9 @@ class Workloads:
     async def _read(self, request: pb.PlanWorkloadRequest | pb.ApplyWorkloadRequest) -> Manifests:
         return await read_once(self._read_manifests, request.manifest, current_actor())
 
+    def _exposures(self, view: View) -> Exposures:
+        return Exposures(view, self._domain, self._access.clock.wall_ms())
+
     # --- writes ---
 
     async def ApplyWorkload(self, request: pb.ApplyWorkloadRequest, context: Any) -> pb.ApplyWorkloadResponse:
@@ -139,12 +160,12 @@ class Workloads:
         if request.options.if_revision and len(manifests) > 1:
             raise InvalidSpec([Problem("options.if_revision", "is allowed only with a manifest of one document")])
 
-        before: dict[tuple[str, str], tuple[Volume, ...]] = {}
+        changes: _Changes = {}
 
         def decide(view: View) -> Decided:
-            found = ((one.namespace, one.name) for one in manifests)
-            before.update({ref: view.workloads[ref].record.spec.volumes for ref in found if ref in view.workloads})
-            return self._decide_apply(view, manifests, request)
+            nonlocal changes
+            decided, changes = self._decide_apply(view, manifests, request)
+            return decided
 
         if request.dry_run:
             await self._access.replica.linearize(timeout_s=deadline_s(context))
@@ -152,29 +173,35 @@ class Workloads:
         else:
             content = b"apply\0" + request.manifest.encode() + str(request.options.if_revision).encode()
             content += b"\0new defaults" if request.new_defaults else b""
-            written = await self._access.write(request.options, content, decide, context)
+            async with self._turns.take(manifests, deadline_s(context)):
+                written = await self._access.write(request.options, content, decide, context)
             answer, revision = written.answer, written.revision
-        applied = [(one.namespace, one.name) for one in manifests]
-        results = [
-            # The warnings are not kept with the answer: an older coordinator could not repeat it.
-            pb.ApplyResult(
-                **{**result, "revision": result["revision"] or revision},
-                warnings=(
-                    *find_warnings(one.spec, result["changed_fields"], before.get((one.namespace, one.name), ())),
-                    *tell_missing(self._access.view, one.namespace, one.spec.after, applied),
-                    *(() if request.dry_run and result["action"] != "unchanged" else self._tell_outdated(one)),
-                ),
-            )
-            for result, one in zip(answer["results"], manifests, strict=True)
-        ]
+        results = [pb.ApplyResult(**{**one, "revision": one["revision"] or revision}) for one in answer["results"]]
+        self._add_remarks(results, manifests, changes, request.dry_run)
         return pb.ApplyWorkloadResponse(header=self._access.header(revision), results=results)
 
-    def _tell_outdated(self, manifest: WorkloadManifest) -> tuple[str, ...]:
-        return tell_outdated(self._access.view, manifest.namespace, manifest.name)
+    def _add_remarks(
+        self, results: list[pb.ApplyResult], manifests: Manifests, changes: _Changes, dry_run: bool
+    ) -> None:
+        """Add warnings and addresses. They are not kept with the answer: an older coordinator could not repeat it."""
+        view = self._access.view
+        exposures = self._exposures(view)
+        applied = [(one.namespace, one.name) for one in manifests]
+        for result, one, ref in zip(results, manifests, applied, strict=True):
+            held = view.workloads[ref].record if ref in view.workloads else None
+            before, after = changes.get(ref, (held, held))
+            result.warnings.extend(
+                find_warnings(one.spec, result.changed_fields, before.spec.volumes if before else ())
+            )
+            result.warnings.extend(tell_missing(view, one.namespace, one.spec.after, applied))
+            result.warnings.extend(() if dry_run and result.action != "unchanged" else tell_outdated(view, *ref))
+            result.warnings.extend(tell_interruptions(before, after) if after else ())
+            if (exposure := exposures.find(after)) is not None:
+                result.exposure.CopyFrom(exposure)
 
     def _decide_apply(
         self, view: View, manifests: tuple[WorkloadManifest, ...], request: pb.ApplyWorkloadRequest
-    ) -> Decided:
+    ) -> tuple[Decided, _Changes]:
         puts, preconditions, results = [], [], []
         deletes: list[str] = []
         changes: list[tuple[WorkloadRecord | None, WorkloadRecord]] = []
@@ -195,10 +222,11 @@ class Workloads:
             what = f"{result['action']} as generation {record.generation}"
             puts.append(self._access.event("WorkloadApplied", subject, what))
         if not preconditions:
-            return Decided(None, {"results": results})
+            return Decided(None, {"results": results}), {}
         change = Change(puts=tuple(puts), deletes=tuple(deletes), preconditions=tuple(preconditions), reason="apply")
-        change = in_order(view, change, changes)
-        return Decided(relying(view, change, changes), {"results": results})
+        change = claiming(view, in_order(view, change, changes), changes, may_see)
+        by_name = {(after.namespace, after.name): (before, after) for before, after in changes}
+        return Decided(relying(view, change, changes), {"results": results}), by_name
 
     def _apply_one(
         self, view: View, held: Workload | None, manifest: WorkloadManifest, defaults_level: str

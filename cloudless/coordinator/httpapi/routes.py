@@ -58,6 +58,8 @@ TABLE: tuple[Path, ...] = (
     Path("PATCH", "/cluster/scheduler", "ClusterService/SetScheduler", revision="revision"),
     Path("GET", "/network", "NetworkService/GetNetwork", revision="revision"),
     Path("PATCH", "/network", "NetworkService/SetNetwork", revision="revision"),
+    Path("GET", "/ingress", "NetworkService/ListRoutes"),
+    Path("GET", "/ingress/explain", "NetworkService/ExplainRoute"),
     Path("GET", "/namespaces", "ClusterService/ListNamespaces"),
     Path("PATCH", "/namespaces/{namespace}", "ClusterService/SetNamespace", revision="namespace.revision"),
     Path("POST", "/cluster/transfer-leader", "ClusterService/TransferLeader"),

@@ -61,6 +61,11 @@ def _task(request: Any) -> RequestFacts:
     return NO_FACTS
 
 
+def _route(request: Any) -> RequestFacts:
+    """Return nothing: a host does not tell a namespace. Of a route elsewhere the handler says that there is none."""
+    return NO_FACTS
+
+
 def _logs(request: Any) -> RequestFacts:
     return _task(request) if request.task_id else _one(request)
 
@@ -84,6 +89,8 @@ _FACTS: dict[str, Callable[[Any], RequestFacts]] = {
     "WorkloadService/ReadLogs": _logs,
     "NameService/ListEndpoints": _one,
     "NameService/WatchEndpoints": _one,
+    "NetworkService/ListRoutes": _list,
+    "NetworkService/ExplainRoute": _route,
     "TaskService/ListTasks": _list,
     "TaskService/GetTask": _task,
     "TaskService/RestartTask": _task,

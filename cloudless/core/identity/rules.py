@@ -104,6 +104,8 @@ _OWN_RULES: dict[str, Rule] = {
     "NameService/WatchEndpoints": _READ,
     "NetworkService/GetNetwork": _SEE,
     "NetworkService/SetNetwork": _ADMIN,
+    "NetworkService/ListRoutes": _READ,
+    "NetworkService/ExplainRoute": _READ,
     "TaskService/ListTasks": _READ,
     "TaskService/GetTask": _READ,
     "TaskService/RestartTask": _WRITE,

@@ -17,6 +17,8 @@ says otherwise, any other gets an unprivileged user of its own. Containers run a
 
 GPUs are handed over from 0.3 on. A workload that only counted them goes on so until it takes new defaults: its node may
 not be able to hand one over.
+
+Workloads that follow 0.3 have closed ports and the cluster's names; no field says so (`core.exposure.changes`).
 """
 
 from __future__ import annotations
@@ -95,7 +97,7 @@ def complete_spec(
 
 def has_older_defaults(record: WorkloadRecord, level: str) -> bool:
     """Return whether a workload follows defaults that new ones of a cluster at `level` no longer get."""
-    older = has_reached(level, LEVEL) and not has_reached(record.defaults_level, LEVEL)
+    older = any(has_reached(level, one) and not has_reached(record.defaults_level, one) for one in (LEVEL, "0.3"))
     return older or record.spec.gives_gpus != _gives_gpus(record.spec, None, level, renew=True)
 
 

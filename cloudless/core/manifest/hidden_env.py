@@ -12,6 +12,7 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import TypeVar
 
+from cloudless.core.manifest.hidden_headers import STANDS_FOR_NONE, hide_headers, restore_headers
 from cloudless.core.model import Probe, RevisionRecord, TaskDesired, TaskSpec, WorkloadRecord, WorkloadSpec
 from cloudless.core.redaction import MARK, redact_mapping, redact_words
 from cloudless.errors import InvalidSpec, Problem
@@ -19,7 +20,6 @@ from cloudless.errors import InvalidSpec, Problem
 R = TypeVar("R")
 S = TypeVar("S", WorkloadSpec, TaskSpec)
 Words = tuple[str, ...]
-_STANDS_FOR_NONE = f"{MARK} stands for a hidden value: write the value itself"
 
 
 def hide_env(record: R) -> R:
@@ -40,7 +40,7 @@ def restore_annotations(annotations: Mapping[str, str], held: Mapping[str, str])
     marked = [name for name, value in annotations.items() if MARK in value]
     strange = [name for name in marked if shown.get(name) != annotations[name]]
     if strange:
-        raise InvalidSpec([Problem(f"metadata.annotations.{name}", _STANDS_FOR_NONE) for name in strange])
+        raise InvalidSpec([Problem(f"metadata.annotations.{name}", STANDS_FOR_NONE) for name in strange])
     return {name: held[name] if name in marked else value for name, value in annotations.items()}
 
 
@@ -49,6 +49,7 @@ def restore_env(spec: WorkloadSpec, held: WorkloadSpec | None) -> WorkloadSpec:
 
     Raises InvalidSpec for a hidden value that stands for none: it would become the password.
     """
+    spec = restore_headers(spec, held)
     marked = [name for name, value in spec.env.items() if MARK in value]
     words = {path: found for path, found in _list_words(spec) if any(MARK in word for word in found)}
     if not marked and not words:
@@ -60,13 +61,15 @@ def restore_env(spec: WorkloadSpec, held: WorkloadSpec | None) -> WorkloadSpec:
     restored = {path: _restore_words(found, known.get(path, ())) for path, found in words.items()}
     strange += [path for path, found in restored.items() if found is None]
     if strange:
-        raise InvalidSpec([Problem(f"spec.{path}", _STANDS_FOR_NONE) for path in strange])
+        raise InvalidSpec([Problem(f"spec.{path}", STANDS_FOR_NONE) for path in strange])
     env = {name: stored[name] if name in marked else value for name, value in spec.env.items()}
     return _with_words(replace(spec, env=env), {path: found for path, found in restored.items() if found is not None})
 
 
 def _hide_spec(spec: S) -> S:
     """Return the specification without passwords: the same object if it has none."""
+    if isinstance(spec, WorkloadSpec):
+        spec = hide_headers(spec)
     env = _hide(spec.env)
     words = {path: hidden for path, found in _list_words(spec) if (hidden := _hide_words(found)) != found}
     if env != spec.env:

@@ -56,6 +56,7 @@ from cloudless.core.model.scheduler import COST_LABEL, NETWORK_PENALTY_LABEL, Sc
 from cloudless.core.model.secret import ConfigRecord, SecretRecord, SecretUse, SecretVersion
 from cloudless.core.model.security import CAPABILITIES, RLIMIT_NAMES, RLIMIT_UNLIMITED, Rlimit, SecurityContext
 from cloudless.core.model.service import (
+    ClaimsMark,
     NetworkRecord,
     NodeNetwork,
     Route,
@@ -115,6 +116,7 @@ Record = (
     | OwnCertificate
     | CertificateIssuer
     | VolumeRecord
+    | ClaimsMark
     | NetworkRecord
     | ServiceAddress
 )
@@ -140,6 +142,7 @@ __all__ = [
     "CertificateChain",
     "CertificateIssuer",
     "CertificateOrder",
+    "ClaimsMark",
     "ClusterRecord",
     "ConfigFile",
     "ConfigRecord",

@@ -130,3 +130,8 @@ class ServiceAddress(Evolving):
     name: str
     address: str
     released_at_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClaimsMark(Evolving):
+    """Written whenever a workload claims a host, a port or an alias. Only its revision counts."""

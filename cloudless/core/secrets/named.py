@@ -28,6 +28,14 @@ def list_named(spec: TaskSpec | WorkloadSpec) -> tuple[Named, ...]:
     return (*secrets, *(file for file in files if file.name))
 
 
+def list_logins(spec: WorkloadSpec) -> tuple[Named, ...]:
+    """Return the secrets that its routes name. No task gets them, and proxies always have the newest version."""
+    routes = enumerate(spec.service.routes)
+    return tuple(
+        Named(Kind.SECRET, one.basic_auth, 0, f"ingress[{n}].basicAuth") for n, one in routes if one.basic_auth
+    )
+
+
 def list_versions(spec: WorkloadSpec) -> tuple[str, ...]:
     """Return which version of each its tasks get, in words: no manifest says it."""
     return tuple(dict.fromkeys(f"{one.kind.value} {one.name}: version {one.version}" for one in list_named(spec)))

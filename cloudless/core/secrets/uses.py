@@ -10,7 +10,7 @@ from cloudless.core.model import SecretVersion, WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration.revisions import SpecChange, change_spec, find_revision, is_settled
 from cloudless.core.orchestration.summary import WorkloadState, summarise_workload
 from cloudless.core.plan import Change, Precondition
-from cloudless.core.secrets.named import Named, find_versions, give_versions, list_named
+from cloudless.core.secrets.named import Named, find_versions, give_versions, list_logins, list_named
 from cloudless.core.secrets.records import find_secret, key_of, require_readable
 from cloudless.core.state.view import View, Workload
 from cloudless.core.tasks.template import same_task_template
@@ -44,7 +44,7 @@ def find_uses(view: View, namespace: str, name: str, kind: Kind = Kind.SECRET) -
         own = find_versions(record.spec, kind, name)
         own |= {number for task in living if not task.ended for number in find_versions(task.desired.spec, kind, name)}
         own |= earlier if not settled else set()
-        if own:
+        if own or any((one.kind, one.name) == (kind, name) for one in list_logins(record.spec)):
             users[f"workload {record.name}"] = None
         needed |= own
         wished |= earlier
@@ -62,6 +62,9 @@ def map_users(view: View, namespace: str = "", kind: Kind = Kind.SECRET) -> Mapp
     found: dict[tuple[str, str], dict[str, int]] = {}
     for (place, workload), held in sorted(view.workloads.items()):
         if namespace in ("", place):
+            for one in list_logins(held.record.spec):
+                if one.kind is kind and (stored := find_secret(view, place, one.name)):
+                    found.setdefault((place, one.name), {})[workload] = stored.newest.number
             for one in list_named(held.record.spec):
                 if one.kind is kind:
                     found.setdefault((place, one.name), {})[workload] = one.version
@@ -74,7 +77,7 @@ def settle_secrets(view: View, namespace: str, spec: WorkloadSpec, held: Workloa
     They are the newest, unless nothing else would replace its tasks, or it was rolled back. Raises InvalidSpec for a
     secret or configuration file that does not exist.
     """
-    named = list_named(spec)
+    named = list_named(spec) + list_logins(spec)
     if not named:
         return spec
     for one in named:
@@ -151,7 +154,7 @@ def relying(view: View, change: Change, workloads: Iterable[tuple[WorkloadRecord
     stored = {
         key_of(one.kind, after.namespace, one.name): find_secret(view, after.namespace, one.name, one.kind)
         for before, after in workloads
-        for one in list_named(after.spec)
+        for one in list_named(after.spec) + list_logins(after.spec)
         if before is None or one.version not in find_versions(before.spec, one.kind, one.name)
     }
     found = {key: held for key, held in sorted(stored.items()) if held is not None}

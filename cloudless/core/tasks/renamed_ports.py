@@ -50,6 +50,7 @@ def fit_service(spec: WorkloadSpec, earlier: WorkloadSpec) -> ServiceSpec:
     routes = (_fit_route(route, earlier, names) for route in spec.service.routes)
     return replace(
         spec.service,
+        aliases=spec.service.aliases if earlier.ports else (),
         ports=tuple(one for one in ports if one.port or one.published),
         routes=tuple(route for route in routes if route.port or route.redirect),
     )

@@ -44,6 +44,16 @@ class NetworkServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.SetNetworkRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.SetNetworkResponse.FromString,
                 _registered_method=True)
+        self.ListRoutes = channel.unary_unary(
+                '/cloudless.rpc.v1.NetworkService/ListRoutes',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ListRoutesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ListRoutesResponse.FromString,
+                _registered_method=True)
+        self.ExplainRoute = channel.unary_unary(
+                '/cloudless.rpc.v1.NetworkService/ExplainRoute',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteResponse.FromString,
+                _registered_method=True)
 
 
 class NetworkServiceServicer:
@@ -62,6 +72,19 @@ class NetworkServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListRoutes(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ExplainRoute(self, request, context):
+        """What the cluster knows; DNS and open ports can only be seen from outside.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_NetworkServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -74,6 +97,16 @@ def add_NetworkServiceServicer_to_server(servicer, server):
                     servicer.SetNetwork,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.SetNetworkRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.SetNetworkResponse.SerializeToString,
+            ),
+            'ListRoutes': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListRoutes,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ListRoutesRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ListRoutesResponse.SerializeToString,
+            ),
+            'ExplainRoute': grpc.unary_unary_rpc_method_handler(
+                    servicer.ExplainRoute,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -130,6 +163,60 @@ class NetworkService:
             '/cloudless.rpc.v1.NetworkService/SetNetwork',
             cloudless_dot_rpc_dot_v1_dot_network__pb2.SetNetworkRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_network__pb2.SetNetworkResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListRoutes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.NetworkService/ListRoutes',
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.ListRoutesRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.ListRoutesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ExplainRoute(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.NetworkService/ExplainRoute',
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_network__pb2.ExplainRouteResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -4,6 +4,7 @@ isort:skip_file
 Workloads and their tasks."""
 
 from cloudless.rpc.v1 import common_pb2 as _common_pb2
+from cloudless.rpc.v1 import network_pb2 as _network_pb2
 from cloudless.rpc.v1 import objects_pb2 as _objects_pb2
 from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
@@ -203,6 +204,7 @@ class ApplyResult(_message.Message):
     REVISION_FIELD_NUMBER: _builtins.int
     CHANGED_FIELDS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    EXPOSURE_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     action: _builtins.str
@@ -217,6 +219,10 @@ class ApplyResult(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """What is permitted and may not do what it seems to."""
 
+    @_builtins.property
+    def exposure(self) -> _network_pb2.Exposure:
+        """Of a workload with ports or routes."""
+
     def __init__(
         self,
         *,
@@ -227,10 +233,11 @@ class ApplyResult(_message.Message):
         revision: _builtins.int = ...,
         changed_fields: _abc.Iterable[_builtins.str] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        exposure: _network_pb2.Exposure | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["exposure", b"exposure"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "changed_fields", b"changed_fields", "generation", b"generation", "name", b"name", "namespace", b"namespace", "revision", b"revision", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "changed_fields", b"changed_fields", "exposure", b"exposure", "generation", b"generation", "name", b"name", "namespace", b"namespace", "revision", b"revision", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -349,10 +356,12 @@ class GetWorkloadRequest(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     WITH_MANIFEST_FIELD_NUMBER: _builtins.int
+    WITH_EXPOSURE_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     with_manifest: _builtins.bool
     """Also answer with the workload as a manifest; writing that costs more than all the rest."""
+    with_exposure: _builtins.bool
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(
@@ -362,10 +371,11 @@ class GetWorkloadRequest(_message.Message):
         namespace: _builtins.str = ...,
         name: _builtins.str = ...,
         with_manifest: _builtins.bool = ...,
+        with_exposure: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "read", b"read", "with_manifest", b"with_manifest"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "read", b"read", "with_exposure", b"with_exposure", "with_manifest", b"with_manifest"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -378,22 +388,28 @@ class GetWorkloadResponse(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     WORKLOAD_FIELD_NUMBER: _builtins.int
     MANIFEST_FIELD_NUMBER: _builtins.int
+    EXPOSURE_FIELD_NUMBER: _builtins.int
     manifest: _builtins.str
     """The workload as a manifest, as YAML, if asked for."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
     def workload(self) -> Global___Workload: ...
+    @_builtins.property
+    def exposure(self) -> _network_pb2.Exposure:
+        """Of a workload with ports or routes, if asked for."""
+
     def __init__(
         self,
         *,
         header: _common_pb2.ResponseHeader | None = ...,
         workload: Global___Workload | None = ...,
         manifest: _builtins.str = ...,
+        exposure: _network_pb2.Exposure | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["exposure", b"exposure", "header", b"header", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "manifest", b"manifest", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["exposure", b"exposure", "header", b"header", "manifest", b"manifest", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -623,6 +639,7 @@ class ExplainWorkloadResponse(_message.Message):
     VERDICT_FIELD_NUMBER: _builtins.int
     UNPLACED_FIELD_NUMBER: _builtins.int
     WAITING_FIELD_NUMBER: _builtins.int
+    EXPOSURE_FIELD_NUMBER: _builtins.int
     verdict: _builtins.str
     """One sentence that says it all."""
     @_builtins.property
@@ -635,6 +652,8 @@ class ExplainWorkloadResponse(_message.Message):
     def waiting(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """What it waits for, in words."""
 
+    @_builtins.property
+    def exposure(self) -> _network_pb2.Exposure: ...
     def __init__(
         self,
         *,
@@ -643,10 +662,11 @@ class ExplainWorkloadResponse(_message.Message):
         verdict: _builtins.str = ...,
         unplaced: _abc.Iterable[Global___SlotDiagnosis] | None = ...,
         waiting: _abc.Iterable[_builtins.str] | None = ...,
+        exposure: _network_pb2.Exposure | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["exposure", b"exposure", "header", b"header", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "unplaced", b"unplaced", "verdict", b"verdict", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["exposure", b"exposure", "header", b"header", "unplaced", b"unplaced", "verdict", b"verdict", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

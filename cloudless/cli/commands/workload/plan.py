@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -83,6 +83,8 @@ def _entries(field: PlannedField) -> list[tuple[str, str, str]]:
         before, after = json.loads(field.before or "{}"), json.loads(field.after or "{}")
     except ValueError:
         before = after = None
+    if field.path == "ingress":
+        before, after = _by_host_and_path(before), _by_host_and_path(after)
     if not (isinstance(before, dict) and isinstance(after, dict) and (before or after)):
         return [(field.path, field.before, field.after)]
     names = [name for name in dict.fromkeys((*before, *after)) if before.get(name) != after.get(name)]
@@ -90,7 +92,18 @@ def _entries(field: PlannedField) -> list[tuple[str, str, str]]:
     def write(values: dict[str, object], name: str) -> str:
         return json.dumps(values[name], ensure_ascii=False) if name in values else "none"
 
-    return [(f"{field.path}.{name}", write(before, name), write(after, name)) for name in sorted(names)]
+    between = " " if field.path == "ingress" else "."
+    return [(f"{field.path}{between}{name}", write(before, name), write(after, name)) for name in sorted(names)]
+
+
+def _by_host_and_path(routes: Any) -> dict[str, object]:
+    """Return the other fields of routes, so that one that is added does not seem to change those after it."""
+    found: dict[str, object] = {}
+    for route in routes or ():
+        hosts = route.pop("hosts", None) or [route.pop("host")]
+        paths = route.pop("paths", None) or [route.pop("path", "/")]
+        found |= {host + path: route for host in hosts for path in paths}
+    return found
 
 
 def _differing(before: str, after: str) -> tuple[str, str]:

@@ -73,6 +73,8 @@ def apply(
     from cloudless.cli.client.methods import APPLY_WORKLOAD
     from cloudless.cli.operations.rollouts import wait_rolled_out
     from cloudless.cli.operations.several import several
+    from cloudless.cli.operations.waiting import wait_exposed
+    from cloudless.cli.output.network_views import show_exposure
     from cloudless.cli.output.views import qualified
     from cloudless.errors import RolloutFailed
     from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
@@ -84,7 +86,7 @@ def apply(
     with options.client() as client:
         with manifests.named():
             results = client.call(APPLY_WORKLOAD, request).results
-        _show_results(list(results), dry_run)
+        _show_results(list(results), dry_run, with_exposure=dry_run or not wait)
         if not wait or dry_run:
             return
         with several(RolloutFailed) as attempt:
@@ -94,10 +96,13 @@ def apply(
                     stands = wait_rolled_out(client, result.namespace, result.name, wait_timeout, applied)
                     name = qualified(result.namespace, result.name)
                     click.echo(f"workload/{name} is rolled out: {stands}", err=True)
+                    if result.HasField("exposure"):
+                        show_exposure(wait_exposed(client, result, wait_timeout))
 
 
-def _show_results(results: list[ApplyResult], dry_run: bool) -> None:
+def _show_results(results: list[ApplyResult], dry_run: bool, with_exposure: bool) -> None:
     from cloudless.cli.output.formats import show_plain
+    from cloudless.cli.output.network_views import show_exposure
     from cloudless.cli.output.plain import to_plain
     from cloudless.cli.output.views import qualified
 
@@ -112,8 +117,10 @@ def _show_results(results: list[ApplyResult], dry_run: bool) -> None:
         if options.output == "name":
             click.echo(f"workload/{name}")
             continue
-        changed = f": {', '.join(result.changed_fields)}" if result.action == "changed" else ""
+        changed = f": {', '.join(result.changed_fields)}" if result.changed_fields else ""
         click.echo(f"workload/{name} {result.action}{changed}{' (dry run)' if dry_run else ''}")
+        if with_exposure:
+            show_exposure(result.exposure)
 
 
 @workload.command("list", cls=Command)
@@ -141,6 +148,7 @@ def get(name: str) -> None:
     """Show workload NAME (or NAMESPACE/NAME); `-o yaml` prints a manifest that can be applied again."""
     from cloudless.cli.client.methods import EXPLAIN_WORKLOAD, GET_WORKLOAD
     from cloudless.cli.output.formats import show_list, show_plain
+    from cloudless.cli.output.network_views import show_exposure
     from cloudless.cli.output.plain import to_plain
     from cloudless.cli.output.terminal import echo_lines
     from cloudless.cli.output.views import WORKLOADS
@@ -150,7 +158,11 @@ def get(name: str) -> None:
     namespace, name = options.target(name)
     with options.client() as client:
         request = GetWorkloadRequest(
-            read=options.read(), namespace=namespace, name=name, with_manifest=options.output == "yaml"
+            read=options.read(),
+            namespace=namespace,
+            name=name,
+            with_manifest=options.output == "yaml",
+            with_exposure=True,
         )
         answer = client.call(GET_WORKLOAD, request)
         awaited = []
@@ -160,9 +172,12 @@ def get(name: str) -> None:
     if options.output == "yaml":
         echo_lines(answer.manifest)
     elif options.output == "json":
-        show_plain(options, to_plain(answer.workload))
+        exposure = {"exposure": to_plain(answer.exposure)} if answer.HasField("exposure") else {}
+        show_plain(options, to_plain(answer.workload) | exposure)
     else:
         show_list(options, WORKLOADS, [answer.workload])
+        if options.output != "name":
+            show_exposure(answer.exposure, with_address=True)
     for line in awaited:
         click.echo(f"{namespace}/{name}: {line}", err=True)
 
@@ -303,8 +318,10 @@ def explain(name: str) -> None:
     for line in answer.waiting:
         if line not in answer.verdict:
             click.echo(f"  waits for {line}")
-    for line in printed:
+    for line in (*printed, *answer.exposure.faults):
         click.echo(f"  {line}")
+    for route in answer.workload.record.spec.service.routes[:1]:
+        click.echo(f"  if a route does not answer: `cloudless ingress explain {route.hosts[0]}`")
 
 
 @workload.command("top", cls=Command)

@@ -134,10 +134,10 @@ class Versions:
             check_revision(held.mod_revision, options, f"{self._word} {name}")
             if users := find_uses(view, namespace, name, self._kind).users:
                 more = f" and {len(users) - 3} more" if len(users) > 3 else ""
-                field = "files" if self._kind is Kind.CONFIG else "secrets"
+                field = "`files`" if self._kind is Kind.CONFIG else "`secrets` or `basicAuth`"
                 raise Conflict(
                     f"{self._word} {name} is in use by {', '.join(users[:3])}{more}",
-                    hint=f"take it out of `{field}` there first, and let that roll out",
+                    hint=f"take it out of {field} there first, and let that roll out",
                 )
             place = key_of(self._kind, namespace, name)
             change = Change(

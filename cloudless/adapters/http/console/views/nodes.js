@@ -54,6 +54,12 @@ export function node({ store, access, announce }, { id }) {
     ["Taints", (one) => (one.spec?.taints ?? []).map((taint) => `${taint.key}${taint.value ? `=${taint.value}` : ""}:${word(taint.effect, "TAINT_EFFECT_")}`).join(", ")],
     ["Reliability", (one) => (one.status?.reliability === undefined ? "" : `${Math.round(one.status.reliability * 100)} %`)],
     ["Unsupported", (one) => pairs(one.info?.unable ?? {}, ": ")],
+    ["Proxy ports", (one) => [one.info?.network?.httpPort, one.info?.network?.httpsPort].filter(Number).join(", ")],
+    ["Proxy fault", (one) => one.info?.network?.proxyFault ?? ""],
+    ["No service addresses", (one) => one.info?.network?.kernelFault ?? ""],
+    ["No names", (one) => one.info?.network?.namesFault ?? ""],
+    ["Cannot publish", (one) => pairs(one.info?.network?.portFaults ?? {}, ": ")],
+    ["Firewall needs", (one) => (one.info?.network?.firewallCures ?? []).join("; "), "id"],
     ["Version", (one) => one.info?.version ?? ""],
     ["Enrolled", (one) => moment(one.info?.enrolledAtMs)],
   ]);

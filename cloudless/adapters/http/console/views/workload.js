@@ -11,7 +11,7 @@ import { eventsOf } from "./events.js";
 import { Logs } from "./logs.js";
 import { fetchRollout, rolloutFacts } from "./rollouts.js";
 import { taskTable } from "./tasks.js";
-import { endpoints, explanation, revisions, usage, volumes } from "./workload_parts.js";
+import { endpoints, explanation, exposure, revisions, usage, volumes } from "./workload_parts.js";
 import { progress, runs } from "./workloads.js";
 
 const USAGE_MS = 5000;
@@ -30,6 +30,7 @@ export function workload({ store, access, announce }, { namespace, name }) {
   const rollout = rolloutFacts();
   const rolloutSection = section("Rollout", rollout.element);
   const reached = new Loaded("Endpoints", async () => endpoints(await get(`${path}/endpoints`)));
+  const exposed = new Loaded("Addresses", async () => exposure((await get(path, { withExposure: true })).exposure ?? {}), { every: EXPLAIN_MS });
   const kept = new Loaded("Volumes", async () => volumes(await get("/v1/volumes", { namespace, workload: name })));
   const uses = new Loaded("Resource usage", async () => usage(await get("/v1/usage/tasks", { namespace, workload: name })), { every: USAGE_MS });
   const history = new Loaded("Revisions", async () => revisions(await get(`${path}/revisions`)));
@@ -37,7 +38,7 @@ export function workload({ store, access, announce }, { namespace, name }) {
     h("pre", { tabindex: "0", "aria-label": "Manifest" }, (await get(path, { withManifest: true })).manifest ?? "")));
   const logs = new Logs(`${path}/logs`, true);
   const events = eventsOf({ store, access }, [`workload/${id}`]);
-  const body = h("div", { class: "page" }, facts.element, why.element, rolloutSection, section("Tasks", tasks.element),
+  const body = h("div", { class: "page" }, facts.element, why.element, exposed.element, rolloutSection, section("Tasks", tasks.element),
     logs.element, reached.element, kept.element, uses.element, history.element, manifest.element);
   const update = () => {
     const one = held();
@@ -54,12 +55,12 @@ export function workload({ store, access, announce }, { namespace, name }) {
     why.due();
     if (held() && held().record.generation !== generation) {
       generation = held().record.generation;
-      [history, manifest].forEach((part) => part.due());
+      [exposed, history, manifest].forEach((part) => part.due());
     }
   };
   fetchRollout(store, id, path);
   update();
-  const parts = [why, reached, kept, uses, history, manifest, tasks, logs, events];
+  const parts = [why, exposed, reached, kept, uses, history, manifest, tasks, logs, events];
   return new Page(name, heading(name, h("a", { href: "#/workloads" }, "Workloads"), namespace), bar.element, absent, body, events.element)
     .also(store.on(["workloads", "rollouts"], (changes) => [...changes.values()].some((ids) => ids.has(id)) && changed()),
       store.on("listed", () => { fetchRollout(store, id, path); changed(); }),

@@ -1,4 +1,4 @@
-// Parts of a workload's page that are answers of their own calls: explain, endpoints, revisions, use.
+// Parts of a workload's page that are answers of their own calls: explain, addresses, endpoints, revisions, use.
 
 import { h } from "../dom.js";
 import { none, plainTable } from "../facts.js";
@@ -35,6 +35,18 @@ function reason({ reason: text, count }, total) {
   const share = h("span", { class: "share", "aria-hidden": "true" }, h("span", {}));
   share.firstChild.style.width = `${total ? (100 * Number(count)) / total : 0}%`;
   return h("li", {}, share, h("span", { class: "number" }, `${count} of ${total}`), h("span", {}, text));
+}
+
+// Where it is reached, and what its manifest asks for and does not get.
+export function exposure({ address, entries = [], faults = [] }) {
+  const shown = [...(address && entries.length ? [{ kind: "address", address }] : []), ...entries.slice(0, SHOWN_MAX)];
+  const place = (one) => (one.kind === "url" && !one.address.includes("*")
+    ? h("a", { href: one.address, target: "_blank", rel: "noreferrer" }, one.address) : h("code", {}, one.address));
+  const rows = shown.map((one) => [one.kind, place(one), one.port ?? "", one.note ?? ""]);
+  return [
+    rows.length ? plainTable(["Kind", "Address", "Port", "Note"], rows, "Addresses") : none("No service port, published port or route."),
+    faults.map((fault) => h("p", {}, h("strong", {}, "Warning: "), fault)),
+  ];
 }
 
 export function endpoints({ endpoints: found = [] }) {

@@ -1,0 +1,47 @@
+"""Where workloads are reached and what is missing, as messages."""
+
+from __future__ import annotations
+
+from functools import cached_property
+
+from cloudless.core.exposure.entries import list_entries
+from cloudless.core.exposure.faults import list_faults
+from cloudless.core.exposure.nodes import NetworkNode, list_nodes
+from cloudless.core.model import WorkloadRecord
+from cloudless.core.network.addresses import find_address
+from cloudless.core.network.certificates.status import CertificateStatus, list_certificate_statuses
+from cloudless.core.network.settings import LEVEL
+from cloudless.core.state.view import View, feature_level_of
+from cloudless.core.versions import has_reached
+from cloudless.rpc.v1 import network_pb2 as pb
+
+
+class Exposures:
+    """Those of one answer. What they share is worked out once, and only if one of them needs it."""
+
+    def __init__(self, view: View, domain: str, now_ms: int) -> None:
+        self._view = view
+        self._domain = domain
+        self._now_ms = now_ms
+
+    def find(self, record: WorkloadRecord | None) -> pb.Exposure | None:
+        """Return None for a workload that nobody can connect to."""
+        if record is None or record.deleted_at_ms or not (record.spec.ports or record.spec.service.routes):
+            return None
+        if not has_reached(feature_level_of(self._view), LEVEL):
+            return None
+        routed = bool(record.spec.service.routes)
+        return pb.Exposure(
+            address=find_address(self._view, record.namespace, record.name),
+            entries=[pb.ExposureEntry(**one._asdict()) for one in list_entries(record, self._nodes, self._domain)],
+            faults=list_faults(record, self._nodes, self._certificates if routed else {}),
+            proxy_starting=routed and any(node.starts_proxy for node in self._nodes),
+        )
+
+    @cached_property
+    def _nodes(self) -> list[NetworkNode]:
+        return list_nodes(self._view)
+
+    @cached_property
+    def _certificates(self) -> dict[str, CertificateStatus]:
+        return {one.host: one for one in list_certificate_statuses(self._view, self._now_ms)}

@@ -1,0 +1,131 @@
+"""NetworkService, the part about routes: which there are, and why one does not work."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Iterator, Sequence
+from typing import Any
+from urllib.parse import unquote
+
+from cloudless.coordinator.agents.proxy_secrets import find_login_problems
+from cloudless.coordinator.agents.secrets import OpenSealed
+from cloudless.coordinator.api.access import Access, paginate
+from cloudless.coordinator.identity.caller import may_see
+from cloudless.core.exposure.nodes import NetworkNode, list_nodes
+from cloudless.core.exposure.route_checks import Check, Verdict, check_certificate, check_proxies, check_target
+from cloudless.core.exposure.routes import HostPath, build_url, count_ready, list_routes, match_host, match_path
+from cloudless.core.network.certificates.status import (
+    CertificateStatus,
+    find_certificate_status,
+    list_certificate_statuses,
+)
+from cloudless.core.state import View
+from cloudless.core.text.fields import quote
+from cloudless.core.text.urls import parse_host, split_url
+from cloudless.errors import InvalidSpec, NotFound, Problem
+from cloudless.rpc.v1 import network_pb2 as pb
+
+
+class IngressCalls:
+    """ListRoutes and ExplainRoute. `open_sealed` None: the cluster has no TLS, and so no secrets."""
+
+    def __init__(self, access: Access, open_sealed: OpenSealed | None = None) -> None:
+        self._access = access
+        self._open_sealed = open_sealed
+
+    async def ListRoutes(self, request: pb.ListRoutesRequest, context: Any) -> pb.ListRoutesResponse:
+        view = await self._access.settle(request.read, context)
+        found = {
+            one.host + one.path: one for one in list_routes(view) if request.namespace in ("", one.workload.namespace)
+        }
+        page, token = paginate(list(found), request.page_token, request.limit)
+        nodes = list_nodes(view)
+        certificates = {one.host: one for one in list_certificate_statuses(view, self._access.clock.wall_ms())}
+        routes = [_to_route(view, found[name], nodes, certificates.get(found[name].host)) for name in page]
+        return pb.ListRoutesResponse(header=self._access.header(), routes=routes, next_token=token)
+
+    async def ExplainRoute(self, request: pb.ExplainRouteRequest, context: Any) -> pb.ExplainRouteResponse:
+        host, path = _read_url(request.url)
+        view = await self._access.settle(request.read, context)
+        routes, nodes, now_ms = _get_routes(view, host, path), list_nodes(view), self._access.clock.wall_ms()
+        certificate = find_certificate_status(view, routes[0].host, now_ms)
+        checks = [
+            *check_proxies(nodes),
+            *([check_certificate(certificate, now_ms)] if certificate else []),
+            *self._check_logins(view, routes),
+            *(check_target(view, one) for one in routes),
+        ]
+        return pb.ExplainRouteResponse(
+            header=self._access.header(),
+            host=host,
+            routes=[_to_route(view, one, nodes, certificate) for one in routes],
+            proxies=[_to_proxy(node) for node in nodes if node.proxy],
+            checks=[
+                pb.RouteCheck(subject=one.subject, verdict=one.verdict.value, text=one.text, hint=one.hint)
+                for one in checks
+            ],
+        )
+
+    def _check_logins(self, view: View, routes: Sequence[HostPath]) -> Iterator[Check]:
+        for name in dict.fromkeys(one.route.basic_auth for one in routes if one.route.basic_auth):
+            problems = find_login_problems(view, self._open_sealed, routes[0].workload.namespace, name)
+            yield from (Check("login", Verdict.PROBLEM, f"secret {name}: {problem}") for problem in problems)
+
+
+def _read_url(written: str) -> tuple[str, str]:
+    try:
+        url = split_url(written)
+        return parse_host(url.host), unquote(url.path)
+    except ValueError as error:
+        raise InvalidSpec([Problem("url", f"{error}, not {quote(written)}")]) from error
+
+
+def _get_routes(view: View, host: str, path: str) -> list[HostPath]:
+    """Return the route that a request takes; without a path, all of the host. Raises NotFound."""
+    visible = [one for one in list_routes(view) if may_see(one.workload.namespace)]
+    routes = match_host(visible, host)
+    if not routes:
+        near = difflib.get_close_matches(host, {one.host for one in visible}, n=1, cutoff=0.8)
+        hint = f"did you mean {near[0]}?" if near else "add it to spec.ingress of a workload"
+        raise NotFound(f"there is no route for {host}", hint=hint)
+    if not path:
+        return routes
+    if taken := match_path(routes, path):
+        return [taken]
+    paths = ", ".join(one.path for one in routes[:10])
+    raise NotFound(f"there is no route for the path {quote(path)} of {host}", hint=f"it has {paths}")
+
+
+def _to_route(
+    view: View, one: HostPath, nodes: Sequence[NetworkNode], certificate: CertificateStatus | None
+) -> pb.IngressRoute:
+    route = one.route
+    ready = count_ready(view, one.workload, route.port)
+    lacks = {
+        "NO_PROXY": not any(node.listens for node in nodes),
+        "NO_CERTIFICATE": certificate is not None and not certificate.usable,
+        "NO_TASK": not ready and not route.redirect,
+    }
+    return pb.IngressRoute(
+        host=one.host,
+        path=one.path,
+        url=build_url(one, nodes),
+        namespace=one.workload.namespace,
+        workload=one.workload.name,
+        port=route.port,
+        redirect=route.redirect,
+        basic_auth=route.basic_auth,
+        ready_tasks=ready,
+        certificate_source=certificate.source.value if certificate else "",
+        certificate_state=certificate.state.value if certificate else "",
+        state=next((state for state, is_so in lacks.items() if is_so), "READY"),
+    )
+
+
+def _to_proxy(node: NetworkNode) -> pb.ProxyNode:
+    return pb.ProxyNode(
+        node_id=node.id,
+        hosts=[node.host, *node.network.addresses],
+        http_port=node.network.http_port,
+        https_port=node.network.https_port,
+    )

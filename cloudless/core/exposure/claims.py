@@ -1,0 +1,182 @@
+"""Refuse a host, port or alias that another workload has.
+
+::
+
+    a host, with the wildcard that covers it    belongs to one namespace
+    a host and path                             has one workload, and a host one `tls`
+    a published port                            has one workload, and is nobody's hostPort
+    an alias                                    is no other name or alias of the namespace
+
+Claims are read from the workloads, so nothing has to be released: they end with a change, or the order to delete. Who
+makes a new one writes the key `keys.CLAIMS` and relies on it, so that of two at the same time one is decided again.
+Only new claims are judged: what a workload has never keeps it from being changed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from enum import Enum
+from typing import NamedTuple
+
+from cloudless.core import keys
+from cloudless.core.exposure.reserved_ports import map_reserved_ports
+from cloudless.core.membership.records import revision_of
+from cloudless.core.model import ClaimsMark, WorkloadRecord, WorkloadSpec
+from cloudless.core.network.settings import LEVEL
+from cloudless.core.orchestration.revisions import find_revision, is_settled
+from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.state.view import View, feature_level_of
+from cloudless.core.text.qualified import qualified
+from cloudless.core.text.urls import wildcard_of
+from cloudless.core.versions import has_reached
+from cloudless.errors import Conflict
+
+TOLD_MAX = 5
+Changed = Sequence[tuple[WorkloadRecord | None, WorkloadRecord]]
+"""Workloads before and after."""
+
+
+class Field(Enum):
+    """Where a manifest makes a claim."""
+
+    NAME = "metadata.name"
+    ALIAS = "spec.aliases"
+    HOST_PORT = "spec.ports[].hostPort"
+    PUBLISH = "spec.ports[].publish"
+    ROUTE = "spec.ingress"
+
+
+class Claim(NamedTuple):
+    """`subject` is a name, a port like "53/udp", or a host, which has `paths` and `tls`."""
+
+    field: Field
+    subject: str
+    paths: tuple[str, ...] = ()
+    tls: str = ""
+
+
+_Holders = dict[str, list[tuple[Claim, WorkloadRecord]]]
+
+
+def claiming(view: View, change: Change, workloads: Changed, may_see: Callable[[str], bool]) -> Change:
+    """Return the change so that nobody makes the same claims meanwhile. Raises Conflict for those that others have.
+
+    Their holder is named if the caller `may_see` its namespace.
+    """
+    new = list(_list_new(workloads)) if has_reached(feature_level_of(view), LEVEL) else []
+    if not new:
+        return change
+    seen = Precondition(keys.CLAIMS, revision_of(view, keys.CLAIMS))
+    # Most workloads bring only their names. These write no mark, and so do not wait for each other.
+    if all(claim.field is Field.NAME for claim, _ in new):
+        held = view.workloads.values() if seen.mod_revision else ()
+        aliased = [one.record for one in held if one.record.spec.service.aliases]
+        _require_free(view, new, _map_holders(view, aliased, workloads), may_see)
+        return replace(change, preconditions=(*change.preconditions, seen))
+    _require_free(view, new, _map_holders(view, [one.record for one in view.workloads.values()], workloads), may_see)
+    unnamed = (_as_seen(view, record.namespace, claim.subject) for claim, record in new if claim.field is Field.ALIAS)
+    return replace(
+        change,
+        puts=(*change.puts, PutRecord(keys.CLAIMS, ClaimsMark())),
+        preconditions=tuple(dict.fromkeys((*change.preconditions, seen, *unnamed))),
+    )
+
+
+def list_claims(spec: WorkloadSpec) -> Iterator[Claim]:
+    """Yield what a specification claims."""
+    published = {one.name: one.published for one in spec.service.ports}
+    for port in spec.ports:
+        for field, number in ((Field.HOST_PORT, port.host_port), (Field.PUBLISH, published.get(port.name))):
+            if number:
+                yield Claim(field, f"{number}/{port.protocol.value}")
+    for alias in spec.service.aliases:
+        yield Claim(Field.ALIAS, alias)
+    for route in spec.service.routes:
+        yield from (Claim(Field.ROUTE, host, route.prefixes, route.tls.value) for host in route.hosts)
+
+
+def _list_new(workloads: Changed) -> Iterator[tuple[Claim, WorkloadRecord]]:
+    for before, after in workloads:
+        if before is None:
+            yield Claim(Field.NAME, after.name), after
+        had = set(list_claims(before.spec) if before else ())
+        yield from ((claim, after) for claim in list_claims(after.spec) if claim not in had)
+
+
+def _list_held(view: View, record: WorkloadRecord) -> Iterator[Claim]:
+    """Yield a workload's claims, with the host ports that the leader may put back when its rollout fails."""
+    yield Claim(Field.NAME, record.name)
+    yield from list_claims(record.spec)
+    for generation in record.history if record.history and not is_settled(view, record) else ():
+        if kept := find_revision(view, record, generation):
+            yield from (claim for claim in list_claims(kept.spec) if claim.field is Field.HOST_PORT)
+
+
+def _map_holders(view: View, stored: list[WorkloadRecord], workloads: Changed) -> _Holders:
+    """Return by subject who has it after the change, so that one apply can hand it from one workload to another."""
+    records = {(one.namespace, one.name): one for one in (*stored, *(after for _, after in workloads))}
+    holders: _Holders = {}
+    for record in records.values():
+        for claim in () if record.deleted_at_ms else _list_held(view, record):
+            holders.setdefault(claim.subject, []).append((claim, record))
+            if claim.field is Field.ROUTE:
+                holders.setdefault(f"below {wildcard_of(claim.subject)}", []).append((claim, record))
+    return holders
+
+
+def _require_free(
+    view: View, new: list[tuple[Claim, WorkloadRecord]], holders: _Holders, may_see: Callable[[str], bool]
+) -> None:
+    reserved = map_reserved_ports(view) if any(claim.field is Field.PUBLISH for claim, _ in new) else {}
+    problems = []
+    for claim, record in new:
+        if claim.field is Field.PUBLISH and claim.subject in reserved:
+            why = f"{claim.subject} is {reserved[claim.subject]}"
+        else:
+            why = next(_list_collisions(claim, record, holders, may_see), "")
+        if why:
+            problems.append(f"workload {qualified(record.namespace, record.name)}: {claim.field.value}: {why}")
+        if len(problems) == TOLD_MAX:
+            break
+    if problems:
+        hint = "choose another one; to move it between workloads, change both in one apply"
+        raise Conflict("; ".join(dict.fromkeys(problems)), hint=hint)
+
+
+def _list_collisions(
+    claim: Claim, record: WorkloadRecord, holders: _Holders, may_see: Callable[[str], bool]
+) -> Iterator[str]:
+    for subject in (claim.subject, wildcard_of(claim.subject), f"below {claim.subject}"):
+        for other, holder in holders.get(subject, ()):
+            same_namespace = holder.namespace == record.namespace
+            if not (same_namespace and holder.name == record.name) and (why := _judge(claim, other, same_namespace)):
+                named = f"workload {holder.namespace}/{holder.name}"
+                yield f"{why} {named if may_see(holder.namespace) else 'a workload that you may not see'}"
+
+
+def _judge(claim: Claim, other: Claim, same_namespace: bool) -> str:
+    """Return why two workloads cannot have these claims, up to the name of the other one; "" if they can."""
+    match claim.field, other.field:
+        case Field.NAME | Field.ALIAS, Field.ALIAS if same_namespace:
+            return f"{claim.subject} is an alias of"
+        case Field.ALIAS, Field.NAME if same_namespace:
+            return f"{claim.subject} is the name of"
+        case Field.PUBLISH | Field.HOST_PORT, Field.PUBLISH:
+            return f"{claim.subject} is published by"
+        case Field.PUBLISH, Field.HOST_PORT:
+            return f"{claim.subject} is a hostPort of"
+        case Field.ROUTE, Field.ROUTE if not same_namespace:
+            overlap = "" if claim.subject == other.subject else " overlaps a host that"
+            return f"{claim.subject}{overlap} belongs to another namespace, that of"
+        case Field.ROUTE, Field.ROUTE if claim.subject == other.subject:
+            if shared := [path for path in claim.paths if path in other.paths]:
+                return f"{claim.subject}{shared[0]} is routed to"
+            if claim.tls != other.tls:
+                return f"{claim.subject} has one certificate, so tls must be {other.tls} as in"
+    return ""
+
+
+def _as_seen(view: View, namespace: str, name: str) -> Precondition:
+    held = view.workloads.get((namespace, name))
+    return Precondition(keys.workload(namespace, name), held.mod_revision if held is not None else 0)

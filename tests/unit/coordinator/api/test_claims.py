@@ -1,0 +1,131 @@
+"""Who may have a host, a published port or an alias, also when two ask at once."""
+
+import asyncio
+import json
+
+import pytest
+
+from cloudless.coordinator.api.workloads import Workloads
+from cloudless.core import keys
+from cloudless.core.model import CoordinatorRecord
+from cloudless.errors import Conflict, InvalidSpec
+from cloudless.rpc.v1 import workload_pb2 as pb
+from cloudless.testing.virtual_time import virtually
+from tests.unit.coordinator.api import test_secrets
+from tests.unit.coordinator.api.test_privileges import BOUND, CONTEXT, be, serving
+from tests.unit.coordinator.api.test_scheduler import build_access
+
+
+def write(name, namespace="default", port=None, **spec):
+    spec = {"command": ["run"], "ports": [{"name": "http", **(port or {})}], **spec}
+    metadata = {"name": name, "namespace": namespace}
+    return json.dumps({"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": metadata, "spec": spec})
+
+
+async def apply(workloads, *documents, **options):
+    request = pb.ApplyWorkloadRequest(manifest="\n---\n".join(documents), **options)
+    return (await workloads.ApplyWorkload(request, CONTEXT)).results[0]
+
+
+SITE = write("site", ingress=["a.example.com"])
+API = {"host": "a.example.com", "path": "/api"}
+PUBLISHED = write("db", port={"publish": 5432})
+ALIASED = write("db", aliases=["pg"])
+RIVALS = {
+    "host": (SITE, write("b", "shop", ingress=[API])),
+    "wildcard": (SITE, write("b", "shop", ingress=["*.example.com"])),
+    "path": (write("a", ingress=[API]), write("b", ingress=[API | {"path": "/API/"}])),
+    "tls": (SITE, write("b", ingress=[API | {"tls": "internal"}])),
+    "publish": (PUBLISHED, write("b", "shop", port={"publish": 5432})),
+    "hostPort": (PUBLISHED, write("b", "shop", port={"hostPort": 5432})),
+    "alias": (ALIASED, write("b", aliases=["pg"])),
+    "name": (ALIASED, write("pg")),
+}
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize("rivals", RIVALS)
+@virtually
+async def test_one_of_two_rivals_wins_and_the_other_once_that_is_deleted(rivals, order):
+    first, second = RIVALS[rivals][::order]
+    async with serving("0.3") as made:
+        with pytest.raises(Conflict):
+            await apply(made.workloads, first, second)
+        elsewhere = Workloads(build_access(made.cluster))
+        won, lost = await asyncio.gather(apply(made.workloads, first), apply(elsewhere, second), return_exceptions=True)
+        assert isinstance(lost, Conflict)
+        assert f"workload {won.namespace}/{won.name}" in lost.message
+        with pytest.raises(Conflict):
+            await elsewhere.PlanWorkload(pb.PlanWorkloadRequest(manifest=second), CONTEXT)
+        await made.workloads.DeleteWorkload(pb.DeleteWorkloadRequest(namespace=won.namespace, name=won.name), CONTEXT)
+        assert (await apply(elsewhere, second)).action == "created"
+
+
+@virtually
+async def test_what_only_looks_alike_is_no_rival():
+    async with serving("0.3") as made:
+        await asyncio.gather(
+            *(
+                apply(made.workloads, document)
+                for document in (
+                    SITE,
+                    PUBLISHED,
+                    write("api", ingress=[API, "*.example.com"], port={"hostPort": 7000}),
+                    write("deep", "shop", ingress=["example.com", "x.a.example.com"], port={"hostPort": 7000}),
+                    write("udp", "shop", port={"publish": 5432, "protocol": "udp"}, aliases=["db"]),
+                )
+            )
+        )
+        assert len(made.cluster.replica.machine.workloads) == 5
+
+
+@virtually
+async def test_one_apply_hands_a_host_on_and_strangers_do_not_learn_to_whom():
+    async with serving("0.3") as made:
+        await apply(made.workloads, SITE)
+        await apply(made.workloads, write("next", "shop", ingress=["a.example.com"]), write("site"))
+        be(BOUND)
+        with pytest.raises(Conflict, match="another namespace") as refused:
+            await apply(made.workloads, SITE)
+        assert "shop" not in refused.value.message
+
+
+@virtually
+async def test_the_ports_of_cloudless_and_the_proxy_are_not_published():
+    async with serving("0.3") as made:
+        await made.cluster.put(keys.coordinator("c9"), CoordinatorRecord(id="c9", api_address="10.0.0.9:8080"))
+        await made.cluster.replica.linearize(timeout_s=1)
+        for number, said in ((8080, "coordinator c9"), (443, "the proxy's port")):
+            with pytest.raises(Conflict, match=said):
+                await apply(made.workloads, write("a", port={"publish": number}))
+
+
+@virtually
+async def test_a_host_port_is_held_while_it_may_be_rolled_back_to_and_is_claimed_again_by_undo(tmp_path):
+    async with test_secrets.serving(tmp_path, "0.3") as api:
+        await apply(api.workloads, write("web", port={"hostPort": 5432}))
+        await apply(api.workloads, write("web"))
+        with pytest.raises(Conflict, match="hostPort of"):
+            await apply(api.workloads, PUBLISHED)
+        await api.complete()
+        await apply(api.workloads, PUBLISHED)
+        with pytest.raises(Conflict, match="published by"):
+            await api.undo()
+
+
+@virtually
+async def test_the_secret_of_a_login_has_to_exist_and_to_stay(tmp_path):
+    guarded = write("web", ingress=[API | {"basicAuth": "db"}])
+    async with test_secrets.serving(tmp_path, "0.3") as api:
+        with pytest.raises(InvalidSpec, match="basicAuth: there is no secret db"):
+            await apply(api.workloads, guarded)
+        await api.set(b"ann:tiger")
+        outcomes = await asyncio.gather(apply(api.workloads, guarded), api.delete(), return_exceptions=True)
+        assert sum(isinstance(one, Conflict | InvalidSpec) for one in outcomes) == 1
+        await api.set(b"ann:lion")
+        await apply(api.workloads, guarded)
+        assert api.record().generation == 1
+        with pytest.raises(Conflict, match="in use by workload web"):
+            await api.delete()
+        await apply(api.workloads, write("web"))
+        await api.delete()

@@ -1,0 +1,164 @@
+"""NetworkService, and what apply and plan say of how a workload is reached."""
+
+import pytest
+
+from cloudless.coordinator.api.network.ingress import IngressCalls
+from cloudless.coordinator.api.network.settings import NetworkSettingsCalls
+from cloudless.core import keys
+from cloudless.core.exposure.route_checks import Verdict, check_certificate
+from cloudless.core.model import NodeNetwork, NodeStatus, Reachability
+from cloudless.core.network.certificates.sources import CertificateSource
+from cloudless.core.network.certificates.status import CertificateState, CertificateStatus
+from cloudless.errors import Conflict, InvalidSpec, NotFound
+from cloudless.rpc.v1 import network_pb2 as pb
+from cloudless.rpc.v1.workload_pb2 import PlanWorkloadRequest
+from cloudless.testing.builders import build_node
+from cloudless.testing.virtual_time import virtually
+from tests.unit.coordinator.api.test_claims import apply, write
+from tests.unit.coordinator.api.test_privileges import BOUND, CONTEXT, be, serving
+from tests.unit.coordinator.api.test_scheduler import build_access
+
+WORKING = NodeNetwork(http_port=80, https_port=443)
+PLAIN = NodeNetwork(kernel_fault="it is not root", http_port=8880, https_port=8443)
+EXPOSED = write("web", port={"port": 80, "publish": 8000}, ingress=["app.localhost"])
+
+
+async def add_node(made, number, network, version="0.3.0.dev0"):
+    name = f"n{number}"
+    info = build_node(name, address=f"10.0.0.{number}:8090", network=network, version=version)
+    await made.cluster.put(keys.node_info(name), info)
+    await made.cluster.put(keys.node_status(name), NodeStatus(reachability=Reachability.REACHABLE))
+    await made.cluster.replica.linearize(timeout_s=1)
+
+
+def setter(made):
+    calls = NetworkSettingsCalls(build_access(made.cluster))
+    return lambda **fields: calls.SetNetwork(pb.SetNetworkRequest(**fields), CONTEXT)
+
+
+@virtually
+async def test_settings_change_one_by_one_and_new_addresses_have_to_be_confirmed():
+    async with serving("0.2") as made:
+        change = setter(made)
+        with pytest.raises(Conflict, match="feature level"):
+            await change(acme_email="a@example.com")
+        await made.level("0.3")
+        first = {"trusted_ranges": ["10.1.0.0/24", "fd00::1"], "acme_email": "a@example.com"}
+        await change(options={"request_id": "first"}, **first)
+        await change(clear_trusted_ranges=True)
+        settings = (await change(options={"request_id": "first"}, **first)).settings
+        assert (list(settings.trusted_ranges), settings.acme_email) == ([], "a@example.com")
+        await apply(made.workloads, EXPOSED)
+        with pytest.raises(Conflict, match="new address"):
+            await change(service_range="10.9.0.0/16")
+        assert (await change(service_range="10.9.0.0/16", readdress=True)).settings.service_range == "10.9.0.0/16"
+
+
+@pytest.mark.parametrize(
+    ("field", "value", "said"),
+    [
+        ("service_range", "fd00::/64", "IPv4 range"),
+        ("service_range", "10.9.0.1/16", "written 10.9.0.0/16"),
+        ("service_range", "10.9.0.0/30", "/12 to /24"),
+        ("service_range", "192.0.2.0/24", "must be within"),
+        ("service_range", "172.16.0.0/12", "Docker"),
+        ("service_range", "10.0.0.0/16", "node n1"),
+        ("trusted_ranges", ["lan"], "addresses or ranges"),
+        ("trusted_ranges", ["fe80::1%eth0"], "must be written"),
+        ("proxy_labels", {"a b": "c"}, "must be 1 to 253"),
+        ("acme_directory", "http://ca.test/directory", "https URL"),
+        ("acme_email", "nobody", "one address"),
+        ("acme_roots", "größe", "PEM"),
+        ("acme_roots", "a PRIVATE KEY", "private key"),
+    ],
+)
+@virtually
+async def test_a_bad_setting_is_refused_by_name(field, value, said):
+    async with serving("0.3") as made:
+        await add_node(made, 1, WORKING)
+        with pytest.raises(InvalidSpec, match=f"{field}: .*{said}"):
+            await setter(made)(**{field: value})
+
+
+@pytest.mark.parametrize("dry_run", [False, True])
+@virtually
+async def test_apply_tells_name_published_address_and_url(dry_run):
+    async with serving("0.3") as made:
+        await add_node(made, 1, WORKING)
+        exposure = (await apply(made.workloads, EXPOSED, dry_run=dry_run)).exposure
+        assert [one.address for one in exposure.entries] == ["web:80", "10.0.0.1:8000", "https://app.localhost"]
+        assert not exposure.faults
+
+
+@virtually
+async def test_apply_tells_what_is_missing_only_of_what_was_asked_for():
+    async with serving("0.3") as made:
+        await add_node(made, 1, PLAIN)
+        await add_node(made, 2, None, "0.2.0")
+        exposure = (await apply(made.workloads, EXPOSED)).exposure
+        assert [one.address for one in exposure.entries] == ["https://app.localhost:8443"]
+        for said in ("no port is published on n1: it is not root", "on n2: the agent is older", "8880/8443 on n1"):
+            assert said in "\n".join(exposure.faults)
+        assert not (await apply(made.workloads, write("quiet", port={"hostPort": 7000}))).exposure.ListFields()
+        assert "http has no number" in (await apply(made.workloads, write("db", aliases=["pg"]))).exposure.faults[-1]
+
+
+@virtually
+async def test_plan_and_apply_say_that_new_defaults_close_ports():
+    async with serving("0.2") as made:
+        assert not (await apply(made.workloads, write("web"))).HasField("exposure")
+        await made.level("0.3")
+        (planned,) = (await made.workloads.PlanWorkload(PlanWorkloadRequest(manifest=write("web")), CONTEXT)).workloads
+        assert (planned.kept_defaults[0].before, planned.kept_defaults[0].after) == ("anybody", "the cluster")
+        assert "close http" in (await apply(made.workloads, write("web"), new_defaults=True)).warnings[0]
+
+
+@virtually
+async def test_a_renamed_port_is_warned_of_only_where_old_tasks_cannot_serve_it():
+    async with serving("0.3") as made:
+        await apply(made.workloads, EXPOSED)
+        assert not (await apply(made.workloads, write("web", port={"name": "www", "publish": 8000}))).warnings
+        two = write("web", ports=[{"name": "a", "publish": 8000}, {"name": "b"}])
+        (warning,) = (await apply(made.workloads, two)).warnings
+        assert "running tasks have no port a" in warning
+
+
+@virtually
+async def test_a_url_is_explained_by_the_route_that_it_takes():
+    async with serving("0.3") as made:
+        calls = IngressCalls(build_access(made.cluster))
+
+        async def explain(url):
+            return await calls.ExplainRoute(pb.ExplainRouteRequest(url=url), CONTEXT)
+
+        await add_node(made, 1, NodeNetwork(proxy_fault="port 80 is in use"))
+        routes = [{"host": "*.shop.test", "paths": ["/a", "/a/b"], "tls": "own"}]
+        await apply(made.workloads, write("web", "shop", ingress=routes))
+        answer = await explain("https://X.shop.test:8443/a/b/c?d")
+        assert [(one.path, one.state) for one in answer.routes] == [("/a/b", "NO_PROXY")]
+        proxy, certificate, route = (one.text for one in answer.checks if one.verdict == "problem")
+        assert "port 80 is in use" in proxy
+        assert "MISSING" in certificate
+        assert "no task is ready" in route
+        assert len((await explain("x.shop.test")).routes) == 2
+        assert not (await calls.ListRoutes(pb.ListRoutesRequest(namespace="default"), CONTEXT)).routes
+        for url, error in (("x.shop.test/ab", NotFound), ("x.y.shop.test", NotFound), ("a b", InvalidSpec)):
+            with pytest.raises(error):
+                await explain(url)
+        be(BOUND)
+        with pytest.raises(NotFound) as hidden:
+            await explain("x.shop.test")
+        assert "shop" not in hidden.value.hint
+
+
+def test_a_failing_certificate_is_told_in_the_words_of_the_authority():
+    status = CertificateStatus(
+        host="a",
+        namespace="n",
+        source=CertificateSource.ACME,
+        state=CertificateState.FAILING,
+        problem="CAA forbids it",
+        next_try_ms=60_000,
+    )
+    check = check_certificate(status, 0)
+    assert (check.verdict, check.text) == (Verdict.PROBLEM, "FAILING (ACME), next try in 1m00s: CAA forbids it")
