@@ -53,7 +53,7 @@ def describe_network(network: NodeNetwork) -> list[tuple[str, str]]:
     fields = [
         ("proxy", ", ".join(f"{name} at port {port}" for name, port in ports if port)),
         ("proxy fault", network.proxy_fault),
-        ("no service addresses", network.kernel_fault),
+        ("no service addresses" if network.plain else "network fault", network.kernel_fault),
         ("no names", network.names_fault),
         *((f"cannot publish {port}", why) for port, why in sorted(network.port_faults.items())),
         *(("firewall needs", cure) for cure in network.firewall_cures),

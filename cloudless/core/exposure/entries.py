@@ -60,7 +60,7 @@ def _list_names(record: WorkloadRecord, nodes: Sequence[NetworkNode], domain: st
 
 
 def _has_rules(node: NetworkNode) -> bool:
-    return node.reachable and not node.network.kernel_fault
+    return node.reachable and not node.network.plain
 
 
 def _write_address(host: str, number: int, port: Port) -> str:

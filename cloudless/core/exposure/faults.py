@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from cloudless.core.exposure.entries import list_published, number_of
 from cloudless.core.exposure.nodes import NetworkNode, tell_by_fault, tell_firewalls
 from cloudless.core.exposure.route_checks import Verdict, check_proxies
-from cloudless.core.model import RouteTls, ServiceSpec, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import ExecutorKind, RouteTls, ServiceSpec, WorkloadRecord, WorkloadSpec
 from cloudless.core.network.certificates.status import CertificateState, CertificateStatus
 from cloudless.core.network.settings import LEVEL
 from cloudless.core.versions import has_reached
@@ -28,8 +28,12 @@ def _tell_names(spec: WorkloadSpec, nodes: Sequence[NetworkNode]) -> Iterator[st
     service = spec.service
     if not service.aliases and not any(one.port for one in service.ports):
         return
-    yield from tell_by_fault("service addresses do not work", ((node, node.network.kernel_fault) for node in nodes))
-    with_rules = [node for node in nodes if not node.network.kernel_fault]
+    # A Docker network knows aliases too, but no other port than the container's own.
+    if spec.executor is ExecutorKind.PROCESS or any(one.port for one in service.ports):
+        yield from _tell_kernels("there are no service addresses", nodes)
+    else:
+        yield from _tell_kernels("only containers of the same machine find each other", nodes)
+    with_rules = [node for node in nodes if not node.network.plain]
     yield from tell_by_fault("names are not answered", ((node, node.network.names_fault) for node in with_rules))
 
 
@@ -48,17 +52,22 @@ def _tell_unnumbered(spec: WorkloadSpec) -> Iterator[str]:
 def _tell_published(spec: WorkloadSpec, nodes: Sequence[NetworkNode]) -> Iterator[str]:
     for port, number in list_published(spec):
         key = f"{number}/{port.protocol.value}"
-        yield from tell_by_fault("no port is published", ((node, node.network.kernel_fault) for node in nodes))
+        yield from _tell_kernels("no port is published", nodes)
         faults = ((node, node.network.port_faults.get(key, "")) for node in nodes)
         yield from tell_by_fault(f"{key} is not published", faults)
         yield from tell_firewalls(nodes)
+
+
+def _tell_kernels(without_rules: str, nodes: Sequence[NetworkNode]) -> Iterator[str]:
+    for what, plain in ((without_rules, True), ("the kernel's rules have a fault", False)):
+        yield from tell_by_fault(what, ((one, one.network.kernel_fault) for one in nodes if one.network.plain is plain))
 
 
 def _tell_proxies(nodes: Sequence[NetworkNode]) -> Iterator[str]:
     for check in check_proxies(nodes):
         if check.verdict is not Verdict.OK and check.subject != "start":
             yield _with_hint(check.text, check.hint)
-    if not any(node.listens for node in nodes) and any(one.starts_proxy and one.network.kernel_fault for one in nodes):
+    if not any(node.listens for node in nodes) and any(one.starts_proxy and one.network.plain for one in nodes):
         yield "the proxy is starting, and may get a high port: `cloudless ingress list` then shows the URL"
 
 

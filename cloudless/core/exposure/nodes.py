@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from cloudless.core.model import NodeNetwork
 from cloudless.core.network.settings import LEVEL, is_proxy_node, network_of
 from cloudless.core.state.view import View
-from cloudless.core.versions import has_reached
+from cloudless.core.tasks.node_features import SERVICE_MAP
 
 NAMED_MAX = 3
 _TOO_OLD = f"the agent is older than {LEVEL}; upgrade it"
-_OLD_AGENT = NodeNetwork(kernel_fault=_TOO_OLD, names_fault=_TOO_OLD, proxy_fault=_TOO_OLD)
+_OLD_AGENT = NodeNetwork(plain=True, kernel_fault=_TOO_OLD, names_fault=_TOO_OLD, proxy_fault=_TOO_OLD)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ def list_nodes(view: View) -> list[NetworkNode]:
     settings, found = network_of(view), []
     for name, node in sorted(view.nodes.items()):
         if info := node.info:
-            is_old = info.network is None and not has_reached(".".join(info.version.split(".")[:2]), LEVEL)
+            is_old = info.network is None and SERVICE_MAP not in info.capabilities
             network = _OLD_AGENT if is_old else info.network or NodeNetwork()
             host = info.address.rpartition(":")[0].strip("[]")
             found.append(NetworkNode(name, host, node.reachable, is_proxy_node(node, settings), network))

@@ -19,13 +19,13 @@ from tests.unit.coordinator.api.test_privileges import BOUND, CONTEXT, be, servi
 from tests.unit.coordinator.api.test_scheduler import build_access
 
 WORKING = NodeNetwork(http_port=80, https_port=443)
-PLAIN = NodeNetwork(kernel_fault="it is not root", http_port=8880, https_port=8443)
+PLAIN = NodeNetwork(plain=True, kernel_fault="it is not root", http_port=8880, https_port=8443)
 EXPOSED = write("web", port={"port": 80, "publish": 8000}, ingress=["app.localhost"])
 
 
-async def add_node(made, number, network, version="0.3.0.dev0"):
+async def add_node(made, number, network):
     name = f"n{number}"
-    info = build_node(name, address=f"10.0.0.{number}:8090", network=network, version=version)
+    info = build_node(name, address=f"10.0.0.{number}:8090", network=network, capabilities=())
     await made.cluster.put(keys.node_info(name), info)
     await made.cluster.put(keys.node_status(name), NodeStatus(reachability=Reachability.REACHABLE))
     await made.cluster.replica.linearize(timeout_s=1)
@@ -94,7 +94,7 @@ async def test_apply_tells_name_published_address_and_url(dry_run):
 async def test_apply_tells_what_is_missing_only_of_what_was_asked_for():
     async with serving("0.3") as made:
         await add_node(made, 1, PLAIN)
-        await add_node(made, 2, None, "0.2.0")
+        await add_node(made, 2, None)
         exposure = (await apply(made.workloads, EXPOSED)).exposure
         assert [one.address for one in exposure.entries] == ["https://app.localhost:8443"]
         for said in ("no port is published on n1: it is not root", "on n2: the agent is older", "8880/8443 on n1"):

@@ -56,7 +56,7 @@ export function node({ store, access, announce }, { id }) {
     ["Unsupported", (one) => pairs(one.info?.unable ?? {}, ": ")],
     ["Proxy ports", (one) => [one.info?.network?.httpPort, one.info?.network?.httpsPort].filter(Number).join(", ")],
     ["Proxy fault", (one) => one.info?.network?.proxyFault ?? ""],
-    ["No service addresses", (one) => one.info?.network?.kernelFault ?? ""],
+    ["Network fault", (one) => one.info?.network?.kernelFault ?? ""],
     ["No names", (one) => one.info?.network?.namesFault ?? ""],
     ["Cannot publish", (one) => pairs(one.info?.network?.portFaults ?? {}, ": ")],
     ["Firewall needs", (one) => (one.info?.network?.firewallCures ?? []).join("; "), "id"],

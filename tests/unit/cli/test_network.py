@@ -1,0 +1,85 @@
+"""`network` and `ingress`, and the addresses that other commands print."""
+
+import json
+import socket
+
+import pytest
+
+from cloudless.cli.client import methods
+from cloudless.cli.operations import route_probe
+from cloudless.rpc.v1 import network_pb2 as pb
+from cloudless.rpc.v1 import workload_pb2
+from tests.unit.cli.test_commands import FakeCoordinator, run
+
+
+@pytest.fixture
+def coordinator():
+    made = FakeCoordinator()
+    yield made
+    made.stop()
+
+
+@pytest.fixture
+def explain(coordinator, monkeypatch):
+    """Explains a route whose proxy has its HTTPS port open and its HTTP port shut; DNS says what the test wants."""
+    with socket.create_server(("127.0.0.1", 0)) as listening, socket.socket() as shut:
+        shut.bind(("127.0.0.1", 0))
+        proxy = pb.ProxyNode(
+            node_id="n1", hosts=["127.0.0.1"], http_port=shut.getsockname()[1], https_port=listening.getsockname()[1]
+        )
+
+        def explain(addresses, source, *words):
+            monkeypatch.setattr(route_probe, "look_up", lambda host: addresses if host == "app.test" else [host])
+            answer = pb.ExplainRouteResponse(host="app.test", routes=[{"certificate_source": source}], proxies=[proxy])
+            coordinator.answer(methods.EXPLAIN_ROUTE, answer)
+            return run(coordinator, "ingress", "explain", "app.test", *words)
+
+        yield explain
+
+
+@pytest.mark.parametrize(("source", "verdict", "code"), [("ACME", "problem", 1), ("INTERNAL", "warning", 0)])
+def test_a_shut_http_port_is_a_problem_where_the_authority_needs_it(explain, source, verdict, code):
+    result = explain(["127.0.0.1"], source, "-o", "json")
+    assert [one["verdict"] for one in json.loads(result.stdout)["checks"]] == ["ok", verdict, "ok"]
+    assert result.exit_code == code
+
+
+@pytest.mark.parametrize(
+    ("addresses", "said"), [([], "has no address"), (["127.0.0.1", "::1"], "::1, which is no proxy")]
+)
+def test_dns_that_points_nowhere_or_also_elsewhere_is_a_problem(explain, addresses, said):
+    result = explain(addresses, "INTERNAL")
+    assert result.exit_code == 1
+    assert said in result.stdout
+    assert "point it to a proxy node: 127.0.0.1" in result.stdout
+    assert explain(addresses, "INTERNAL", "--no-probe").exit_code == 0
+
+
+def test_network_set_sends_only_what_was_given(coordinator):
+    coordinator.answer(methods.SET_NETWORK, pb.SetNetworkResponse(settings={"proxy_labels": {"edge": "true"}}))
+    result = run(coordinator, "network", "set", "--trusted-ranges", "", "--acme-email", "")
+    sent = {field.name for field, _ in coordinator.requests[-1].ListFields()}
+    assert sent == {"options", "clear_trusted_ranges", "acme_email"}
+    assert "cloudless node label NODE edge=true" in result.stdout
+    for words in ((), ("--yes",)):
+        run(coordinator, "network", "set", "--service-range", "10.9.0.0/16", *words)
+        assert coordinator.requests[-1].readdress == bool(words)
+    assert run(coordinator, "network", "set").exit_code == 2
+
+
+def test_apply_prints_addresses_and_keeps_its_one_line_for_scripts(coordinator):
+    exposure = pb.Exposure(entries=[{"kind": "url", "address": "https://app.test"}], faults=["no proxy"])
+    result = workload_pb2.ApplyResult(namespace="default", name="web", action="created", exposure=exposure)
+    coordinator.answer(methods.APPLY_WORKLOAD, workload_pb2.ApplyWorkloadResponse(results=[result]))
+    said = run(coordinator, "workload", "apply", "-f", "example:ingress")
+    assert said.stdout == "workload/web created\n"
+    assert said.stderr == "  url        https://app.test\n  warning:   no proxy\n"
+
+
+def test_plan_shows_only_the_routes_that_change(coordinator):
+    stays, new = {"hosts": ["a.test", "b.test"], "port": "http"}, {"host": "c.test", "path": "/api", "port": "http"}
+    field = {"path": "ingress", "before": json.dumps([stays]), "after": json.dumps([new, stays])}
+    planned = {"namespace": "default", "name": "web", "action": "changed", "fields": [field]}
+    coordinator.answer(methods.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse(workloads=[planned]))
+    lines = run(coordinator, "workload", "plan", "-f", "example:ingress").stdout.splitlines()
+    assert lines[1:-1] == ['  ingress c.test/api: none -> {"port": "http"}']
