@@ -73,6 +73,10 @@ _COMMANDS = {
         "cloudless.cli.commands.network:network",
         "Show or change service addresses, proxy nodes and ACME: get, set.",
     ),
+    "certificate": (
+        "cloudless.cli.commands.certificate:certificate",
+        "Manage the HTTPS certificates of routes: list, set, delete, renew, root.",
+    ),
     "registry": (
         "cloudless.cli.commands.registry:registry",
         "Log nodes in to the registries of private images: login, list, logout.",
@@ -105,6 +109,7 @@ _COMMANDS = {
 _ALIASES = {
     "nodes": "node", "workloads": "workload", "wl": "workload", "tasks": "task", "event": "events",
     "coordinators": "cluster", "contexts": "context", "tokens": "token", "identities": "identity",
+    "certificates": "certificate", "cert": "certificate", "certs": "certificate",
     "namespaces": "namespace", "ns": "namespace", "secrets": "secret", "volumes": "volume",
     "registries": "registry", "configs": "config",
 }  # fmt: skip

@@ -43,6 +43,7 @@ from cloudless.coordinator.api.network.settings import NetworkSettingsCalls
 from cloudless.coordinator.api.nodes import Nodes
 from cloudless.coordinator.api.rollouts import Rollouts
 from cloudless.coordinator.api.scheduler import SchedulerCalls
+from cloudless.coordinator.api.secrets.certificates import Certificates
 from cloudless.coordinator.api.secrets.configs import Configs
 from cloudless.coordinator.api.secrets.registries import RegistryLogins
 from cloudless.coordinator.api.secrets.service import Secrets
@@ -56,6 +57,8 @@ from cloudless.coordinator.bootstrap.formation import Formation
 from cloudless.coordinator.controllers.autopilot import Autopilot
 from cloudless.coordinator.controllers.backups import BackupController
 from cloudless.coordinator.controllers.certificate_authorities import CertificateController
+from cloudless.coordinator.controllers.certificates.controller import RouteCertificateController
+from cloudless.coordinator.controllers.certificates.ledger import LedgerParts
 from cloudless.coordinator.controllers.cluster_record import ClusterRecordController
 from cloudless.coordinator.controllers.compaction import MaintenanceController
 from cloudless.coordinator.controllers.controller import Controller, keep_running
@@ -255,6 +258,15 @@ class Components:
             period_s=self.settings.heartbeat_period_s,
         )
         recorder = EventRecorder(own_id, replica, events, clock, ids)
+        ledger = LedgerParts(
+            own_id=own_id,
+            replica=replica,
+            issuer=self.issuer,
+            sealing=bool(self.own.api),
+            events=events,
+            clock=clock,
+            ids=ids,
+        )
         return (
             cluster_record,
             *((authorities,) if self.own.api else ()),  # without TLS there are none
@@ -267,6 +279,7 @@ class Components:
             recorder,
             AddressController(replica, clock, recorder.tell),
             BackupController(own_id, self.backups, replica, events, clock, ids),
+            RouteCertificateController(ledger, self.set_aside, self.map_progress.wait_applied),
             VolumeMover(replica, self.transfers, clock),
         )
 
@@ -437,6 +450,7 @@ class Components:
             "secrets": (Secrets(access, self.issuer),),
             "configs": (Configs(access),),
             "registries": (RegistryLogins(access, self.issuer),),
+            "certificates": (Certificates(access, self.issuer),),
             "usage": (UsageCalls(access, usage),),
             "volumes": (Volumes(access, self.transfers),),
             "events": (Events(access),),

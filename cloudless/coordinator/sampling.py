@@ -23,11 +23,12 @@ from cloudless.core.membership.observed import MemberView
 from cloudless.core.membership.quorum import spare_of
 from cloudless.core.membership.records import autopilot_of, autopilot_status_of, joins_of
 from cloudless.core.model import AuthorityPhase, NodePhase, RolloutPhase, RolloutRecord, TaskState
+from cloudless.core.network.certificates.status import CertificateState, list_certificate_statuses
 from cloudless.core.orchestration.tally import RESTARTS_MIN
 from cloudless.core.orchestration.unwell import count_unwell
 from cloudless.core.state import Node
 from cloudless.observability import tracing
-from cloudless.observability.metrics import COORDINATOR, MEMBERS_MAX, UNREPORTED, UNWELL_MAX
+from cloudless.observability.metrics import COORDINATOR, HOSTS_MAX, MEMBERS_MAX, UNREPORTED, UNWELL_MAX
 from cloudless.observability.registry import Value, unknown
 
 SILENT_PERIODS = 2
@@ -50,6 +51,7 @@ def sample(components: Components | None) -> Mapping[str, Value]:
         **_tasks(components),
         **_rollouts(components),
         **_backups(components),
+        **_route_certificates(components),
         **_disk(components),
         "certificate_expiry_timestamp_seconds": _certificates(components),
         "asyncio_tasks": float(len(asyncio.all_tasks())),
@@ -270,6 +272,16 @@ def _backups(components: Components) -> dict[str, Value]:
         "backup_bytes": float(status.last_size_bytes),
         "backup_failures_in_a_row": float(status.failures_in_a_row),
         "backup_damaged": float(bool(status.last_error) and not status.failures_in_a_row),
+    }
+
+
+def _route_certificates(components: Components) -> dict[str, Value]:
+    leads = components.leadership.leading_term
+    found = list_certificate_statuses(components.replica.machine, components.clock.wall_ms()) if leads else []
+    first = sorted((one.not_after_ms, one.host) for one in found if one.not_after_ms)[:HOSTS_MAX]
+    return {
+        "route_certificate_expiry_timestamp_seconds": {host: end_ms / 1000 for end_ms, host in first},
+        "route_certificates_at_risk": float(sum(one.state is not CertificateState.VALID for one in found)),
     }
 
 

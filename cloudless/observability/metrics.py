@@ -20,6 +20,7 @@ NO_NODES = "no-nodes"
 OTHER = "other"
 MEMBERS_MAX = 16
 """So many members are told apart; etcd takes seven voters at most, and one learner at a time."""
+HOSTS_MAX = 100
 UNWELL_MAX = 100
 """So many workloads that are not well are told by name."""
 
@@ -54,6 +55,7 @@ SERVICES = (
     "SecretService",
     "ConfigService",
     "RegistryService",
+    "CertificateService",
     "VolumeService",
     "WorkloadService",
     "TaskService",
@@ -245,6 +247,16 @@ COORDINATOR: tuple[Declared, ...] = (
         "expiry of the certificate as Unix time, 0 without TLS",
         label="certificate",
         values=CERTIFICATES,
+    ),
+    gauge(
+        "route_certificate_expiry_timestamp_seconds",
+        "expiry of the certificate that is shown for a host as Unix time; leader only",
+        label="host",
+        bound=f"one per host that has a certificate, at most the {HOSTS_MAX} that expire first",
+    ),
+    gauge(
+        "route_certificates_at_risk",
+        "hosts whose certificate is missing, expired, or due and not renewed yet; leader only",
     ),
     gauge("disk_free_bytes", "free space on the disk of the data directory, -1 if unknown", unknown=-1.0),
     gauge("disk_size_bytes", "size of the disk of the data directory, -1 if unknown", unknown=-1.0),

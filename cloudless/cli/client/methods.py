@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 
 from cloudless.rpc.v1 import (
     backup_pb2,
+    certificate_pb2,
     cluster_pb2,
     event_pb2,
     exec_pb2,
@@ -161,6 +162,29 @@ LIST_REGISTRY_LOGINS = _method(
 )
 DELETE_REGISTRY_LOGIN = _method(
     "RegistryService/DeleteRegistryLogin", _s.DeleteRegistryLoginRequest, _s.DeleteRegistryLoginResponse
+)
+LIST_CERTIFICATES = _method(
+    "CertificateService/ListCertificates",
+    certificate_pb2.ListCertificatesRequest,
+    certificate_pb2.ListCertificatesResponse,
+)
+SET_CERTIFICATE = _method(
+    "CertificateService/SetCertificate", certificate_pb2.SetCertificateRequest, certificate_pb2.SetCertificateResponse
+)
+DELETE_CERTIFICATE = _method(
+    "CertificateService/DeleteCertificate",
+    certificate_pb2.DeleteCertificateRequest,
+    certificate_pb2.DeleteCertificateResponse,
+)
+RENEW_CERTIFICATE = _method(
+    "CertificateService/RenewCertificate",
+    certificate_pb2.RenewCertificateRequest,
+    certificate_pb2.RenewCertificateResponse,
+)
+GET_CERTIFICATE_ROOT = _method(
+    "CertificateService/GetCertificateRoot",
+    certificate_pb2.GetCertificateRootRequest,
+    certificate_pb2.GetCertificateRootResponse,
 )
 LIST_EVENTS = _method("EventService/ListEvents", _e.ListEventsRequest, _e.ListEventsResponse)
 WATCH = _method("EventService/Watch", _e.WatchRequest, _e.WatchResponse)

@@ -19,6 +19,7 @@ from cloudless.cli.client.methods import GET_STATUS, INSPECT_COORDINATOR, LIST_E
 from cloudless.cli.client.paging import pages
 from cloudless.cli.client.silence import explain
 from cloudless.cli.client.sync_client import Client
+from cloudless.cli.doctor.certificates import gather_certificates
 from cloudless.cli.operations.digests import compare_digests
 from cloudless.core.diagnosis import ClusterFacts, CoordinatorFacts, DiskFacts, MemberFacts, StoreFacts
 from cloudless.core.tasks.node_features import find_shortfall
@@ -69,6 +70,7 @@ def gather_cluster(
         coordinators=_with_health(_with_reach(coordinators), ask_s, credentials),
         elections=-1 if events is None else _count_elections(events, coordinators),
         elections_within_s=EVENTS_WITHIN_S,
+        certificates=gather_certificates(coordinators, ask_s, credentials),
         namesakes=_find_namesakes(events or ()),
         nodes_unlimited=tuple((node_id, reason) for node_id, reason in short if reason),
         agents=tuple((node.id, node.info.version) for node in nodes),

@@ -61,6 +61,7 @@ TOKEN = Name("token")
 BACKUP = Name("backup")
 SECRET = Name("secret")
 CONFIG = Name("config")
+CERTIFICATE = Name("certificate")
 REGISTRY = Name("registry")
 
 
@@ -200,6 +201,14 @@ def _configs(client: Client, options: Options) -> Iterable[str]:
     return (found.name for found in listed)
 
 
+def _certificates(client: Client, options: Options) -> Iterable[str]:
+    from cloudless.cli.client.methods import LIST_CERTIFICATES
+    from cloudless.rpc.v1.certificate_pb2 import ListCertificatesRequest
+
+    request = ListCertificatesRequest(read=_stale(), namespace=options.namespace or "default")
+    return (found.name for found in client.call(LIST_CERTIFICATES, request).certificates)
+
+
 def _registries(client: Client, options: Options) -> Iterable[str]:
     from cloudless.cli.client.methods import LIST_REGISTRY_LOGINS
     from cloudless.rpc.v1.secret_pb2 import ListRegistryLoginsRequest
@@ -225,5 +234,6 @@ _LISTS: dict[str, Callable[[Client, Options], Iterable[str]]] = {
     BACKUP.kind: _backups,
     SECRET.kind: _secrets,
     CONFIG.kind: _configs,
+    CERTIFICATE.kind: _certificates,
     REGISTRY.kind: _registries,
 }

@@ -110,4 +110,4 @@ def _hash_logins(logins: tuple[Login, ...], version: str) -> str:
 
 
 def _routes_of(record: Record | None) -> tuple[Route, ...]:
-    return record.spec.service.routes if isinstance(record, WorkloadRecord) else ()
+    return record.spec.service.routes if isinstance(record, WorkloadRecord) and not record.deleted_at_ms else ()

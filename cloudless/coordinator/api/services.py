@@ -10,6 +10,7 @@ from google.protobuf.descriptor import ServiceDescriptor
 from cloudless.rpc.v1 import (
     agent_pb2,
     backup_pb2,
+    certificate_pb2,
     cluster_pb2,
     event_pb2,
     identity_pb2,
@@ -39,6 +40,7 @@ SERVICES: dict[str, ServiceDescriptor] = {
     "secrets": secret_pb2.DESCRIPTOR.services_by_name["SecretService"],
     "configs": secret_pb2.DESCRIPTOR.services_by_name["ConfigService"],
     "registries": secret_pb2.DESCRIPTOR.services_by_name["RegistryService"],
+    "certificates": certificate_pb2.DESCRIPTOR.services_by_name["CertificateService"],
     "usage": usage_pb2.DESCRIPTOR.services_by_name["UsageService"],
     "peers": peer_pb2.DESCRIPTOR.services_by_name["PeerService"],
     "maintenance": maintenance_pb2.DESCRIPTOR.services_by_name["MaintenanceService"],

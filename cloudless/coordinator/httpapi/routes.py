@@ -125,6 +125,11 @@ TABLE: tuple[Path, ...] = (
     Path("GET", "/registry-logins", "RegistryService/ListRegistryLogins"),
     Path("PUT", "/registry-logins/{registry}", "RegistryService/SetRegistryLogin"),
     Path("DELETE", "/registry-logins/{registry}", "RegistryService/DeleteRegistryLogin"),
+    Path("GET", "/certificates", "CertificateService/ListCertificates"),
+    Path("PUT", "/certificates/{namespace}/{name}", "CertificateService/SetCertificate"),
+    Path("DELETE", "/certificates/{namespace}/{name}", "CertificateService/DeleteCertificate"),
+    Path("POST", "/certificates/{namespace}/{host}/renew", "CertificateService/RenewCertificate"),
+    Path("GET", "/certificate-root", "CertificateService/GetCertificateRoot"),
     Path("GET", "/volumes", "VolumeService/ListVolumes"),
     Path("GET", _V, "VolumeService/GetVolume", revision="volume.revision"),
     Path("DELETE", _V, "VolumeService/DeleteVolume"),
@@ -171,6 +176,8 @@ CONDITIONAL = frozenset(
         "DeleteConfig",
         "SetRegistryLogin",
         "DeleteRegistryLogin",
+        "SetCertificate",
+        "DeleteCertificate",
     }
 )
 """Methods that look at `options.ifRevision`: elsewhere If-Match would be a promise that nobody keeps."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from cloudless.core.diagnosis.agent_rules import judge_agents
+from cloudless.core.diagnosis.certificate_rules import judge_certificates
 from cloudless.core.diagnosis.cluster_rules import (
     judge_clocks,
     judge_leading,
@@ -40,6 +41,7 @@ _CLUSTER_RULES: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     judge_versions,
     judge_nodes,
     judge_work,
+    judge_certificates,
     judge_unlimited,
     judge_agents,
     judge_namesakes,

@@ -122,6 +122,17 @@ class CoordinatorFacts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class CertificateFacts:
+    """A host whose certificate has a problem. `usable`: one is served that has not `expired`."""
+
+    host: str
+    problem: str
+    hint: str = ""
+    usable: bool = False
+    expired: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterFacts:
     """All coordinators that were asked, and how often a leader was elected lately (-1: not known), except in the place
     of one that has left the cluster.
@@ -134,6 +145,7 @@ class ClusterFacts:
     coordinators: tuple[CoordinatorFacts, ...] = ()
     elections: int = -1
     elections_within_s: float = 0.0
+    certificates: tuple[CertificateFacts, ...] = ()
     namesakes: tuple[tuple[str, str], ...] = ()
     nodes_unlimited: tuple[tuple[str, str], ...] = ()
     agents: tuple[tuple[str, str], ...] = ()

@@ -188,6 +188,14 @@ _DISK = (
     Kind("read-only", _T, "{path} cannot be written to", "mount it read-write, or change CLOUDLESS_DATA_DIR",
         "neither coordinator nor agent can start"),
 )
+_CERTIFICATES = (
+    Kind("certificate-missing", _W, "{subject} has no certificate: {problem}",
+        "{hint}", "HTTPS to this host fails; `cloudless certificate list` shows when the next order is placed"),
+    Kind("certificate-not-renewed", _W, "the certificate of {subject} is not renewed: {problem}",
+        "{hint}", "the old one is served until it expires"),
+    Kind("certificate-expired", _T, "the certificate of {subject} is not valid any more: {problem}",
+        "{hint}", "browsers refuse the host"),
+)
 _DATADIR = (
     Kind("datadir-missing", _T, "there is no data directory at {path}",
         "give `--data-dir` the coordinator's CLOUDLESS_DATA_DIR", ""),
@@ -277,6 +285,7 @@ GROUPS: tuple[tuple[str, tuple[Kind, ...]], ...] = (
     ("Versions", _VERSIONS),
     ("State, nodes and clocks", _STATE),
     ("Disks", _DISK),
+    ("Certificates of routes", _CERTIFICATES),
     ("Data directory", _DATADIR),
     ("Host", _HOST),
 )

@@ -6,11 +6,12 @@ quotes anything of its line.
 
 from __future__ import annotations
 
-import codecs
 import re
 from dataclasses import dataclass, field
 
 from cloudless.core.state.view import View
+from cloudless.core.text.encodings import decode_text
+from cloudless.errors import InvalidSpec, Problem
 
 PASSWORD_BYTES_MAX = 72
 """Bcrypt looks no further."""
@@ -18,6 +19,7 @@ PLAIN_MAX = 20
 """Each takes every coordinator a tenth of a second to hash."""
 COST_MAX = 14
 """At this cost a wrong password takes a proxy a second, and twice as long with each step."""
+PROBLEMS_MAX = 10
 
 _BCRYPT = re.compile(r"\$2[aby]\$([0-9]{2})\$[./A-Za-z0-9]{53}")
 _OTHER_HASH = re.compile(
@@ -42,18 +44,24 @@ class Login:
 
 def list_login_secrets(view: View) -> list[tuple[str, str]]:
     """Return namespace and name of each secret that a route names."""
-    records = (workload.record for workload in view.workloads.values())
+    records = (workload.record for workload in view.workloads.values() if not workload.record.deleted_at_ms)
     return sorted(
         {(one.namespace, route.basic_auth) for one in records for route in one.spec.service.routes if route.basic_auth}
     )
 
 
+def check_login_secret(view: View, namespace: str, name: str, value: bytes) -> None:
+    """Raise InvalidSpec if a route names this secret and not all of the value can be taken."""
+    if (namespace, name) in list_login_secrets(view) and (problems := read_logins(value)[1]):
+        raise InvalidSpec([Problem("value", one) for one in problems], hint="a route names this secret in basicAuth")
+
+
 def read_logins(value: bytes) -> tuple[tuple[Login, ...], tuple[str, ...]]:
     """Return the logins of the good lines, and what is wrong with the others."""
     try:
-        text = value.decode("utf-16" if value.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
-    except UnicodeDecodeError:
-        return (), ("it is not text: save it as UTF-8",)
+        text = decode_text(value)
+    except ValueError as error:
+        return (), (f"it {error}",)
     logins: dict[str, Login] = {}
     problems = []
     for number, line in enumerate(re.split(r"\r\n?|\n", text), start=1):
@@ -66,7 +74,7 @@ def read_logins(value: bytes) -> tuple[tuple[Login, ...], tuple[str, ...]]:
             logins[user] = Login(user, password, hashed=bool(_BCRYPT.fullmatch(password)))
     if not logins and not problems:
         problems.append("it has no line of the form user:password")
-    return tuple(logins.values()), tuple(problems)
+    return tuple(logins.values()), tuple(problems[:PROBLEMS_MAX])
 
 
 def _find_problem(user: str, password: str, earlier: dict[str, Login]) -> str:

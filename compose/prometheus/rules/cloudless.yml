@@ -173,6 +173,22 @@ groups:
           summary: "A certificate authority of the cluster runs out"
           description: "A CA is good for {{ $value | humanizeDuration }} more. The leader should have replaced it by now."
           runbook_url: docs/runbooks/CloudlessAuthorityExpiring.md
+      - alert: CloudlessRouteCertificateAtRisk
+        expr: max(cloudless_coordinator_route_certificates_at_risk) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of a route is missing or not renewed"
+          description: "{{ $value }} hosts have no valid certificate, or one that should have been replaced by now."
+          runbook_url: docs/runbooks/CloudlessRouteCertificateAtRisk.md
+      - alert: CloudlessRouteCertificateExpiring
+        expr: min by (host) (cloudless_coordinator_route_certificate_expiry_timestamp_seconds) - time() < 10800
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.host }} runs out"
+          description: "The certificate of {{ $labels.host }} has less than three hours left. Afterwards browsers refuse it."
+          runbook_url: docs/runbooks/CloudlessRouteCertificateExpiring.md
       - alert: CloudlessBackupOld
         expr: |
           max(cloudless_coordinator_backup_age_seconds) > 3 * max(cloudless_coordinator_backup_interval_seconds)

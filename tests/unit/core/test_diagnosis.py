@@ -26,6 +26,7 @@ from cloudless.core.diagnosis import (
     is_sick,
 )
 from cloudless.core.diagnosis.amounts import duration, size
+from cloudless.core.diagnosis.facts import CertificateFacts
 
 GIB = 1 << 30
 IDS = ("c1", "c2", "c3")
@@ -78,6 +79,10 @@ def all_are(**changes: Any) -> Facts:
 
 def data(**changes: Any) -> Facts:
     return Facts(datadir=replace(DATA, **changes))
+
+
+def with_certificate(**fields: Any) -> Facts:
+    return Facts(cluster=replace(_whole(), certificates=(CertificateFacts(host="a.test", problem="no", **fields),)))
 
 
 def host(**changes: Any) -> Facts:
@@ -186,6 +191,9 @@ PLANTED: dict[str, Callable[[], Facts]] = {
     "no-etcd": lambda: host(etcd_missing="PATH: has no etcd"),
     "memory-low": lambda: host(role="coordinator", memory_free_bytes=50 << 20),
     "memory-limit": lambda: host(role="agent", memory_limit_bytes=32 << 20),
+    "certificate-missing": lambda: with_certificate(),
+    "certificate-not-renewed": lambda: with_certificate(usable=True),
+    "certificate-expired": lambda: with_certificate(expired=True),
     "memory-unlimited": lambda: host(role="agent", memory_unlimited="turned off"),
     "swapping": lambda: host(swap_used_bytes=GIB),
     "open-files": lambda: host(open_files_max=1024),

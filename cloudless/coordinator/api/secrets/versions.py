@@ -19,6 +19,7 @@ from cloudless.core.identity.privileges import judge_change
 from cloudless.core.keys import Kind
 from cloudless.core.manifest import DEFAULT_NAMESPACE
 from cloudless.core.model import ConfigRecord, SecretRecord, SecretVersion, WorkloadRecord
+from cloudless.core.network.logins import check_login_secret
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.secrets import (
     LIMITS,
@@ -103,6 +104,8 @@ class Versions:
 
         def decide(view: View) -> Decided:
             self._require(view)
+            if self._kind is Kind.SECRET:
+                check_login_secret(view, namespace, name, value)
             require_readable(view, namespace, name, self._kind)
             held = self._find(view, ref)
             check_revision(held.mod_revision if held else 0, options, f"{self._word} {name}")

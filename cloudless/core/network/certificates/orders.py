@@ -100,6 +100,8 @@ def fail_attempt(record: IssuedCertificate, failure: Failure, now_ms: int) -> Is
 
 def complete_order(record: IssuedCertificate, issuer: str, chain: CertificateChain, now_ms: int) -> IssuedCertificate:
     """Put the certificate for `next_key` in the old one's place, to be renewed after two thirds of its lifetime."""
+    if record.next_key is None:  # done already, by a write whose answer was lost
+        return record
     start_ms = max(chain.not_before_ms, now_ms)  # authorities date back: a short-lived one would be due at once
     duplicates_ms = (*record.duplicates_ms, now_ms) if issuer == LETS_ENCRYPT else record.duplicates_ms
     return replace(

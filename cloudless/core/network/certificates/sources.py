@@ -85,7 +85,7 @@ def can_validate(directory: str, host: str) -> bool:
 def _map_routed(view: View) -> dict[str, tuple[str, RouteTls]]:
     """Return the namespace and the kind of TLS of each host. Should two namespaces name one, the first has it."""
     found: dict[str, tuple[str, RouteTls]] = {}
-    routed = (workload for workload in view.workloads.values() if workload.record.spec.service.routes)
+    routed = (one for one in view.workloads.values() if one.record.spec.service.routes and not one.record.deleted_at_ms)
     for workload in sorted(routed, key=lambda one: (one.create_revision, one.record.namespace)):
         for route in workload.record.spec.service.routes:
             for host in route.hosts:

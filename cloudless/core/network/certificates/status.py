@@ -94,16 +94,20 @@ def find_obstacle(view: View, wanted: TlsHost) -> Obstacle | None:
             "this cluster runs without TLS, so it has no key to seal a public certificate's key with",
             "set CLOUDLESS_TLS_ENABLED=true for coordinators and agents, or `tls: internal` on the route",
         )
-    if not _is_proxy_listening(view):
-        hint = f"see `cloudless ingress explain {wanted.host}`"
-        return Obstacle("no proxy listens that could answer the authority's challenge", hint, passing=True)
-    return None
+    problem = _find_proxy_problem(view)
+    return Obstacle(problem, "it is ordered once they are up", passing=True) if problem else None
 
 
-def _is_proxy_listening(view: View) -> bool:
-    settings = network_of(view)
-    proxies = (node.info for node in view.nodes.values() if node.reachable and is_proxy_node(node, settings))
-    return any(info is not None and info.network is not None and info.network.http_port for info in proxies)
+def _find_proxy_problem(view: View) -> str:
+    """One that has failed is not waited for: the host's name need not lead to it."""
+    settings, listening = network_of(view), False
+    for node in view.nodes.values():
+        told = node.info.network if node.info is not None else None
+        if told is not None and node.reachable and is_proxy_node(node, settings):
+            if not (told.http_port or told.https_port or told.proxy_fault):
+                return f"proxies have to answer the authority's challenge, and that of {node.id} is still starting"
+            listening |= bool(told.http_port)
+    return "" if listening else "proxies have to answer the authority's challenge, and none listens for HTTP"
 
 
 def _describe(view: View, wanted: TlsHost, now_ms: int) -> CertificateStatus:

@@ -1,0 +1,123 @@
+"""Keys and requests for the certificates of routes, and the internal authority that signs some of them.
+
+That authority shares nothing with those of the cluster's identities: trusting it in a browser trusts no node.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Sequence
+from datetime import UTC, datetime, timedelta
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from cloudless.core.model import CertificateChain
+from cloudless.core.text.controls import show_controls
+
+ROOT_LIFETIME = timedelta(days=30 * 365)
+LIFETIME = timedelta(days=90)
+DATED_BACK = timedelta(hours=1)
+"""For clients whose clock is behind."""
+_COMMON_NAME_LENGTH_MAX = 64
+
+
+def new_key_pem() -> bytes:
+    return to_key_pem(ec.generate_private_key(ec.SECP256R1()))
+
+
+def to_key_pem(key: PrivateKeyTypes) -> bytes:
+    return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+
+
+def build_signing_request(host: str, key_pem: bytes) -> bytes:
+    """Return the request that an ACME authority signs, as PEM."""
+    builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
+    builder = builder.add_extension(_name_host(host), critical=True)
+    return builder.sign(_load(key_pem), hashes.SHA256()).public_bytes(Encoding.PEM)
+
+
+def build_root(key_pem: bytes, now_ms: int) -> str:
+    """Return an internal authority's root. Its name has a part of its key: trust stores tell roots apart by name."""
+    key = _load(key_pem)
+    mark = x509.SubjectKeyIdentifier.from_public_key(key.public_key()).digest.hex()[:8]
+    name = _name(f"cloudless internal authority {mark}")
+    builder = _begin(name, key, now_ms, ROOT_LIFETIME, is_root=True).issuer_name(name)
+    return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
+
+
+def sign_host(host: str, key_pem: bytes, root_pem: str, root_key_pem: bytes, now_ms: int) -> CertificateChain:
+    """Return the internal authority's certificate for a host."""
+    root_key = _load(root_key_pem)
+    builder = (
+        _begin(_name(host[-_COMMON_NAME_LENGTH_MAX:]), _load(key_pem), now_ms, LIFETIME, is_root=False)
+        .issuer_name(x509.load_pem_x509_certificate(root_pem.encode()).subject)
+        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(root_key.public_key()), critical=False)
+        .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
+        .add_extension(_name_host(host), critical=False)
+    )
+    return describe_chain([builder.sign(root_key, hashes.SHA256())])
+
+
+def describe_chain(certificates: Sequence[x509.Certificate]) -> CertificateChain:
+    """Return certificates, the server's first, as they are stored."""
+    first = certificates[0]
+    lists = (one.value for one in first.extensions if isinstance(one.value, x509.SubjectAlternativeName))
+    names = (name.value for listed in lists for name in listed if isinstance(name, x509.DNSName | x509.IPAddress))
+    parts = (part.value for part in first.issuer if part.oid in (NameOID.ORGANIZATION_NAME, NameOID.COMMON_NAME))
+    return CertificateChain(
+        pem="".join(one.public_bytes(Encoding.PEM).decode() for one in certificates),
+        hosts=tuple(dict.fromkeys(show_controls(str(name).lower()) for name in names)),
+        issuer_name=show_controls(" ".join(map(str, parts)))[:200],
+        not_before_ms=int(first.not_valid_before_utc.timestamp()) * 1000,
+        not_after_ms=int(first.not_valid_after_utc.timestamp()) * 1000,
+    )
+
+
+def _begin(
+    name: x509.Name, key: ec.EllipticCurvePrivateKey, now_ms: int, lifetime: timedelta, *, is_root: bool
+) -> x509.CertificateBuilder:
+    now = datetime.fromtimestamp(now_ms // 1000, UTC)
+    usage = x509.KeyUsage(
+        digital_signature=not is_root,
+        key_cert_sign=is_root,
+        crl_sign=is_root,
+        content_commitment=False,
+        key_encipherment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        encipher_only=False,
+        decipher_only=False,
+    )
+    return (
+        x509.CertificateBuilder()
+        .subject_name(name)
+        .public_key(key.public_key())
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(now - DATED_BACK)
+        .not_valid_after(now + lifetime)
+        .add_extension(x509.BasicConstraints(ca=is_root, path_length=0 if is_root else None), critical=True)
+        .add_extension(usage, critical=True)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+    )
+
+
+def _name(common_name: str) -> x509.Name:
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
+
+
+def _name_host(host: str) -> x509.SubjectAlternativeName:
+    try:
+        return x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(host))])
+    except ValueError:
+        return x509.SubjectAlternativeName([x509.DNSName(host)])
+
+
+def _load(key_pem: bytes) -> ec.EllipticCurvePrivateKey:
+    key = load_pem_private_key(key_pem, None)
+    assert isinstance(key, ec.EllipticCurvePrivateKey), "made by new_key_pem"
+    return key

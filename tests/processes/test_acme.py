@@ -1,0 +1,149 @@
+"""The leader's ACME client against real authorities, Caddy's and Pebble, and against servers that are none."""
+
+import asyncio
+import json
+import shutil
+import subprocess
+import time
+from contextlib import asynccontextmanager
+
+import dns.message
+import dns.rrset
+import pytest
+from aiohttp import web
+
+from cloudless.adapters.acme.session import AcmeSession
+from cloudless.adapters.acme.values import Account, AcmeFailed
+from cloudless.adapters.pki.server_certificates import build_root, new_key_pem, sign_host
+from cloudless.cli.doctor.coordinators import connects
+from tests.acme_authority import AcmeAuthority
+from tests.free_ports import free_ports
+from tests.unit.coordinator.certificates.rig import rigged
+from tests.waiting import until
+
+pytestmark = pytest.mark.integration
+
+
+@asynccontextmanager
+async def answering(respond):
+    async def handle(request):
+        return respond(request)
+
+    runner, (port,) = web.ServerRunner(web.Server(handle)), free_ports(1)
+    await runner.setup()
+    await web.TCPSite(runner, "127.0.0.1", port).start()
+    try:
+        yield port
+    finally:
+        await runner.cleanup()
+
+
+def as_proxy(rig):
+    def respond(request):
+        if request.host.startswith("elsewhere"):
+            return web.Response(status=404)
+        return web.Response(text=rig.challenges[request.path.rpartition("/")[2]])
+
+    return answering(respond)
+
+
+async def settled(rig, host="app.test"):
+    await until(lambda: rig.state(host) not in ("PENDING", "RENEWING") or rig.set_aside.describe())
+    assert not rig.set_aside.describe()
+    return rig.status(host)
+
+
+async def issue_fail_renew_and_resume(rig, directory, roots):
+    await rig.use(directory, roots, "ann@example.com")
+    await rig.route("app.test", "elsewhere.test", long := f"{'a' * 63}.test")
+    async with rig.leading():
+        assert [(await settled(rig, host)).problem for host in ("app.test", long)] == ["", ""]
+        assert (await settled(rig, "elsewhere.test")).problem.startswith("the authority says: ")
+    first, fetched = await rig.served(), []
+
+    class Dying(AcmeSession):
+        async def finish_order(self, order, request_pem):
+            fetched.append((await super().finish_order(order, request_pem)).decode())
+            await asyncio.Event().wait()
+
+    await rig.use(directory, roots, "bob@example.com")
+    await rig.call("RenewCertificate", host="app.test")
+    async with rig.leading(Dying):
+        await until(lambda: fetched or rig.status().problem)
+    assert (rig.status().problem, await rig.served()) == ("", first)
+    rig.clock.ahead_ms += 10_000
+    async with rig.leading():
+        assert (await settled(rig)).problem == ""
+    assert (await rig.served())["app.test"].chain == fetched[0] != first["app.test"].chain
+
+
+async def test_caddy_issues_and_the_next_leader_fetches_what_the_last_one_ordered(tmp_path, caddy_binary):
+    async with rigged(tmp_path) as rig, as_proxy(rig) as port:
+        with AcmeAuthority(caddy_binary, tmp_path / "ca", validate_at=f"127.0.0.1:{port}") as authority:
+            await issue_fail_renew_and_resume(rig, authority.directory, authority.root_file.read_text())
+            assert "--acme-roots" in (await failure_at(authority.directory)).error
+        assert "cannot be reached: Connection refused" in (await failure_at(authority.directory)).error
+
+
+class Loopback(asyncio.DatagramProtocol):
+    """A name server for which every host is this machine."""
+
+    def connection_made(self, transport):
+        self.transport = transport
+
+    def datagram_received(self, data, address):
+        answer = dns.message.make_response(dns.message.from_wire(data))
+        if answer.question[0].rdtype == dns.rdatatype.A:
+            answer.answer.append(dns.rrset.from_text(answer.question[0].name, 0, "IN", "A", "127.0.0.1"))
+        self.transport.sendto(answer.to_wire(), address)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not shutil.which("pebble"), reason="needs Debian's pebble")
+@pytest.mark.parametrize("reused_percent", ["0", "100"])
+async def test_pebble_issues_in_spite_of_bad_nonces_and_reused_authorizations(tmp_path, reused_percent):
+    key, root_key, now_ms = new_key_pem(), new_key_pem(), int(time.time() * 1000)
+    root, address, pem = build_root(root_key, now_ms), f"127.0.0.1:{free_ports(1)[0]}", tmp_path / "server.pem"
+    pem.write_text(sign_host("127.0.0.1", key, root, root_key, now_ms).pem + key.decode())
+    names, _ = await asyncio.get_running_loop().create_datagram_endpoint(Loopback, ("127.0.0.1", 0))
+    resolver = f"127.0.0.1:{names.get_extra_info('sockname')[1]}"
+    async with rigged(tmp_path) as rig, as_proxy(rig) as port:
+        config = {"listenAddress": address, "certificate": str(pem), "privateKey": str(pem), "httpPort": port}
+        (tmp_path / "config").write_text(json.dumps({"pebble": config}))
+        env = {"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "40", "PEBBLE_AUTHZREUSE": reused_percent}
+        command = [shutil.which("pebble"), "-strict", "-config", tmp_path / "config", "-dnsserver", resolver]
+        pebble = await asyncio.create_subprocess_exec(*command, env=env, stdout=subprocess.DEVNULL)
+        try:
+            await until(lambda: connects(address))
+            await issue_fail_renew_and_resume(rig, f"https://{address}/dir", root)
+        finally:
+            pebble.kill()
+            await pebble.wait()
+            names.close()
+
+
+async def failure_at(directory):
+    with pytest.raises(AcmeFailed) as caught:
+        await AcmeSession(Account(directory, new_key_pem())).sign_in()
+    return caught.value.failure
+
+
+@pytest.mark.parametrize(
+    ("header", "pause_s"), [("7200", 7200), ("soon", 3600), ("Fri, 01 Jan 2100 00:00:00 GMT", 1e8)]
+)
+async def test_a_rate_limit_is_told_in_the_words_of_the_authority(header, pause_s):
+    problem = {"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too many\n\x1b[2J"}
+    began_s = int(time.time())
+    async with answering(lambda _: web.json_response(problem, status=429, headers={"Retry-After": header})) as port:
+        failure = await failure_at(f"http://127.0.0.1:{port}/")
+    assert failure.error == "the authority says: too many \\u001b[2J (rateLimited)"
+    assert failure.retry_after_ms >= (began_s + pause_s) * 1000
+
+
+@pytest.mark.parametrize("status", [200, 503])
+@pytest.mark.parametrize("body", ["<html>", "[]", "{}", pytest.param(" " * 300_000, id="long")])
+async def test_a_server_that_is_no_authority_is_a_failure_like_any_other(status, body):
+    async with answering(lambda _: web.Response(status=status, text=body)) as port:
+        failure = await failure_at(f"http://127.0.0.1:{port}/")
+    assert f"HTTP {status}" in failure.error
+    assert not failure.refused

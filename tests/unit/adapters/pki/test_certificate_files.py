@@ -1,0 +1,94 @@
+"""Certificates as people have them, and those of the internal authority as strict clients see them."""
+
+import ssl
+import time
+from contextlib import suppress
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ed25519, rsa
+from cryptography.hazmat.primitives.serialization import (
+    BestAvailableEncryption,
+    Encoding,
+    PrivateFormat,
+    load_pem_private_key,
+    pkcs7,
+    pkcs12,
+)
+
+from cloudless.adapters.pki.certificate_files import read_certificate_files
+from cloudless.adapters.pki.server_certificates import (
+    build_root,
+    build_signing_request,
+    new_key_pem,
+    sign_host,
+    to_key_pem,
+)
+from cloudless.errors import InvalidSpec
+
+NOW_MS = int(time.time() * 1000)
+KEY, ROOT_KEY = new_key_pem(), new_key_pem()
+ROOT = build_root(ROOT_KEY, NOW_MS).encode()
+LEAF = sign_host("app.test", KEY, ROOT.decode(), ROOT_KEY, NOW_MS).pem.encode()
+ALL = KEY + LEAF + ROOT
+PARSED, PARSED_KEY = x509.load_pem_x509_certificates(LEAF + ROOT), load_pem_private_key(KEY, None)
+LOCK = BestAvailableEncryption(b"tiger")
+ENCRYPTED = PARSED_KEY.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, LOCK)
+
+FORMS = {
+    "fullchain": [LEAF + ROOT, KEY],
+    "wrong order": [KEY, ROOT + LEAF],
+    "twice, with a stranger": [LEAF, ALL, build_root(new_key_pem(), NOW_MS).encode()],
+    "Notepad": [b"\xef\xbb\xbf" + ALL.replace(b"\n", b"\r\n")],
+    "PowerShell": [ALL.decode().encode("utf-16")],
+    "one line": [ALL.replace(b"\n", b"")],
+    "JSON": [ALL.replace(b"\n", b"\\n")],
+    "YAML": [b"tls: |\n  " + ALL.replace(b"\n", b"\n  ")],
+    "DER": [KEY, *(one.public_bytes(Encoding.DER) for one in PARSED)],
+    "PKCS 7": [KEY, pkcs7.serialize_certificates(PARSED, Encoding.PEM)],
+    "PKCS 12": [pkcs12.serialize_key_and_certificates(b"a", PARSED_KEY, PARSED[0], PARSED[1:], LOCK)],
+    "encrypted": [LEAF + ROOT, ENCRYPTED],
+    "encrypted of old": [LEAF + ROOT, PARSED_KEY.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, LOCK)],
+}
+MISTAKES = {
+    "key: there is none": [LEAF],
+    "certificate: there is none": [KEY],
+    "key: does not belong": [LEAF, to_key_pem(rsa.generate_private_key(65537, 2048))],
+    "key: there are several": [ALL, ROOT_KEY],
+    "key: must be RSA": [LEAF, to_key_pem(ed25519.Ed25519PrivateKey.generate())],
+    "f0: block 3 .* is cut off": [ALL[:-60]],
+    "f0: holds a signing request": [build_signing_request("app.test", KEY), KEY],
+    "f1: holds no certificate and no key": [LEAF, b""],
+    "f1: cannot be opened with this password": [LEAF, ENCRYPTED],
+    "names no host": [ROOT, ROOT_KEY],
+}
+
+
+def read(contents, password):
+    return read_certificate_files({f"f{n}": one for n, one in enumerate(contents)}, lambda _: password)
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_every_form_comes_to_the_same(form):
+    found = read(FORMS[form], b"tiger")
+    assert (found.chain.pem.encode(), found.chain.hosts, found.key_pem) == (LEAF + ROOT, ("app.test",), KEY)
+
+
+@pytest.mark.parametrize("words", MISTAKES)
+def test_a_mistake_is_named(words):
+    with pytest.raises(InvalidSpec, match=words):
+        read(MISTAKES[words], b"lion")
+
+
+@pytest.mark.parametrize("host", ["app.test", "*.app.test", "nas", "192.0.2.1", f"{'a' * 63}.{'b' * 63}.test"])
+def test_a_strict_client_takes_what_the_internal_authority_signs(host, tmp_path):
+    (tmp_path / "all").write_bytes(KEY + sign_host(host, KEY, ROOT.decode(), ROOT_KEY, NOW_MS).pem.encode())
+    serving, asking = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.create_default_context(cadata=ROOT.decode())
+    serving.load_cert_chain(tmp_path / "all")
+    asking.verify_flags |= ssl.VERIFY_X509_STRICT
+    up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = asking.wrap_bio(down, up, server_hostname=host.replace("*", "any"))
+    for side in (client, serving.wrap_bio(up, down, server_side=True)) * 3:
+        with suppress(ssl.SSLWantReadError):
+            side.do_handshake()
+    assert client.getpeercert()

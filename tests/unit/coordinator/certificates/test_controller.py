@@ -1,0 +1,236 @@
+"""The leader gets and renews certificates, whatever fails meanwhile. Real authorities: `processes/test_acme.py`."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from cloudless.adapters.acme.values import AcmeFailed, Order, OrderStatus
+from cloudless.adapters.pki.sealing import ClusterKey
+from cloudless.adapters.pki.server_certificates import build_root, new_key_pem, sign_host
+from cloudless.coordinator.identity.sealed_secrets import open_private_key, plan_secret_resealing
+from cloudless.coordinator.state.apply import commit_changes
+from cloudless.core import keys
+from cloudless.core.identity.key_rotation import sealing_keys
+from cloudless.core.model import RouteTls
+from cloudless.core.network.certificates.orders import DAY_MS, HOUR_MS, MINUTE_MS
+from cloudless.core.network.certificates.records import find_issued
+from cloudless.core.network.certificates.sources import LETS_ENCRYPT_STAGING
+from cloudless.errors import Conflict
+from cloudless.testing.faulty_store import Fault, always, script
+from cloudless.testing.virtual_time import virtually
+from tests.unit.coordinator.certificates.rig import rigged
+
+ROOT_KEY = new_key_pem()
+ROOT = build_root(ROOT_KEY, 0)
+PUBLIC = "shop.cloudless-users.org"
+
+
+class Authority:
+    """Stands in for every session, and connects to nothing. It signs each order once."""
+
+    def __init__(self, rig):
+        self.rig = rig
+        self.accounts, self.hosts, self.signed = [], [], {}
+        self.validations = 0
+        self.error = None
+        self.stuck = set()
+        self.on_signed = lambda: None
+
+    def __call__(self, account):
+        self.accounts.append(account)
+        return self
+
+    async def sign_in(self):
+        pass
+
+    async def open_order(self, host, url):
+        if not url:
+            url = str(len(self.hosts))
+            self.hosts.append(host)
+        order = Order(url=url, status=OrderStatus.VALID, finalize_url=url)
+        pending = replace(order, status=OrderStatus.PENDING, challenge_url=url, token=f"t{url}", answer="a")
+        return order if url in self.signed else pending
+
+    async def finish_order(self, order, request_pem):
+        host = self.hosts[int(order.url)]
+        if order.url not in self.signed:
+            assert self.rig.challenges[order.token] == order.answer
+            self.validations += 1
+            if self.error:
+                raise self.error
+            stored = find_issued(self.rig.view, host).next_key
+            key = open_private_key(self.rig.service.issuer, stored, keys.issued_certificate(host))
+            self.signed[order.url] = sign_host(host, key, ROOT, ROOT_KEY, self.rig.clock.wall_ms()).pem
+            self.on_signed()
+        while host in self.stuck:
+            await self.rig.clock.sleep(1)
+        return self.signed[order.url].encode()
+
+
+async def later(rig, by_ms=0):
+    rig.clock.ahead_ms += by_ms
+    await asyncio.sleep(31)
+
+
+@virtually
+async def test_it_is_renewed_at_two_thirds_and_the_old_one_is_served_until_then(tmp_path):
+    async with rigged(tmp_path) as rig, rig.leading(authority := Authority(rig)):
+        await rig.route("app.test")
+        await later(rig)
+        first = await rig.served()
+        await later(rig, 59 * DAY_MS)
+        assert (rig.state(), authority.validations) == ("VALID", 1)
+        authority.error = AcmeFailed("port 80 is shut", refused=True)
+        await later(rig, 2 * DAY_MS)
+        assert (rig.state(), rig.status().usable, rig.status().problem) == ("FAILING", True, "port 80 is shut")
+        assert await rig.served() == first
+        await later(rig, 30 * DAY_MS)
+        assert rig.state() == "EXPIRED"
+        authority.error = None
+        await later(rig, HOUR_MS)
+        assert rig.state() == "VALID"
+        assert (await rig.served())["app.test"].key != first["app.test"].key
+        assert not (await rig.builder().build(rig.view)).challenges
+        assert {event.kind for event in rig.view.events.values()} == {"CertificateIssued", "CertificateFailed"}
+
+
+@virtually
+async def test_neither_new_leaders_nor_people_get_past_five_failed_validations_an_hour(tmp_path):
+    async with rigged(tmp_path) as rig:
+        authority = Authority(rig)
+        authority.error = AcmeFailed("no", refused=True)
+        await rig.route("app.test")
+        for _ in range(50):
+            async with rig.leading(authority):
+                await asyncio.sleep(1)
+            rig.clock.ahead_ms += MINUTE_MS
+        assert authority.validations == 4
+        async with rig.leading(authority):
+            await rig.call("RenewCertificate", host="APP.test")
+            await later(rig)
+            with pytest.raises(Conflict, match="limits allow no order"):
+                await rig.call("RenewCertificate", host="app.test")
+        assert authority.validations == 5
+        assert len(set(authority.accounts)) == 1
+
+
+@virtually
+async def test_an_authority_is_left_alone_for_as_long_as_it_asks(tmp_path):
+    async with rigged(tmp_path) as rig, rig.leading(authority := Authority(rig)):
+        until_ms = rig.clock.wall_ms() + 2 * DAY_MS
+        authority.error = AcmeFailed("too many", retry_after_ms=until_ms)
+        await rig.route("app.test")
+        await later(rig)
+        await later(rig, DAY_MS)
+        assert (len(authority.accounts), rig.status().next_try_ms) == (1, until_ms)
+
+
+@virtually
+async def test_staging_is_replaced_by_production_which_issues_five_a_week(tmp_path):
+    async with rigged(tmp_path) as rig, rig.leading(authority := Authority(rig)):
+        await rig.use(LETS_ENCRYPT_STAGING)
+        await rig.route(PUBLIC)
+        await later(rig)
+        await rig.use("")
+        for _ in range(4):
+            await later(rig)
+            await rig.call("RenewCertificate", host=PUBLIC)
+        await later(rig)
+        with pytest.raises(Conflict, match="limits allow no order"):
+            await rig.call("RenewCertificate", host=PUBLIC)
+        assert (len(authority.signed), len({one.key_pem for one in authority.accounts})) == (6, 2)
+
+
+@pytest.mark.parametrize("fault", [Fault(refused=True), Fault(request_lost=True), Fault(answer_lost=True)])
+@virtually
+async def test_what_was_issued_is_not_lost_to_a_store_that_fails(tmp_path, fault):
+    async with rigged(tmp_path) as rig, rig.leading(authority := Authority(rig)):
+        authority.on_signed = lambda: setattr(rig.cluster.store, "choose", always(fault))
+        await rig.route("app.test")
+        await asyncio.sleep(60)
+        rig.cluster.store.choose = script()
+        await asyncio.sleep(90)
+        assert [(await rig.served())["app.test"].chain] == list(authority.signed.values())
+
+
+@virtually
+async def test_a_stuck_host_holds_up_no_other_and_the_next_leader_finishes_its_order(tmp_path):
+    async with rigged(tmp_path) as rig:
+        authority = Authority(rig)
+        authority.stuck.add("app.test")
+        await rig.route("app.test", *(f"h{n}.test" for n in range(20)))
+        async with rig.leading(authority):
+            await later(rig)
+        assert (len(await rig.served()), rig.state()) == (20, "PENDING")
+        new = await reseal(rig)
+        assert find_issued(rig.view, "app.test").next_key.sealed_with == new.name
+        authority.stuck.clear()
+        async with rig.leading(authority):
+            await asyncio.sleep(1)
+        assert len(await rig.served()) == len(authority.hosts) == 21
+
+
+async def reseal(rig):
+    await rig.service.issuer.add_key(key := ClusterKey.new())
+    while change := plan_secret_resealing(rig.view, rig.service.issuer, key):
+        await commit_changes(rig.cluster.committer, rig.cluster.replica, [change])
+    assert key.name in sealing_keys(rig.view)
+    return key
+
+
+@virtually
+async def test_keys_of_a_cluster_without_tls_are_sealed_once_it_has_a_key(tmp_path):
+    async with rigged(tmp_path) as rig, rig.leading(Authority(rig), sealing=False):
+        await rig.route("app.localhost")
+        await later(rig)
+        first = await rig.served()
+        assert "" in sealing_keys(rig.view)
+        await reseal(rig)
+        assert "" not in sealing_keys(rig.view)
+        assert await rig.served() == first != {}
+
+
+@virtually
+async def test_nothing_is_ordered_before_proxies_listen_nor_validated_before_they_answer(tmp_path):
+    async with rigged(tmp_path) as rig, rig.leading(authority := Authority(rig)):
+        await rig.proxy("n2")
+        await rig.route("app.test")
+        await later(rig)
+        assert "n2 is still starting" in rig.status().problem
+        assert not authority.accounts
+        rig.proxies_follow = False
+        await rig.proxy("n2", proxy_fault="port 80 is in use")
+        await later(rig)
+        assert (rig.state(), authority.validations) == ("FAILING", 0)
+        rig.proxies_follow = True
+        await later(rig, MINUTE_MS)
+        assert (rig.state(), len(authority.hosts)) == ("VALID", 1)
+
+
+@virtually
+async def test_hosts_that_cannot_be_public_and_wildcards_reach_no_authority(tmp_path):
+    private = ("localhost", "a.test", "*.a.lan", "a.home.arpa", "example.com", "a.example.org", "nas", "192.0.2.1")
+    async with rigged(tmp_path) as rig, rig.leading(authority := Authority(rig)):
+        await rig.use("")
+        await rig.route(*private, f"*.{PUBLIC}")
+        await rig.route(PUBLIC, namespace="team", tls=RouteTls.INTERNAL)
+        await later(rig)
+        assert set(await rig.served()) == {*private, PUBLIC}
+        assert "needs an own or an internal certificate" in rig.status(f"*.{PUBLIC}").problem
+        assert not authority.accounts
+
+
+@virtually
+async def test_a_certificate_outlives_its_route_for_a_month(tmp_path):
+    async with rigged(tmp_path) as rig, rig.leading(authority := Authority(rig)):
+        for _ in range(2):
+            await rig.route("app.test")
+            await later(rig)
+            await rig.route()
+            await later(rig)
+            await later(rig, 29 * DAY_MS)
+        assert (authority.validations, await rig.served()) == (1, {})
+        assert [one.state for one in (await rig.call("ListCertificates")).certificates] == ["UNUSED"]
+        await later(rig, 2 * DAY_MS)
+        assert find_issued(rig.view, "app.test") is None
