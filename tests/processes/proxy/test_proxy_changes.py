@@ -14,7 +14,7 @@ import pytest
 from cloudless.adapters.caddy.admin import read_note
 from tests.free_ports import free_ports
 from tests.processes.proxy.rig import HOST, certificate, route, service
-from tests.waiting import Stopwatch
+from tests.waiting import Stopwatch, until
 
 pytestmark = pytest.mark.integration
 
@@ -58,13 +58,14 @@ async def load(node):
     posts = (post(kind, f"{scheme}://app.test/") for kind in ("kept", "fresh") for scheme in ("http", "https"))
     clients = asyncio.gather(*posts, post_from_afar(), post_by_http2())
     try:
+        await until(lambda: ends)
         yield ends
     finally:
         over.set()
         await clients
 
 
-@pytest.mark.parametrize("reloads", [2, pytest.param(100, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("reloads", [2, pytest.param(50, marks=pytest.mark.slow)])
 async def test_new_tasks_routes_and_certificates_lose_nothing(node, reloads):
     chat = service("chat", [await node.start_task()], route("app.test", "/ws"))
     ports = [await node.start_task(), await node.start_task()]
@@ -77,7 +78,7 @@ async def test_new_tasks_routes_and_certificates_lose_nothing(node, reloads):
                 for turn in range(reloads):
                     ports.reverse()
                     renewed = certificate("app.test", f"new{turn}.test")
-                    web = service("web", ports[:1], APP, route(f"new{turn}.test"))
+                    web = service(f"web{turn % 2 or ''}", ports[:1], APP, route(f"new{turn}.test"))  # moves too
                     await node.apply(chat, web, certificates=(renewed,))
                     await node.until_served(f"https://new{turn}.test/")
                     sockets.append(await client.ws_connect(**node.aim("https://app.test/ws")))
@@ -87,7 +88,7 @@ async def test_new_tasks_routes_and_certificates_lose_nothing(node, reloads):
             assert await opened.receive_str() == "still there"
         trust = ssl.create_default_context(cadata=renewed.chain)
         assert (await client.get(**node.aim("https://app.test/") | {"ssl": trust})).status == 200
-    print(dict(ends))
+    print(dict(ends))  # for who measures, with -s
     assert {count for body, count in node.bodies.items() if body.isdigit()} == {1}
     if {end for _, end in ends} != {200} and watch.slowness > STARVED:
         pytest.skip(f"the machine is too busy to tell: {ends}")

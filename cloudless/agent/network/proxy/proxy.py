@@ -2,6 +2,7 @@
 
 Tasks and ACME's challenges are in effect when `apply` returns. Routes and certificates need a Caddy that is fetched,
 started or reloaded; `run` does that, so that the next map does not wait for it. What changes meanwhile is one reload.
+Only when a host goes over to another workload does `apply` wait for that: until then the old tasks are needed.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import os
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
@@ -22,13 +23,14 @@ from cloudless.agent.network.proxy.address import choose_address
 from cloudless.agent.network.proxy.supervisor import STOP_GRACE_S, Supervisor
 from cloudless.core.model import NodeNetwork
 from cloudless.core.network.proxy.forwarding import FORGETS_AFTER_S
-from cloudless.core.network.proxy.plan import Item, has_lost_tasks, list_upstreams, plan_proxy
+from cloudless.core.network.proxy.plan import Item, has_lost_tasks, has_moved_host, list_upstreams, plan_proxy
 from cloudless.core.network.proxy.terms import CHALLENGES, TOKEN, UNREADY
 from cloudless.core.network.service_map import MappedTask, ProxySecrets, ServiceMap
 from cloudless.errors import CloudlessError
 from cloudless.settings import AgentSettings
 
 _LOOK_S = 1.0
+_MOVE_WAIT_S = 4.0
 _RETRY_MAX_S = 30.0
 
 
@@ -51,6 +53,7 @@ class Proxy:
         self._supervisor = Supervisor(self._home, choose_address(settings, kernel_mode=kernel_mode), patience_s)
         self._plan: tuple[Item, ...] | None = None
         self._planned = asyncio.Event()
+        self._settled = asyncio.Event()
         self._upstreams: dict[str, list[MappedTask]] = {}
         self._files: dict[str, dict[str, str]] = {}
         self._shown: dict[str, dict[str, str]] = {}
@@ -59,27 +62,20 @@ class Proxy:
 
     async def apply(self, services: ServiceMap, secrets: ProxySecrets) -> None:
         plan = plan_proxy(services, secrets, self._node_id)
+        has_moved = has_moved_host(self._plan or (), plan)
         if plan != self._plan:
             self._plan = plan
+            self._settled.clear()
             self._planned.set()
-        if not plan and not self._files:
-            return
-        before, self._upstreams = self._upstreams, list_upstreams(services)
-        self._files = {
-            UNREADY: {name: "" for name in before | self._upstreams if not self._upstreams.get(name)},
-            CHALLENGES: {token: answer for token, answer in secrets.challenges.items() if re.fullmatch(TOKEN, token)},
-        }
-        with suppress(OSError):  # `run` tries again, and tells
-            self._show_files()
-        if has_lost_tasks(before, self._upstreams):
-            await asyncio.sleep(FORGETS_AFTER_S)
+        if plan or self._files:
+            await self._follow(list_upstreams(services), secrets.challenges)
+        if has_moved and any(self._ports):
+            await _wait(self._settled, _MOVE_WAIT_S)
 
     async def run(self) -> None:
         pause_s: float | None = None
         while True:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(pause_s):
-                    await self._planned.wait()
+            await _wait(self._planned, pause_s)
             self._planned.clear()
             try:
                 self._tell(await self._reconcile())
@@ -87,12 +83,25 @@ class Proxy:
             except (CloudlessError, OSError) as error:
                 self._tell(str(error))
                 pause_s = min(2 * pause_s, _RETRY_MAX_S) if pause_s else _LOOK_S
+            if not self._planned.is_set():
+                self._settled.set()
 
     def describe(self, told: NodeNetwork) -> NodeNetwork:
         return replace(told, proxy_fault=self._fault, http_port=self._ports[0], https_port=self._ports[1])
 
     async def take_down(self) -> None:
         await self._supervisor.stop()
+
+    async def _follow(self, upstreams: dict[str, list[MappedTask]], challenges: Mapping[str, str]) -> None:
+        before, self._upstreams = self._upstreams, upstreams
+        self._files = {
+            UNREADY: {name: "" for name, tasks in (before | upstreams).items() if not tasks},
+            CHALLENGES: {token: answer for token, answer in challenges.items() if re.fullmatch(TOKEN, token)},
+        }
+        with suppress(OSError):  # `run` tries again, and tells
+            self._show_files()
+        if has_lost_tasks(before, upstreams):
+            await asyncio.sleep(FORGETS_AFTER_S)
 
     async def _reconcile(self) -> str:
         plan = self._plan
@@ -120,6 +129,12 @@ class Proxy:
         if (fault, self._supervisor.ports) != (self._fault, self._ports):
             self._fault, self._ports = fault, self._supervisor.ports
             self._on_changed()
+
+
+async def _wait(event: asyncio.Event, timeout_s: float | None) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            await event.wait()
 
 
 def _find_user() -> int | None:

@@ -57,6 +57,14 @@ def has_lost_tasks(before: dict[str, list[MappedTask]], now: dict[str, list[Mapp
     return any(task not in now.get(name, ()) for name, tasks in before.items() for task in tasks)
 
 
+def has_moved_host(before: tuple[Item, ...], now: tuple[Item, ...]) -> bool:
+    """Return whether a host that is still served has left an upstream, whose tasks may be about to stop."""
+    old, new = ([item for item in plan if isinstance(item, ServedRoute)] for plan in (before, now))
+    upstreams = {served.upstream for served in new}
+    hosts = {host for served in new for host in served.route.hosts}
+    return any(served.upstream not in upstreams and not hosts.isdisjoint(served.route.hosts) for served in old)
+
+
 def set_aside(plan: tuple[Item, ...], refused: list[Item]) -> tuple[Item, ...]:
     """Return the plan without what Caddy refuses. A route keeps its place, or one without a login might take it."""
     return tuple(
