@@ -20,6 +20,7 @@ from cloudless.cli.client.paging import pages
 from cloudless.cli.client.silence import explain
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.doctor.certificates import gather_certificates
+from cloudless.cli.doctor.network import list_workload_ports, read_networks
 from cloudless.cli.operations.digests import compare_digests
 from cloudless.core.diagnosis import ClusterFacts, CoordinatorFacts, DiskFacts, MemberFacts, StoreFacts
 from cloudless.core.tasks.node_features import find_shortfall
@@ -65,6 +66,7 @@ def gather_cluster(
     coordinators = _with_digests(coordinators, ask_s, credentials)
     events = _list_late_events(coordinators, ask_s, credentials)
     nodes = _list_nodes(coordinators, ask_s, credentials)
+    serving = [one.address for one in coordinators if one.health]
     short = ((node.id, find_shortfall(node.info.unable)) for node in nodes)
     return ClusterFacts(
         coordinators=_with_health(_with_reach(coordinators), ask_s, credentials),
@@ -74,6 +76,8 @@ def gather_cluster(
         namesakes=_find_namesakes(events or ()),
         nodes_unlimited=tuple((node_id, reason) for node_id, reason in short if reason),
         agents=tuple((node.id, node.info.version) for node in nodes),
+        networks=read_networks(nodes, ClusterFacts(coordinators=coordinators).feature_level),
+        workload_ports=list_workload_ports(serving, ask_s, credentials),
     )
 
 

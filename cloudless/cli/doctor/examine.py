@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from cloudless.cli.doctor.coordinators import gather_cluster
 from cloudless.cli.doctor.host import find_addresses_to_join, gather_datadir, gather_host
+from cloudless.cli.doctor.network import find_coordinator_cures
 from cloudless.core.diagnosis import Facts
 from cloudless.ports import Credentials
 
@@ -29,11 +30,12 @@ def examine(
     *,
     named: bool = True,
     credentials: Credentials | None = None,
+    coordinator_settings: Mapping[str, str] | None = None,
 ) -> Examined:
     """Return the facts asked for: the cluster and this host; a data directory; or this host for a new node.
 
     `named`: the coordinators' addresses were given, not the defaults. Without that nobody is asked beside a data
-    directory, and for a preflight those that the new node would ask.
+    directory, and for a preflight those that the new node would ask. `coordinator_settings`: of one installed here.
     """
     cluster = None
     if preflight and not named:
@@ -43,6 +45,8 @@ def examine(
         cluster = gather_cluster(coordinators, timeout_s, credentials, named=named)
     datadir = gather_datadir(data_dir, environ) if data_dir else None
     host = gather_host(preflight, environ) if preflight or not data_dir else None
+    if host and coordinator_settings and not preflight:
+        host = replace(host, firewall_cures=find_coordinator_cures(coordinator_settings))
     looked_at = []
     if cluster:
         looked_at.append(f"{len(cluster.answering)} of {len(cluster.coordinators)} coordinators")

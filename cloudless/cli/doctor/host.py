@@ -20,6 +20,7 @@ from cloudless.adapters.host.disk import FsyncTimes, measure_fsync, measure_spac
 from cloudless.adapters.host.machine import look_at_machine
 from cloudless.adapters.pki.etcd_files import EtcdFiles
 from cloudless.cli.client.addresses import find_addresses
+from cloudless.cli.doctor.network import find_firewall_cures
 from cloudless.cli.doctor.new_node import find_identity_fault, find_unlimited_memory
 from cloudless.core.diagnosis import DataDirFacts, DiskFacts, HostFacts, PortFacts, StoreFacts
 from cloudless.errors import BadSettings, CloudlessError, PortInUse, StartupError
@@ -119,6 +120,7 @@ def _for_role(facts: HostFacts, role: str, environ: Mapping[str, str]) -> HostFa
         node_id=settings.node_id,
         version=__version__,
         founds=isinstance(settings, CoordinatorSettings) and bool(settings.bootstrap or settings.bootstrap_expect),
+        firewall_cures=find_firewall_cures(settings),
         identity_fault=find_identity_fault(settings),
         memory_unlimited=find_unlimited_memory(settings) if isinstance(settings, AgentSettings) else "",
     )

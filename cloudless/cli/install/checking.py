@@ -26,8 +26,8 @@ def require_fit(settings: CoordinatorSettings | AgentSettings, environ: Mapping[
     """Print what may go wrong. Raises BadSettings with all that will."""
     role = COORDINATOR if isinstance(settings, CoordinatorSettings) else AGENT
     problems = []
-    # The service has its own limit of open files, whatever that of this process is.
-    host = replace(gather_host(role, environ), open_files_max=0)
+    # The service has its own limit of open files, whatever that of this process is. The firewall was told of.
+    host = replace(gather_host(role, environ), open_files_max=0, firewall_cures=())
     for finding in diagnose(Facts(host=host)):
         if finding.code == "port-taken" and _is_left_behind(settings, finding.says):
             continue

@@ -26,6 +26,7 @@ from cloudless.cli.install.checking import await_spare, require_fit
 from cloudless.cli.install.choices import Choices, choose
 from cloudless.cli.install.enrolling import let_in
 from cloudless.cli.install.first_admin import create_agent_token, find_doors, sign_in_founder
+from cloudless.cli.install.host_network import provide_tools, warn_of_firewall
 from cloudless.cli.install.layout import AGENT, COORDINATOR, Layout, unit_name
 from cloudless.cli.install.program import find_build, find_program, put_on_path, warn_of_owner
 from cloudless.cli.install.settings_file import SettingsFile
@@ -90,6 +91,8 @@ class Installer:
         state = systemd.look(unit_name(role)) if systemd.is_here else ServiceState()
         runs = state.runs
         changes = self._differs(role, unit) or bool(file.find_changes({**wanted, TOKEN: None}))
+        changes |= isinstance(settings, AgentSettings) and provide_tools(settings, self.progress)
+        warn_of_firewall(settings)
         if state.ended:
             self._prepare(settings, environ)
         elif runs and isinstance(settings, CoordinatorSettings) and changes:

@@ -24,6 +24,7 @@ from cloudless.core.diagnosis.finding import Finding, Severity
 from cloudless.core.diagnosis.host_rules import judge_host, judge_newcomer
 from cloudless.core.diagnosis.kinds import find
 from cloudless.core.diagnosis.member_rules import judge_each, judge_members, judge_versions
+from cloudless.core.diagnosis.network_rules import judge_firewall, judge_node_networks, judge_open_ports
 from cloudless.core.diagnosis.space_rules import judge_disks, judge_store_space
 
 OPEN_FILES_MIN = 4_096
@@ -44,6 +45,8 @@ _CLUSTER_RULES: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     judge_certificates,
     judge_unlimited,
     judge_agents,
+    judge_node_networks,
+    judge_open_ports,
     judge_namesakes,
     judge_clocks,
 )
@@ -60,6 +63,7 @@ def diagnose(facts: Facts) -> tuple[Finding, ...]:
         found += judge_datadir(facts.datadir)
     if facts.host:
         found += judge_host(facts.host)
+        found += judge_firewall("this host", facts.host.firewall_cures)
     if facts.host and facts.host.role and facts.cluster:
         found += judge_newcomer(facts.host, facts.cluster)
     return tuple(sorted(dict.fromkeys(found), key=lambda finding: finding.severity.rank))

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from cloudless.core.model import NodeNetwork
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreFacts:
@@ -133,6 +135,27 @@ class CertificateFacts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class NodeNetworkFacts:
+    """What a node's agent says of its network. `on_loopback`: it is part of a cluster on one host."""
+
+    id: str
+    network: NodeNetwork
+    on_loopback: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WorkloadPortFacts:
+    """A port of `workload` (namespace/name). `host_port` and `published` are 0 where it has none."""
+
+    workload: str
+    name: str
+    protocol: str = "tcp"
+    host_port: int = 0
+    published: int = 0
+    defaults_level: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterFacts:
     """All coordinators that were asked, and how often a leader was elected lately (-1: not known), except in the place
     of one that has left the cluster.
@@ -149,6 +172,8 @@ class ClusterFacts:
     namesakes: tuple[tuple[str, str], ...] = ()
     nodes_unlimited: tuple[tuple[str, str], ...] = ()
     agents: tuple[tuple[str, str], ...] = ()
+    networks: tuple[NodeNetworkFacts, ...] = ()
+    workload_ports: tuple[WorkloadPortFacts, ...] = ()
 
     @property
     def answering(self) -> tuple[CoordinatorFacts, ...]:
@@ -239,6 +264,7 @@ class HostFacts:
     founds: bool = False
     identity_fault: str = ""
     memory_unlimited: str = ""
+    firewall_cures: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

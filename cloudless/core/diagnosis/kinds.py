@@ -276,6 +276,26 @@ _HOST = (
         "set CLOUDLESS_ADVERTISE_ADDR and CLOUDLESS_RAFT_ADDR to this host's addresses",
         "fine for a cluster on one host"),
 )
+_NETWORK = (
+    Kind("kernel-rules", _W, "service addresses do not fully work on {subject}: {reason}", "follow the reason", ""),
+    Kind("name-server", _W, "tasks on {subject} cannot look up services: {reason}", "follow the reason", ""),
+    Kind("proxy-fails", _W, "routes do not answer on {subject}: {reason}", "follow the reason", ""),
+    Kind("port-unpublished", _W, "a published port does not answer on {subject}: {reason}", "follow the reason", ""),
+    Kind("firewall-blocks", _W, "the firewall of {subject} blocks ports that cloudless needs",
+        "run there, as root: {commands}", "ufw and firewalld are read, never changed"),
+    Kind("plain-mode", _W, "all ports of tasks on {subject} are open to anybody (plain mode): {reason}",
+        "follow the reason, or keep outsiders away with a firewall",
+        "such a node has no service addresses and publishes no ports either"),
+    Kind("plain-mode-local", _N, "no ports are closed or published on {subject} (plain mode)",
+        "install agents as root, with an address that other hosts reach", "as in every dev cluster"),
+    Kind("ports-left-open", _N, "{count} port(s) of workloads with older defaults are open to anybody",
+        "apply their manifests with `--new-defaults`; tasks that start after that also find services by name",
+        "an upgrade closes no port"),
+    Kind("ports-fixed", _N, "{count} fixed host port(s) are open to anybody on their tasks' nodes",
+        "to close one, write `port` in place of `hostPort`", ""),
+    Kind("ports-published", _N, "{count} port(s) are published: open to anybody on every node",
+        "to close one, remove its `publish`", ""),
+)
 # fmt: on
 
 GROUPS: tuple[tuple[str, tuple[Kind, ...]], ...] = (
@@ -284,6 +304,7 @@ GROUPS: tuple[tuple[str, tuple[Kind, ...]], ...] = (
     ("Space in etcd", _SPACE),
     ("Versions", _VERSIONS),
     ("State, nodes and clocks", _STATE),
+    ("Ports, names and routes", _NETWORK),
     ("Disks", _DISK),
     ("Certificates of routes", _CERTIFICATES),
     ("Data directory", _DATADIR),

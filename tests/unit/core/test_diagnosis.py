@@ -26,7 +26,8 @@ from cloudless.core.diagnosis import (
     is_sick,
 )
 from cloudless.core.diagnosis.amounts import duration, size
-from cloudless.core.diagnosis.facts import CertificateFacts
+from cloudless.core.diagnosis.facts import CertificateFacts, NodeNetworkFacts, WorkloadPortFacts
+from cloudless.core.model import NodeNetwork
 
 GIB = 1 << 30
 IDS = ("c1", "c2", "c3")
@@ -103,7 +104,26 @@ LEARNER = (*MEMBERS, MemberFacts(id=4, name="c4", peer_urls=("http://c4:3000",),
 UNSTARTED = (*MEMBERS, MemberFacts(id=4, peer_urls=("http://c4:3000",), learner=True, started=False))
 DEAD = (*MEMBERS[:2], replace(MEMBERS[2], answers=False))
 
+
+def network(level="0.3", host_port=0, published=0, on_loopback=False, **told: Any) -> Facts:
+    port = WorkloadPortFacts(
+        workload="a/db", name="sql", host_port=host_port, published=published, defaults_level=level
+    )
+    node = NodeNetworkFacts(id="n1", network=NodeNetwork(**told), on_loopback=on_loopback)
+    return Facts(cluster=replace(cluster().cluster, networks=(node,), workload_ports=(port,)))
+
+
 PLANTED: dict[str, Callable[[], Facts]] = {
+    "kernel-rules": lambda: network(kernel_fault="overlaps"),
+    "name-server": lambda: network(names_fault="ended"),
+    "proxy-fails": lambda: network(proxy_fault="port 80 is in use"),
+    "port-unpublished": lambda: network(port_faults={"22/tcp": "in use"}),
+    "firewall-blocks": lambda: network(firewall_cures=("ufw allow 80/tcp",)),
+    "plain-mode": lambda: network(plain=True, kernel_fault="not root"),
+    "plain-mode-local": lambda: network(plain=True, kernel_fault="loopback", on_loopback=True),
+    "ports-left-open": lambda: network(level=""),
+    "ports-fixed": lambda: network(host_port=5432),
+    "ports-published": lambda: network(published=5432),
     "no-coordinator": lambda: Facts(cluster=ClusterFacts(coordinators=(replace(silent(1), id=""),))),
     "coordinator-silent": lambda: cluster(silent(3)),
     "address-unanswered": lambda: cluster(CoordinatorFacts(address="nowhere:8080", error="refused")),
@@ -214,7 +234,7 @@ def codes(facts: Facts) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    "facts", [cluster(), data(), host(), host(role="coordinator"), Facts(), replace(cluster(), host=NEW)]
+    "facts", [cluster(), network(), data(), host(), host(role="coordinator"), Facts(), replace(cluster(), host=NEW)]
 )
 def test_of_the_healthy_nothing_is_said(facts: Facts) -> None:
     assert codes(facts) == []

@@ -16,7 +16,7 @@ from cloudless.adapters.nftables.nft import check_table
 from cloudless.adapters.nftables.programs import find_program
 from cloudless.agent.config import read_boot_id
 from cloudless.core.model import NetworkRecord, NodeNetwork
-from cloudless.core.network.kernel.host import Host, read_network
+from cloudless.core.network.kernel.host import Host, is_loopback
 from cloudless.core.network.kernel.ruleset import build_table
 from cloudless.core.network.service_map import ProxySecrets, ServiceMap
 from cloudless.settings import AgentSettings
@@ -28,7 +28,7 @@ async def find_kernel_fault(settings: AgentSettings) -> str:
     """Return why this node is in plain mode and what to do about it, "" if it is in kernel mode."""
     if settings.service_network == "false":
         return "CLOUDLESS_SERVICE_NETWORK is false"
-    if _is_loopback(advertised_host(settings)):
+    if is_loopback(settings.advertise_address or settings.listen_address):
         return "the agent advertises a loopback address; set CLOUDLESS_ADVERTISE_ADDR to one that other hosts reach"
     if os.geteuid() != 0:
         return "the agent is not root; run it as root, as `cloudless agent install` does"
@@ -64,11 +64,6 @@ class NoRules:
         """Nothing was made."""
 
 
-def _is_loopback(host: str) -> bool:
-    address = read_network(host)
-    return host == "localhost" if address is None else address.is_loopback
-
-
 @cache
 def _find_host_fault() -> str:
     for program, package in (("nft", "nftables"), ("ip", "iproute2")):
@@ -79,7 +74,7 @@ def _find_host_fault() -> str:
             return "another agent makes the rules of this host; run one agent on a host"
         check_table(build_table(ServiceMap(service_range=NetworkRecord().service_range), Host(node_id=""), (), ()))
     except OSError as error:
-        return f"nftables cannot be used ({error}); the agent needs CAP_NET_ADMIN and Linux 5.4 or later"
+        return f"nftables cannot be used ({error}); the agent needs CAP_NET_ADMIN and a kernel with nftables NAT"
     return ""
 
 

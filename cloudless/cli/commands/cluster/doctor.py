@@ -8,6 +8,7 @@ import click
 
 from cloudless.cli.options.env_files import env_file_option, read_env_files
 from cloudless.cli.options.global_options import Command, current
+from cloudless.errors import BadSettings
 
 SICK = 1
 
@@ -51,6 +52,7 @@ def doctor(data_dir: Path | None, preflight: str | None, env_files: tuple[Path, 
         preflight or "",
         named=named,
         credentials=None if alone else options.credentials(),
+        coordinator_settings=_read_installed_coordinator(),
     )
     findings = diagnose(examined.facts)
     if installed and preflight and _runs(preflight):  # what the service has itself, nobody else has taken
@@ -66,6 +68,18 @@ def _runs(role: str) -> bool:
 
     systemd = Systemd(Layout().booted)
     return systemd.is_here and systemd.look(unit_name(role)).runs
+
+
+def _read_installed_coordinator() -> dict[str, str]:
+    """Return the settings of this host's coordinator; none if there is none, or they are not ours to read."""
+    from cloudless.cli.install.layout import COORDINATOR, Layout
+    from cloudless.cli.install.settings_file import SettingsFile
+
+    layout = Layout()
+    try:
+        return SettingsFile(layout.settings_file(COORDINATOR)).read() if layout.unit_file(COORDINATOR).exists() else {}
+    except BadSettings:
+        return {}
 
 
 def _find_installed(role: str) -> tuple[Path, ...]:

@@ -55,8 +55,11 @@ def list_cures(firewall: Firewall | None, needed: Iterable[Opening]) -> tuple[st
 
 
 def _is_open(firewall: Firewall, opening: Opening) -> bool:
-    rules = (_find_deciding(firewall, opening, number) for number in (opening.lowest, opening.highest))
-    return all(rule is not None and rule.allows for rule in rules)
+    return all(rule is not None and rule.allows for rule in _list_deciding(firewall, opening))
+
+
+def _list_deciding(firewall: Firewall, opening: Opening) -> list[FirewallRule | None]:
+    return [_find_deciding(firewall, opening, number) for number in (opening.lowest, opening.highest)]
 
 
 def _find_deciding(firewall: Firewall, opening: Opening, number: int) -> FirewallRule | None:
@@ -70,13 +73,12 @@ def _find_deciding(firewall: Firewall, opening: Opening, number: int) -> Firewal
 
 def _write_for_ufw(firewall: Firewall, opening: Opening) -> str:
     ports = _write_ports(opening, ":")
-    denying = _find_deciding(firewall, opening, opening.lowest)
-    # ufw puts a rule in the place of one that differs only in its action; a wider one has to be overtaken.
-    is_wider = denying and (opening.source or not denying.protocol or len(denying.ports) > 1)
-    verb = "ufw prepend allow" if is_wider else "ufw allow"
-    if opening.source is None:
-        return f"{verb} {ports}/{opening.protocol}"
-    return f"{verb} proto {opening.protocol} from {str(opening.source).removesuffix('/32')} to any port {ports}"
+    rule = f"allow {ports}/{opening.protocol}"
+    if opening.source is not None:
+        rule = f"allow proto {opening.protocol} from {str(opening.source).removesuffix('/32')} to any port {ports}"
+    # The first overtakes a wider rule that denies; the second replaces one that differs only in its action.
+    is_denied = any(not one.allows for one in _list_deciding(firewall, opening) if one)
+    return f"ufw prepend {rule} && ufw {rule}" if is_denied else f"ufw {rule}"
 
 
 def _write_for_firewalld(firewall: Firewall, opening: Opening) -> str:

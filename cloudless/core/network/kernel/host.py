@@ -77,6 +77,13 @@ def read_network(text: str) -> IPv4Network | IPv6Network | None:
         return None
 
 
+def is_loopback(address: str) -> bool:
+    """Return whether only its own host reaches `host:port`."""
+    host = address.rpartition(":")[0]
+    network = read_network(host)
+    return host == "localhost" if network is None else network.is_loopback
+
+
 def networks_of(text: str, host: Host) -> list[IPv4Network | IPv6Network]:
     """Return what an address, a range or a host name stands for, without loopbacks."""
     found = map(read_network, host.resolved.get(text, (text,)))

@@ -1,0 +1,81 @@
+"""What a service needs of its host's network: the tools for an agent's rules, and a firewall that lets it in."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from contextlib import suppress
+from pathlib import Path
+
+import click
+
+from cloudless.adapters.host import procfs
+from cloudless.adapters.nftables.footprint import has_footprint, remove_rules
+from cloudless.adapters.nftables.programs import find_program
+from cloudless.cli.doctor.network import find_firewall_cures
+from cloudless.cli.output.progress import Progress
+from cloudless.core.network.kernel.host import is_loopback
+from cloudless.settings import AgentSettings, CoordinatorSettings
+
+INSTALL_S = 300.0
+_COMMANDS = {
+    "apt-get": (
+        "apt-get update -qq",
+        "apt-get install -y -qq --no-install-recommends --no-upgrade -o DPkg::Lock::Timeout=60 nftables iproute2",
+    ),
+    "dnf": ("dnf install -y nftables iproute",),
+    "zypper": ("zypper --non-interactive install nftables iproute2",),
+    "pacman": ("pacman -S --needed --noconfirm nftables iproute2",),
+    "apk": ("apk add nftables iproute2",),
+}
+
+
+def provide_tools(settings: AgentSettings, progress: Progress) -> bool:
+    """Install nft and ip if the agent would miss them; return whether that was done. A failure is a warning."""
+    address = settings.advertise_address or settings.listen_address
+    if settings.service_network == "false" or is_loopback(address) or _has_tools():
+        return False
+    commands = next((commands for program, commands in _COMMANDS.items() if shutil.which(program)), ())
+    with progress.step("install nftables"):
+        for command in commands:
+            _run_quietly(command)
+    if not _has_tools():
+        cure = f"run `{commands[-1]}`" if commands else "install nftables and iproute2"
+        click.echo(
+            "warning: nftables could not be installed, so this node has no service addresses and its tasks' ports are "
+            f"open to anybody; {cure}, and restart the agent",
+            err=True,
+        )
+    return _has_tools()
+
+
+def warn_of_firewall(settings: CoordinatorSettings | AgentSettings) -> None:
+    if cures := find_firewall_cures(settings):
+        click.echo(
+            f"warning: this host's firewall keeps the cluster out; run `{' && '.join(cures)}`. "
+            "`cloudless cluster doctor` names what tasks, routes and published ports need once there are some",
+            err=True,
+        )
+
+
+def take_rules_away(data_dir: Path) -> None:
+    """Remove the rules of an agent that has ended for good."""
+    if not has_footprint(data_dir):
+        return
+    try:
+        remove_rules(data_dir, procfs.boot_id())
+    except OSError as error:
+        click.echo(f"warning: the agent's rules stay in the kernel until the next boot: {error}", err=True)
+    else:
+        click.echo("the agent's rules are removed: if tasks still run here, their ports are open now", err=True)
+
+
+def _has_tools() -> bool:
+    return all(map(find_program, ("nft", "ip")))
+
+
+def _run_quietly(command: str) -> None:
+    environ = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
+    with suppress(OSError, subprocess.TimeoutExpired):
+        subprocess.run(command.split(), input=b"", capture_output=True, timeout=INSTALL_S, env=environ, check=False)

@@ -1,0 +1,65 @@
+"""The rules beside a real ufw, which runs in a node's namespace on files of the test's own."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from cloudless.cli.doctor.network import find_firewall_cures
+from cloudless.core.model import NodeNetwork
+from tests.processes.kernel.lan import WEB, eventually, web
+
+DEFAULTS = """\
+IPV6=no
+DEFAULT_INPUT_POLICY="DROP"
+DEFAULT_OUTPUT_POLICY="ACCEPT"
+DEFAULT_FORWARD_POLICY="DROP"
+DEFAULT_APPLICATION_POLICY="SKIP"
+MANAGE_BUILTINS=no
+"""
+
+
+@pytest.fixture
+def ufw(lan, tmp_path):
+    """Runs commands of ufw on node a."""
+    program = shutil.which("ufw")
+    if program is None:
+        pytest.skip("needs ufw, installed or unpacked (Debian: apt-get download ufw)")
+    package, root = Path(program).resolve().parents[2], tmp_path / "ufw"
+    shutil.copytree(package / "usr/share/ufw/iptables", root / "etc/ufw")
+    shutil.copytree(
+        next(path for path in (package / "lib/ufw", package / "usr/lib/ufw") if path.exists()), root / "lib/ufw"
+    )
+    for folder in ("etc/default", "etc/ufw/applications.d", "usr", "run"):
+        (root / folder).mkdir()
+    (root / "usr/lib").symlink_to("../lib")
+    (root / "etc/default/ufw").write_text(DEFAULTS)
+    (root / "etc/ufw/ufw.conf").write_text("ENABLED=no\nLOGLEVEL=off\n")
+    start = f"PYTHONPATH={package}/usr/lib/python3/dist-packages {sys.executable} {program}"
+    return lambda script: lan.a.run(f'ufw() {{ {start} --rootdir={root} --datadir={root} "$@"; }}; {script}')
+
+
+def test_what_ufw_blocks_is_opened_by_the_commands_that_are_named(lan, ufw):
+    a, outsider = lan.a, lan.outsider
+
+    def cures():
+        return a.rules.describe(NodeNetwork(https_port=443)).firewall_cures
+
+    ufw("ufw allow 80,443/tcp; ufw allow from 192.0.2.2 to any port 8081; ufw deny 8080; ufw deny 8090/tcp")
+    ufw("ufw --force enable")
+    assert a.do(find_firewall_cures, a.settings) == ("ufw prepend allow 8090/tcp && ufw allow 8090/tcp",)
+    far = web(lan.b.start_task("two", 20002), name="far", address="10.218.0.3", published=8081)
+    lan.apply(web(a.start_task("one", 20001), published=8080), far)
+    assert outsider.is_ignored(a.address, 8080)
+    assert lan.b.is_ignored(WEB, 80)
+    assert lan.b.ask(a.address, 8081).startswith("two")
+    assert "ufw allow proto tcp from 192.0.2.2 to any port 20000:32000" in cures()
+
+    ufw(" && ".join(cures()))
+    eventually(lambda: not cures())
+    assert outsider.ask(a.address, 8080) == outsider.ask(a.address, 8080, "udp") == "one 192.0.2.9"
+    assert lan.b.ask(WEB, 80) == "one 192.0.2.2"
+    assert outsider.is_ignored(a.address, 8081)
