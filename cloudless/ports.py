@@ -14,7 +14,7 @@ from enum import Enum
 from pathlib import Path
 from typing import NamedTuple, Protocol, runtime_checkable
 
-from cloudless.core.model import Instance, TaskSpec
+from cloudless.core.model import Dns, Instance, TaskSpec
 from cloudless.core.tasks.gpus import Gpu
 from cloudless.core.tasks.usage import Usage
 from cloudless.errors import NotFound
@@ -281,7 +281,8 @@ class StartRequest:
 
     `given` are files for its eyes only. `volumes` are the directories of its persistent volumes by name; the executor
     makes one that is not there yet. `login` is what to fetch its image with (None: what the node itself has). `gpus`
-    are its own.
+    are its own. `resolver` is how it looks names up (None: as the host does). `networks` are the ids of a container's
+    networks, each with its aliases there (none: the engine's default).
     """
 
     task_id: str
@@ -294,6 +295,8 @@ class StartRequest:
     volumes: dict[str, Path] = field(default_factory=dict)
     login: ImageLogin | None = None
     gpus: tuple[Gpu, ...] = ()
+    resolver: Dns | None = None
+    networks: dict[str, tuple[str, ...]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,6 +29,7 @@ from cloudless.core.text.settings import (
     parse_address,
     read_boolean,
     read_cgroup_parent,
+    read_container_range,
     read_cores,
     read_dns_domain,
     read_docker_host,
@@ -162,6 +163,7 @@ class AgentSettings:
     service_network: str = "auto"
     docker: str = "auto"
     docker_host: str = DOCKER_HOST
+    container_range: str = "10.219.0.0/16"
     cgroup_parent: str = CGROUP_PARENT
     proxy_host: str = ""
     proxy_http_port: int = 0
@@ -255,6 +257,7 @@ _AGENT: dict[str, tuple[str, Callable[[str], Any]]] = {
     "STOP_TASKS_ON_EXIT": ("stop_tasks_on_exit", read_boolean),
     "SERVICE_NETWORK": ("service_network", choice_reader("auto", "false")),
     "DOCKER_ENABLED": ("docker", choice_reader("auto", "true", "false")),
+    "CONTAINER_RANGE": ("container_range", read_container_range),
     "DOCKER_HOST": ("docker_host", read_docker_host),
     "PROXY_HOST": ("proxy_host", lambda raw: str(ipaddress.ip_address(raw))),
     "PROXY_HTTP_PORT": ("proxy_http_port", integer_reader(1, 65_535)),

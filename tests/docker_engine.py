@@ -125,6 +125,8 @@ class DockerDaemon:
 
     def discard(self) -> None:
         """End it and everything it started, and remove all it made."""
+        with contextlib.suppress(Exception):  # the bridges of its networks would outlive it
+            self.clear()
         self.stop()
         self._end_leftovers()
         subprocess.run(["ip", "link", "delete", self.bridge], check=False, capture_output=True)
@@ -162,7 +164,7 @@ class DockerDaemon:
             client.import_image_from_data(image_layer(), repository=repository, tag=tag)
 
     def clear(self) -> None:
-        """Remove all containers and volumes."""
+        """Remove all containers, volumes and networks."""
         from docker.errors import NotFound
 
         with contextlib.closing(self.client()) as client:
@@ -171,6 +173,7 @@ class DockerDaemon:
                     client.remove_container(row["Id"], v=True, force=True)
             for volume in client.volumes()["Volumes"] or ():
                 client.remove_volume(volume["Name"])
+            client.prune_networks()
 
     def log_tail(self) -> str:
         return "\n".join((self.root / "dockerd.log").read_text(errors="replace").splitlines()[-20:])

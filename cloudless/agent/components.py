@@ -185,7 +185,9 @@ class Components:
         self._hold.begin(head.place, find_place(self._settings.data_dir, read_boot_id()), self._clock.monotonic_s())
         head = await begin_life(head, self._journal, self._clock.wall_ms(), secrets.token_hex(8))
         await self._volumes.load(head.agent_id)
-        parts = await build_parts(self._settings, head.agent_id, self.runner.tasks, self._on_changed)
+        parts = await build_parts(
+            self._settings, head.agent_id, self.runner.tasks, self._on_changed, lambda: self._gate.head.cluster_id
+        )
         await self.network.load(parts, MapFiles(self._settings.data_dir, head.agent_id, self.network.held, self._clock))
         return head, tasks
 

@@ -36,6 +36,7 @@ from cloudless.adapters.docker.host_paths import HostPaths
 from cloudless.adapters.docker.images import Images
 from cloudless.adapters.docker.instance import Container, read_container, read_row, row_name, row_names
 from cloudless.adapters.docker.measuring import measure
+from cloudless.adapters.docker.networks import join_networks
 from cloudless.adapters.docker.preparing import fetch_image, until_engine_answers
 from cloudless.adapters.docker.request import (
     LABEL_AGENT,
@@ -275,7 +276,7 @@ class DockerExecutor:
         try:
             if existing is None:
                 await self._create(name, document)
-            await self._begin(name, document)
+            await self._begin(name, document, request.networks)
             started = await self._own(name)
         except Unanswered:
             self._doom(name)
@@ -307,8 +308,10 @@ class DockerExecutor:
                 return
             raise explain_start(refused, 0, _command(document)) from refused
 
-    async def _begin(self, name: str, document: dict[str, Any]) -> None:
+    async def _begin(self, name: str, document: dict[str, Any], networks: Mapping[str, tuple[str, ...]]) -> None:
         try:
+            if len(networks) > 1:
+                await self._engine.call(functools.partial(join_networks, name, networks), about=name)
             await self._engine.call(lambda client: client.start(name), about=name)
         except Refused as refused:
             exit_code = await self._exit_code(name)

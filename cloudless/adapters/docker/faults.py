@@ -6,6 +6,7 @@ temporary, so that a task is tried again rather than given up for a message that
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 from cloudless.core.tasks.image_name import registry_of
@@ -37,6 +38,11 @@ _START: tuple[tuple[tuple[str, ...], type[ExecutorError]], ...] = (
     (("port is already allocated", "address already in use", "ports are not available"), PortTaken),
     (("no such image",), Temporary),  # removed between the look and the start: the next try fetches it
 )
+_NETWORK_GONE = re.compile(
+    r"network\b.*\b[0-9a-f]{64}\b.*(not found|does not exist)|no such network|network cloudless_\S+ not found",
+    re.IGNORECASE,
+)
+"""Another agent has removed it as unused: the next try makes it again."""
 _LOCKED = (
     "pull access denied",
     "access to the resource is denied",
@@ -68,6 +74,8 @@ def explain_start(refused: Refused, exit_code: int, command: str) -> ExecutorErr
     found = _find(_START, refused.message)
     if found is not None:
         return found(refused.message)
+    if _NETWORK_GONE.search(refused.message):
+        return ExecutorAway(refused.message)
     if exit_code in COMMAND_EXIT_CODES:
         what = "not executable" if exit_code == 126 else "command not found"
         return Permanent(f"{what}: {command or 'the one of the image'}", hint=refused.message)

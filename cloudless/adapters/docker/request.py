@@ -11,7 +11,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from cloudless.core.model import ContainerSettings, Device, Limits, Port, SecurityContext, Volume
+from cloudless.core.model import Device, Limits, Port, SecurityContext, Volume
+from cloudless.core.network.names.resolver import merge_resolvers
 from cloudless.core.tasks.environment import (
     build_variables,
     fill_directories,
@@ -74,6 +75,9 @@ def build_create(request: StartRequest, agent_id: str) -> dict[str, Any]:
         document["Entrypoint"] = [fill_directories(fill_ports(word, variables), request.env) for word in spec.command]
     if spec.args:
         document["Cmd"] = [fill_directories(fill_ports(word, variables), request.env) for word in spec.args]
+    if request.networks:
+        network, aliases = next(iter(request.networks.items()))
+        document["NetworkingConfig"] = {"EndpointsConfig": {network: {"Aliases": list(aliases)}}}
     optional = {
         "User": _user(spec.security_context),
         "WorkingDir": spec.working_dir,
@@ -108,7 +112,7 @@ def _host_config(request: StartRequest, agent_id: str) -> dict[str, Any]:
         "Ulimits": [{"Name": one.name, "Soft": one.soft, "Hard": one.hard} for one in security.rlimits],
         "Mounts": [_mount(volume, request, agent_id) for volume in spec.volumes],
         **_limits(spec.limits),
-        **_settings(spec.container),
+        **_settings(request),
     }
     if security.privileged:
         config["Privileged"] = True
@@ -130,17 +134,19 @@ def _log_config(size_mb: int) -> dict[str, Any]:
     return {"Type": "json-file", "Config": {"max-size": f"{size_mb * 512}k", "max-file": "2"}}
 
 
-def _settings(container: ContainerSettings) -> dict[str, Any]:
+def _settings(request: StartRequest) -> dict[str, Any]:
     """Return what differs from the engine's own defaults."""
+    container = request.spec.container
+    dns = merge_resolvers(request.resolver, container) if request.resolver else container.dns
     config = {
         "ExtraHosts": [f"{name}:{address}" for name, address in sorted(container.extra_hosts.items())],
-        "Dns": list(container.dns.servers),
-        "DnsSearch": list(container.dns.search),
-        "DnsOptions": list(container.dns.options),
+        "Dns": list(dns.servers),
+        "DnsSearch": list(dns.search),
+        "DnsOptions": list(dns.options),
         "ShmSize": container.shm_mb * MIB,
         "Sysctls": dict(container.sysctls),
         "Devices": [_device(device) for device in container.devices],
-        "NetworkMode": "host" if container.host_network else "",
+        "NetworkMode": "host" if container.host_network else next(iter(request.networks), ""),
     }
     return {name: value for name, value in config.items() if value}
 

@@ -8,7 +8,7 @@ import sys
 def read_routes() -> list[tuple[str, int, int]]:
     """Return interface, network and mask of each route in the main table; none if it cannot be read."""
     try:
-        with open("/proc/net/route", encoding="utf-8", errors="replace") as file:
+        with open("/proc/thread-self/net/route", encoding="utf-8", errors="replace") as file:
             rows = [line.split() for line in file][1:]
     except OSError:
         return []

@@ -7,11 +7,13 @@ back through the host's resolver is not sent again.
 
 from __future__ import annotations
 
+import functools
 import os
 import socket
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
+from contextlib import suppress
 
 from cloudless.adapters.name_server import wire
 from cloudless.adapters.name_server.threads import Threads
@@ -36,43 +38,52 @@ class Forwarder:
         self._resolv_conf = resolv_conf
         self._port = port
         self._resolvers = ["127.0.0.1"]
+        self._domains: list[str] = []
         self._silent: set[str] = set()
         self._threads = Threads(EXCHANGES_MAX)
-        self._askers: dict[tuple[bool, bytes], list[tuple[Query, Send]]] = {}
+        self._askers: dict[Hashable, list[tuple[Query, Send]]] = {}
         self._lock = threading.Lock()
 
-    def forward(self, query: Query, send: Send, own_address: str) -> None:
-        """Return at once; `send` gets the answer, which is SERVFAIL if there is none or too many are awaited."""
+    def forward(self, query: Query, send: Send, own_address: str, *, search: bool) -> None:
+        """Return at once; `send` gets the answer, which is SERVFAIL if there is none or too many are awaited.
+
+        `search`: a bare name is tried in the host's search domains, as musl does not do behind Docker's resolver.
+        """
+        search &= bool(query.name) and "." not in query.name and query.type in (wire.TYPES["A"], wire.TYPES["AAAA"])
         with self._lock:
-            askers = self._askers.get(_key(query), [])
+            askers = self._askers.get(_key(query, search), [])
             has_room = len(askers) < ASKERS_MAX and len(query.raw) <= QUERY_BYTES_MAX
-            if has_room and (askers or self._threads.start(self._serve, query, own_address)):
-                self._askers[_key(query)] = [*askers, (query, send)]
+            if has_room and (askers or self._threads.start(self._serve, query, own_address, search)):
+                self._askers[_key(query, search)] = [*askers, (query, send)]
                 return
         send(query.reply(wire.SERVFAIL))
 
-    def _serve(self, query: Query, own_address: str) -> None:
+    def _serve(self, query: Query, own_address: str, search: bool) -> None:
         try:
-            reply = self._ask_in_turn(query, [one for one in self._read_resolvers() if one != own_address])
+            self._read_resolv_conf()
+            resolvers = [one for one in self._resolvers if one != own_address]
+            ask = functools.partial(self._ask_in_turn, resolvers, time.monotonic() + TIMEOUT_S)
+            reply = _search(query, self._domains if search else [], ask)
         finally:
             with self._lock:
-                askers = self._askers.pop(_key(query))
+                askers = self._askers.pop(_key(query, search))
         for asker, send in askers:
             send(asker.raw[:2] + reply[2:])
 
-    def _read_resolvers(self) -> list[str]:
-        """Return the host's resolvers; the last ones while it names none, as when its file is being written."""
+    def _read_resolv_conf(self) -> None:
+        """Take the host's settings. The last ones stay while it names no resolver, as when it is being written."""
         try:
             with open(self._resolv_conf, encoding="utf-8", errors="replace") as file:
                 lines = [line.replace(";", "#").partition("#")[0].split() for line in file]
         except OSError:
             lines = []
         named = [words[1] for words in lines if len(words) > 1 and words[0] == "nameserver"]
-        self._resolvers = named[:RESOLVERS_MAX] or self._resolvers
-        return self._resolvers
+        if named:
+            self._resolvers = named[:RESOLVERS_MAX]
+            self._domains = next((words[1:] for words in reversed(lines) if words[:1] in (["search"], ["domain"])), [])
 
-    def _ask_in_turn(self, query: Query, resolvers: list[str]) -> bytes:
-        reply, deadline_s = query.reply(wire.SERVFAIL), time.monotonic() + TIMEOUT_S
+    def _ask_in_turn(self, resolvers: list[str], deadline_s: float, query: Query) -> bytes:
+        reply = query.reply(wire.SERVFAIL)
         for index, resolver in enumerate(resolvers):
             timeout_s = (deadline_s - time.monotonic()) / (len(resolvers) - index)
             if resolver in self._silent and not self._silent.issuperset(resolvers[index:]):
@@ -88,8 +99,19 @@ class Forwarder:
         return reply
 
 
-def _key(query: Query) -> tuple[bool, bytes]:
-    return query.datagram, query.raw[2:]
+def _key(query: Query, search: bool) -> Hashable:
+    return query.datagram, search, query.raw[2:]
+
+
+def _search(query: Query, domains: list[str], ask: Callable[[Query], bytes]) -> bytes:
+    """Return the answer from the first domain that has the name, else that for the name as it is."""
+    for domain in domains:
+        with suppress(ValueError, IndexError):
+            longer = query.within(domain)
+            reply = ask(longer)
+            if reply[3] & 0xF == wire.NOERROR:
+                return query.reply(wire.NOERROR, longer.read_addresses(reply))
+    return ask(query)
 
 
 def _exchange(query: Query, resolver: str, port: int, timeout_s: float) -> bytes:

@@ -104,6 +104,6 @@ class Listener:
     def _answer(self, query: Query, search: str, send: Send) -> None:
         reply = self._answers.find_reply(query, search)
         if reply is None:
-            self._forwarder.forward(query, send, self._answers.address)
+            self._forwarder.forward(query, send, self._answers.address, search=bool(search))
         else:
             send(reply)

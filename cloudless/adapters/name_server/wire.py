@@ -54,6 +54,23 @@ class Query:
         header = self.raw[:2] + struct.pack("!5H", flags, bool(self.question), *map(len, sections))
         return header + self.question + b"".join(map(b"".join, sections))
 
+    def within(self, domain: str) -> Query:
+        """Return the same question for this one-label name within a domain. Raises ValueError."""
+        end = HEADER_BYTES + 1 + self.raw[HEADER_BYTES]
+        return Query(self.raw[:end] + encode_name(domain) + self.raw[end + 1 :], datagram=self.datagram)
+
+    def read_addresses(self, reply: bytes) -> list[bytes]:
+        """Return the records of the type asked for, A or AAAA, to answer another question with. Raises IndexError."""
+        found, at = [], HEADER_BYTES + len(self.question)
+        for _ in range(int.from_bytes(reply[6:8])):
+            while 0 < reply[at] <= LABEL_BYTES_MAX:
+                at += 1 + reply[at]
+            begin = at + (2 if reply[at] else 1)  # the owner's name ends with a pointer, or with the root
+            at = begin + 10 + int.from_bytes(reply[begin + 8 : begin + 10])
+            if int.from_bytes(reply[begin : begin + 2]) == self.type and at <= len(reply):
+                found.append(ASKED_NAME + reply[begin:at])
+        return found
+
     def _read(self) -> int:
         questions, answers, authority, extra = struct.unpack_from("!4H", self.raw, 4)
         if questions != 1:

@@ -52,6 +52,7 @@ from cloudless.adapters.process.execution import ProcessExecution, Streams
 from cloudless.adapters.process.faults import explain_start
 from cloudless.adapters.process.kept_volumes import find_owner, held_volumes
 from cloudless.adapters.process.pidfds import open_command, open_shim, send, until_readable
+from cloudless.adapters.process.resolver_files import write_resolver_files
 from cloudless.adapters.process.shim_code import BOOT, shim_code
 from cloudless.adapters.process.tasklogs import LogReader
 from cloudless.adapters.process.users import find_user, may_run
@@ -260,6 +261,7 @@ class ProcessExecutor:
             "memory_limit_mb": request.spec.limits.memory_mb,
             "log_bytes_max": request.spec.log_size_mb * 1024**2 // 2 or self._log_bytes_max,
             "open_files": self._open_files,
+            "covers": write_resolver_files(request.resolver, attempt.path),
             "lock": lock,
             "identity": json.dumps(identity)[1:-1],
         }

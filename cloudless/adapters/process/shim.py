@@ -3,7 +3,7 @@
 It outlives the agent, so that the command goes on while the agent restarts and its exit code is kept
 while nobody is there to ask. It runs in a bare interpreter (`python -I -S`), knows nothing of cloudless,
 and imports only what is compiled into the interpreter, because every task on a node pays for its memory:
-the agent compiles this file and `shim_output` once and sends the code along, which saves each shim 1.3 MB.
+the agent compiles this file and its two parts once and sends the code along, which saves each shim 1.3 MB.
 
 ::
 
@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from typing import Any
 
     # Run before this, in the same scope.
+    from cloudless.adapters.process.shim_covers import Covers, call_libc
     from cloudless.adapters.process.shim_output import Output, write_all
 
 PR_SET_PDEATHSIG = 1
@@ -42,21 +43,11 @@ EXIT_FILE_BYTES = 512
 EXIT_WRITE_TRIES_MAX = 600
 DRAIN_CHUNKS_MAX = 64
 LEFTOVER_POLL_S = 0.05
+COVER_RETRY_MS = 100
 
 
 def prctl(option: int, argument: int) -> None:
-    """Call prctl(2) through the C half of ctypes: its Python half costs every shim 0.4 MB."""
-    try:
-        import _ctypes
-
-        library = _ctypes.dlopen(None, 0)  # type: ignore[arg-type]
-        result = _ctypes.call_function(_ctypes.dlsym(library, "prctl"), (option, argument, 0, 0, 0))
-    except (ImportError, AttributeError):
-        import ctypes
-
-        result = ctypes.CDLL(None).prctl(option, argument, 0, 0, 0)
-    if result != 0:
-        raise OSError("prctl failed")
+    call_libc("prctl", option, argument, 0, 0, 0)
 
 
 def stat_fields(pid: int | str) -> list[bytes] | None:
@@ -136,6 +127,7 @@ class Shim:
         self.stop_asked = False
         self.leftovers_asked = False
         self.outputs: list[Output] = []
+        self.covers = Covers({})
         self.exit_handle = -1
         self.stage = ""
         self.deaths_before = 0
@@ -148,6 +140,9 @@ class Shim:
         """Start the command; raise OSError if that fails, with `stage` naming the step if it is not the exec."""
         self.deaths_before = self.count_memory_deaths()
         prctl(PR_SET_CHILD_SUBREAPER, 1)
+        self.stage = "its resolv.conf"
+        self.covers = Covers(self.order["covers"])
+        self.stage = ""
         self.reserve_exit_file()
         for name in ("stdout", "stderr"):
             read_end, write_end = os.pipe()
@@ -281,13 +276,20 @@ class Shim:
         poll.register(wakeup, select.POLLIN)
         for output in self.outputs:
             poll.register(output.pipe, select.POLLIN)
+        if self.covers.sources:
+            poll.register(self.covers.changes, select.POLLPRI)
         while True:
             self.reap()
+            if self.covers.lacking:
+                self.covers.put_on()
             if self.status is not None and not self.end_leftovers():
                 return
             for handle, _ in poll.poll(self.wait_ms()):
                 if handle == wakeup:
                     os.read(wakeup, 512)
+                    continue
+                if handle == self.covers.changes:
+                    self.covers.put_on()
                     continue
                 output = next(output for output in self.outputs if output.pipe == handle)
                 output.copy()
@@ -303,7 +305,7 @@ class Shim:
         if self.status is not None:
             return int(LEFTOVER_POLL_S * 1000)
         if self.kill_at_s is None:
-            return None
+            return COVER_RETRY_MS if self.covers.lacking else None
         return max(1, int((self.kill_at_s - time.monotonic()) * 1000))
 
     def reap(self) -> None:

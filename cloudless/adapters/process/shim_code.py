@@ -6,7 +6,7 @@ import functools
 from pathlib import Path
 from typing import Any
 
-_SOURCES = tuple(Path(__file__).with_name(name) for name in ("shim_output.py", "shim.py"))
+_SOURCES = tuple(Path(__file__).with_name(name) for name in ("shim_covers.py", "shim_output.py", "shim.py"))
 
 BOOT = """
 import marshal

@@ -4,21 +4,33 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from cloudless.adapters.name_server.process import NameServerProcess
 from cloudless.agent.network.kernel.mode import NoRules, find_kernel_fault
 from cloudless.agent.network.kernel.rules import KernelRules
+from cloudless.agent.network.names.containers import ContainerNetworks
+from cloudless.agent.network.names.server import NameServer
+from cloudless.agent.network.names.task_names import TaskNames
 from cloudless.agent.network.part import NetworkParts
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.settings import AgentSettings
 
 
 async def build_parts(
-    settings: AgentSettings, agent_id: str, tasks: Mapping[str, LocalTask], on_changed: Callable[[], None]
+    settings: AgentSettings,
+    agent_id: str,
+    tasks: Mapping[str, LocalTask],
+    on_changed: Callable[[], None],
+    find_cluster_id: Callable[[], str],
 ) -> NetworkParts:
     """Return the parts, of which none has begun anything. `tasks` holds the node's tasks by the time that they do."""
     parts = NetworkParts()
     kernel_fault = await find_kernel_fault(settings)
     rules = None if kernel_fault else KernelRules(settings, agent_id, tasks, on_changed)
     parts.kernel = rules or NoRules(settings, kernel_fault)
+    process = NameServerProcess(settings.data_dir, "0.0.0.0" if rules else "127.0.0.1")
+    name_server = NameServer(process, settings.node_id, rules, on_changed)
+    parts.names = names = TaskNames(name_server, ContainerNetworks(settings, find_cluster_id), tasks, on_changed)
+    parts.start_hooks.append(names)
     if rules is not None:
         parts.start_hooks.append(rules)  # last: it has to find the bridge that another hook has made
     return parts

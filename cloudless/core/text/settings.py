@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from contextlib import suppress
+from ipaddress import IPv4Network
 
 from cloudless.core.discovery.addresses import join_address, split_address
 from cloudless.core.discovery.seeds import parse_seeds
@@ -133,6 +135,14 @@ def read_docker_host(raw: str) -> str:
     if not re.fullmatch(r"unix:///[^\s\0]+", raw):
         raise ValueError("must be the engine's socket on this machine, such as unix:///var/run/docker.sock")
     return raw
+
+
+def read_container_range(raw: str) -> str:
+    with suppress(ValueError):
+        network = IPv4Network(raw)
+        if 12 <= network.prefixlen <= 22 and not (network.is_global or network.is_loopback):
+            return str(network)
+    raise ValueError("must be a private IPv4 range from /12 to /22, such as 10.219.0.0/16")
 
 
 def read_cgroup_parent(raw: str) -> str:

@@ -7,10 +7,17 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Collection
+from contextlib import suppress
 from ipaddress import IPv4Network
+
+from cloudless.core.model import ContainerSettings
+from cloudless.core.network.names.domains import full_name
+from cloudless.core.network.service_map import MappedService, ServiceMap
 
 BRIDGE_PREFIX = "br-cl"
 SUBNET_BITS = 23
+NODE = "node"
+"""Owns the networks of kernel mode, where one agent has the host. Those of plain mode belong to a cluster's id."""
 
 
 def bridge_name(namespace: str) -> str:
@@ -18,9 +25,29 @@ def bridge_name(namespace: str) -> str:
     return BRIDGE_PREFIX + _digest(namespace)[:10]
 
 
-def network_name(cluster_id: str, namespace: str) -> str:
-    """Return the network of a namespace ("": that of all) in a cluster ("": on a node in kernel mode)."""
-    return "_".join(filter(None, ("cloudless", _digest(cluster_id)[:10] if cluster_id else "node", namespace)))
+def network_name(owner: str, namespace: str) -> str:
+    """Return the network of a namespace ("": that of all) of an owner."""
+    return "_".join(filter(None, ("cloudless", NODE if owner == NODE else _digest(owner)[:10], namespace)))
+
+
+def plan_aliases(domain: str, service: MappedService, container: ContainerSettings) -> dict[str, tuple[str, ...]]:
+    """Return a container's names in plain mode, by the namespace of each network that it is on ("": that of all)."""
+    if container.host_network:
+        return {}
+    short = (service.name, *service.aliases)
+    full = tuple(full_name(domain, service.namespace, name) for name in short)
+    own = {service.namespace: (*short, *full)}
+    # Docker answers for a host name on all of a container's networks: it could be another namespace's `db`.
+    return own if container.hostname else {**own, "": full}
+
+
+def list_avoided(services: ServiceMap) -> list[IPv4Network]:
+    """Return what the cluster uses, and a bridge must therefore not hide."""
+    avoided = []
+    for text in (services.service_range, *(node.host for node in services.nodes)):
+        with suppress(ValueError):
+            avoided.append(IPv4Network(text))
+    return avoided
 
 
 def choose_subnet(network: str, within: str, taken: Collection[IPv4Network]) -> str:

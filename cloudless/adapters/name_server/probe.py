@@ -1,0 +1,24 @@
+"""Ask the name server where tasks do, to see whether the kernel's rules lead to it."""
+
+from __future__ import annotations
+
+import socket
+import struct
+
+from cloudless.adapters.name_server import wire
+
+TIMEOUT_S = 1.0
+
+
+def is_answering(address: str, domain: str) -> bool:
+    """Return whether a server at port 53 of `address` knows the domain. Blocks."""
+    question = wire.encode_name(domain) + struct.pack("!HH", wire.TYPES["A"], wire.INTERNET)
+    try:
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as connection:
+            connection.settimeout(TIMEOUT_S)
+            connection.connect((address, 53))
+            connection.send(struct.pack("!6H", 0, 0, 1, 0, 0, 0) + question)
+            reply = connection.recv(wire.DATAGRAM_BYTES_PLAIN)
+    except OSError:
+        return False
+    return len(reply) >= wire.HEADER_BYTES and reply[3] & 0xF == wire.NOERROR

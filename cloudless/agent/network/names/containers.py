@@ -1,0 +1,72 @@
+"""Choose the Docker networks of this node's containers, and have unused ones removed.
+
+Kernel mode: one for each namespace, without aliases. It gives containers Docker's resolver at 127.0.0.11, and tells the
+name server whose bare `db` is meant. Plain mode: Docker's resolver answers by itself, from aliases on the namespace's
+network and full names on one for the whole cluster; agents that share the engine share both.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+
+from cloudless.adapters.docker import Engine
+from cloudless.adapters.docker.networks import Networks
+from cloudless.core.model import ContainerSettings
+from cloudless.core.network.names.bridges import NODE, bridge_name, list_avoided, network_name, plan_aliases
+from cloudless.core.network.service_map import MappedService, ServiceMap
+from cloudless.errors import ExecutorError, Temporary
+from cloudless.settings import AgentSettings
+
+SWEEP_PERIOD_S = 30.0
+LAST_SWEEP_S = 10.0
+
+
+class ContainerNetworks:
+    """Networks are returned as `StartRequest.networks` has them."""
+
+    def __init__(self, settings: AgentSettings, find_cluster_id: Callable[[], str]) -> None:
+        self._engine = Engine(settings.docker_host)
+        self._networks = Networks(self._engine, settings.container_range)
+        self._find_cluster_id = find_cluster_id
+        self._may_have_some = settings.docker != "false"
+
+    async def ensure_bridge(self, services: ServiceMap, namespace: str) -> dict[str, tuple[str, ...]]:
+        """Return a container's network in kernel mode. Raises ExecutorError."""
+        bridge = bridge_name(namespace)
+        network = await self._ensure(services, NODE, namespace, bridge)
+        if bridge not in (name for _, name in socket.if_nameindex()):
+            raise Temporary("the Docker engine is rootless, or the agent is in a container without the host's network")
+        return {network: ()}
+
+    async def ensure_shared(
+        self, services: ServiceMap, service: MappedService, container: ContainerSettings
+    ) -> dict[str, tuple[str, ...]]:
+        """Return a container's networks in plain mode. Raises ExecutorError."""
+        planned = plan_aliases(services.domain, service, container).items()
+        return {await self._ensure(services, self._find_cluster_id(), namespace): names for namespace, names in planned}
+
+    async def run(self) -> None:
+        """Remove unused networks until cancelled."""
+        while True:
+            await asyncio.sleep(SWEEP_PERIOD_S)
+            await self._sweep(at_once=False)
+
+    async def take_down(self) -> None:
+        """Remove the networks that no other agent's container is on."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(LAST_SWEEP_S):
+                await self._sweep(at_once=True)
+
+    async def _ensure(self, services: ServiceMap, owner: str, namespace: str, bridge: str = "") -> str:
+        try:
+            return await self._networks.ensure(network_name(owner, namespace), owner, list_avoided(services), bridge)
+        finally:
+            self._may_have_some = True
+
+    async def _sweep(self, *, at_once: bool) -> None:
+        if self._may_have_some and await self._engine.is_listening():
+            with suppress(ExecutorError):
+                self._may_have_some = await self._networks.sweep((NODE, self._find_cluster_id()), at_once=at_once)

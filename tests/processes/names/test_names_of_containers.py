@@ -1,0 +1,109 @@
+"""Containers find workloads in kernel mode and each other in plain mode, on an engine with its packet filter on."""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from cloudless.adapters.docker import Engine
+from cloudless.adapters.docker.networks import Networks
+from cloudless.core.model import Dns, ExecutorKind
+from cloudless.errors import ExecutorAway
+from tests.docker_engine import DockerDaemon, find_lack
+from tests.mock_resolver import service
+from tests.processes.names.host import container
+
+pytestmark = [pytest.mark.integration, pytest.mark.docker]
+
+DB, WEB = service(aliases=("postgres",)), service("web", address="")
+OTHER = service("db", "blog", "10.218.0.3")
+
+
+@pytest.fixture(scope="module")
+def daemon(host):
+    if lack := find_lack():
+        pytest.skip(lack)
+    daemon = DockerDaemon(Path(tempfile.mkdtemp(prefix="cldocker-")))
+    daemon.network_flags = ()
+    try:
+        host.do(daemon.start)
+        daemon.load_image()
+        yield daemon
+    finally:
+        host.do(daemon.discard)
+
+
+@pytest.fixture
+def engine(daemon):
+    yield daemon
+    daemon.clear()
+
+
+def list_networks(engine):
+    with closing(engine.client()) as client:
+        return sorted(row["Name"] for row in client.networks(filters={"type": "custom"}))
+
+
+def test_containers_find_the_workloads_of_their_own_namespace_in_kernel_mode(engine, new_agent):
+    agent = new_agent(engine)
+    agent.apply(DB, WEB, OTHER)
+    bridged = agent.start(container())
+    for task in (bridged, agent.start(container(host_network=True))):
+        found = agent.find(task, "db", "postgres", "db.blog.cloudless", "wiki", "example.test", "nobody")
+        assert found == [DB.address, DB.address, OTHER.address, "192.0.2.1", "192.0.2.3", "-"]
+    # As nginx asks: for the bare name.
+    assert DB.address in agent.run(bridged, "nslookup", "-type=a", "db.", "127.0.0.11")
+    assert "ndots:0" in agent.run(bridged, "cat", "/etc/resolv.conf")
+    assert agent.find(agent.start(container(), "db", "blog"), "db", "postgres") == [OTHER.address, "-"]
+    searching = agent.start(container(dns=Dns(search=("corp.test",))))
+    assert agent.find(searching, "db", "postgres") == ["192.0.2.2", DB.address]
+    assert agent.fault == ""
+
+
+def test_containers_of_two_agents_find_each_other_in_plain_mode_and_not_another_cluster(engine, new_agent):
+    one, two, stranger = agents = [new_agent(engine, cluster) for cluster in ("ours", "ours", "theirs")]
+    for agent in agents:
+        agent.apply(DB, WEB, OTHER)
+    web = one.start(container())
+    assert one.find(web, "postgres") == ["-"]
+    db, blog = two.start(container(), "db"), two.start(container(), "db", "blog")
+    addresses = two.run(db, "ip", "address")
+    found = one.find(web, "db", "postgres", "db.shop.cloudless") + two.find(blog, "postgres.shop.cloudless")
+    assert all(f"inet {address}/" in addresses for address in found)
+    assert two.find(blog, "postgres", "example.test") == ["-", "192.0.2.3"]
+    assert stranger.find(stranger.start(container(hostname="x")), "postgres", "db.shop.cloudless") == ["-", "-"]
+    before = list_networks(engine)
+    one.host.do(one.names.take_down)
+    assert list_networks(engine) == before
+
+
+def test_agents_make_a_network_once_and_a_start_outlasts_its_removal(host, engine, new_agent):
+    agents = [new_agent(engine, "ours") for _ in range(4)]
+    for agent in agents:
+        agent.apply(WEB)
+
+    async def prepare_all():
+        return await asyncio.gather(*(agent.prepare(container()) for agent in agents))
+
+    requests = host.do(prepare_all)
+    assert len({tuple(request.networks) for request in requests}) == 1
+    assert len(list_networks(engine)) == 2
+    host.do(agents[1].names.take_down)
+    assert list_networks(engine) == []
+    with pytest.raises(ExecutorAway):
+        host.do(agents[0].executors[ExecutorKind.DOCKER].start, requests[0])
+
+
+@pytest.mark.parametrize("count", [1, pytest.param(40, marks=pytest.mark.slow)])
+def test_networks_take_none_of_dockers_pools_and_go_when_twice_found_unused(host, engine, count):
+    networks = Networks(Engine(engine.host), "10.219.0.0/16")
+    for number in range(count):
+        host.do(networks.ensure, f"network-{number}", "ours", ())
+    assert host.run("ip route").count("src 10.219.") == count
+    assert not host.do(networks.sweep, ["theirs"], at_once=True)
+    assert [host.do(networks.sweep, ["ours"]) for _ in range(2)] == [True, False]
+    assert list_networks(engine) == []
