@@ -23,6 +23,7 @@ from cloudless.agent.network.map_files import MapFiles
 from cloudless.agent.network.part import NetworkParts
 from cloudless.agent.tasks.hooks import TaskHooks
 from cloudless.core.model import Instance, NodeNetwork, TaskDesired
+from cloudless.core.network.kernel.forwards import list_published
 from cloudless.core.network.map.own_tasks import derive_own_entry
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.ports import Clock, StartRequest
@@ -81,7 +82,7 @@ class ServiceNetwork(TaskHooks):
         if not self.held.revision:
             return None
         told, faults = NodeNetwork(), self.applier.faults
-        for part in self.applier.parts.values():
+        for part in reversed(list(self.applier.parts.values())):  # the kernel's part needs the proxy's ports
             told = part.describe(told)
         return replace(
             told,
@@ -105,6 +106,9 @@ class ServiceNetwork(TaskHooks):
             self._on_changed()
 
     # --- what the task runner calls ---
+
+    def list_reserved_ports(self) -> set[int]:
+        return {port.number for port in list_published(self.held.assembly.build(self.held.revision))}
 
     async def before_start(self, desired: TaskDesired, request: StartRequest) -> StartRequest:
         await self.applier.wait_for(("kernel", "names"), START_WAIT_S)

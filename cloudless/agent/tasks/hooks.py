@@ -24,6 +24,10 @@ class StartHook(Protocol):
 class TaskHooks(StartHook):
     """All that the task runner calls. These do nothing."""
 
+    def list_reserved_ports(self) -> set[int]:
+        """Return the numbers that are not to be chosen for a task, though nobody listens on them."""
+        return set()
+
     def after_step(self, task: LocalTask) -> None:
         """Take in a task that has changed, or was found in the journal."""
 

@@ -15,7 +15,7 @@ from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.executors import Executors
 from cloudless.agent.tasks.files import TaskFiles
 from cloudless.agent.tasks.gpu_use import GpuUse
-from cloudless.agent.tasks.hooks import StartHook
+from cloudless.agent.tasks.hooks import TaskHooks
 from cloudless.agent.tasks.log import note_outcome, start_span
 from cloudless.agent.tasks.ports import resolve_ports
 from cloudless.agent.tasks.start_limiter import StartLimiter
@@ -43,7 +43,7 @@ class Starter:
         find_hindrance: Callable[[LocalTask], Awaitable[str]],
         files: TaskFiles,
         gpus: GpuUse,
-        hook: StartHook,
+        hook: TaskHooks,
         volumes: VolumeStore | None = None,
         use: VolumeUse | None = None,
         logins: RegistryLogins | None = None,
@@ -125,6 +125,7 @@ class Starter:
         # Also what tasks that are only now being started were given: nobody listens there yet.
         held = (self._ports.get(other.id, other.ports) for other in self._tasks.values() if other.id != task.id)
         others = {number for ports in held for number in ports.values()}
+        others |= self._hook.list_reserved_ports()
         return resolve_ports(task.desired.spec.ports, task.ports, others, self._limits)
 
 

@@ -151,7 +151,7 @@ class KernelRules:
             await asyncio.sleep(self._periods.check_s)
             with suppress(OSError):  # the next survey tells
                 signs = await self._call(self._read_signs) if self._has_rules else None
-                if (now := (signs, self._list_own(), replace(self._footprint))) != seen:
+                if (now := (signs, self._fault, self._list_own(), replace(self._footprint))) != seen:
                     seen = now
                     await self._write(look=True)
 

@@ -120,7 +120,8 @@ def find_overlaps(services: ServiceMap, host: Host) -> list[str]:
     own = read_network(services.service_range)
     if own is None:
         return []
-    if any(own.overlaps(one) for node in services.nodes for one in networks_of(node.host, host) if one.version == 4):
+    nodes = (read_network(find_ipv4(node.host, host)) for node in services.nodes)
+    if any(node is not None and own.overlaps(node) for node in nodes):
         return [str(own)]
     found = set()
     for route in host.routes:

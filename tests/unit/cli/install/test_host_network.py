@@ -1,0 +1,41 @@
+"""`agent install` brings nftables, with a stand-in for the package manager."""
+
+from __future__ import annotations
+
+import shutil
+
+import pytest
+
+from cloudless.cli.install import host_network
+from cloudless.cli.output.progress import Progress
+from cloudless.settings import read_agent_settings
+
+
+@pytest.fixture
+def apt(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(host_network, "find_program", shutil.which)
+    program = tmp_path / "apt-get"
+    program.write_text(f'#!/bin/sh\ncase "$*" in install*nftables*) /bin/cp "$0" {tmp_path}/nft;; esac\n')
+    program.chmod(0o755)
+    (tmp_path / "ip").symlink_to(program)
+    return program
+
+
+def provide(**more):
+    told = {"NODE_ID": "n1", "COORDINATOR_ADDR": "192.0.2.1:8080", "AGENT_ADDR": "192.0.2.2:8090", **more}
+    settings = read_agent_settings({f"CLOUDLESS_{name}": value for name, value in told.items()})
+    return host_network.provide_tools(settings, Progress())
+
+
+def test_nftables_is_installed_once_and_only_for_an_agent_that_makes_rules(apt):
+    assert not provide(SERVICE_NETWORK="false")
+    assert not provide(AGENT_ADDR="127.0.0.1:8090")
+    assert provide()
+    assert not provide()
+
+
+def test_a_failure_is_a_warning_with_the_command(apt, capsys):
+    apt.write_text("#!/bin/sh\nexit 100\n")
+    assert not provide()
+    assert "open to anybody; run `apt-get install" in capsys.readouterr().err
