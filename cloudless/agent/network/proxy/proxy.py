@@ -98,8 +98,7 @@ class Proxy:
             UNREADY: {name: "" for name, tasks in (before | upstreams).items() if not tasks},
             CHALLENGES: {token: answer for token, answer in challenges.items() if re.fullmatch(TOKEN, token)},
         }
-        with suppress(OSError):  # `run` tries again, and tells
-            self._show_files()
+        self._show_files()
         if has_lost_tasks(before, upstreams):
             await asyncio.sleep(FORGETS_AFTER_S)
 
@@ -112,16 +111,20 @@ class Proxy:
             return ""
         await self._names.require()
         refused = await self._supervisor.serve(plan, self._names.port)
-        self._show_files()
-        return self._names.fault or refused
+        return self._show_files() or self._names.fault or refused
 
-    def _show_files(self) -> None:
+    def _show_files(self) -> str:
+        """Return why they cannot be written, "" if they are there."""
         if self._files != self._shown:
             self._shown = {}
-            self._home.prepare()
-            for folder, files in self._files.items():
-                self._home.show(folder, files)
+            try:
+                self._home.prepare()
+                for folder, files in self._files.items():
+                    self._home.show(folder, files)
+            except OSError as error:
+                return f"ACME's challenges are not answered until {self._home.path} can be written: {error.strerror}"
             self._shown = self._files
+        return ""
 
     def _tell(self, fault: str) -> None:
         if fault and fault != self._fault:
