@@ -11,6 +11,7 @@ from cloudless.agent.network.names.containers import ContainerNetworks
 from cloudless.agent.network.names.server import NameServer
 from cloudless.agent.network.names.task_names import TaskNames
 from cloudless.agent.network.part import NetworkParts
+from cloudless.agent.network.proxy.proxy import Proxy
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.settings import AgentSettings
 
@@ -30,6 +31,7 @@ async def build_parts(
     process = NameServerProcess(settings.data_dir, "0.0.0.0" if rules else "127.0.0.1")
     name_server = NameServer(process, settings.node_id, rules, on_changed)
     parts.names = names = TaskNames(name_server, ContainerNetworks(settings, find_cluster_id), tasks, on_changed)
+    parts.proxy = Proxy(settings, name_server, on_changed, kernel_mode=rules is not None)
     parts.start_hooks.append(names)
     if rules is not None:
         parts.start_hooks.append(rules)  # last: it has to find the bridge that another hook has made

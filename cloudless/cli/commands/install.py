@@ -105,6 +105,7 @@ def install_agent(join: tuple[str, ...], token: str | None, name: str, address: 
 @click.pass_context
 def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> None:
     """Drain this host's node, then stop and remove its agent's service. Its data and settings stay."""
+    from cloudless.adapters.caddy.process import end_proxy
     from cloudless.cli.commands.node import drain, remove
     from cloudless.cli.install.host_network import take_rules_away
     from cloudless.cli.install.layout import AGENT, Layout
@@ -117,6 +118,7 @@ def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> Non
         if not force:
             ctx.invoke(drain, node_ids=(settings.node_id,), wait=True, wait_timeout=wait_timeout)
         service.take_down()
+        end_proxy(settings.data_dir)
         take_rules_away(settings.data_dir)
         click.echo(f"agent/{settings.node_id} is uninstalled; its data stay in {settings.data_dir}")
         if not force:

@@ -8,6 +8,7 @@ import shutil
 import signal
 from pathlib import Path
 
+from cloudless.adapters.caddy.process import end_proxy
 from cloudless.adapters.etcd_process.pidfile import ProcessIdentity
 from cloudless.adapters.host.memory_files import find_memory_dir
 from cloudless.cli.dev.layout import FORMER_CONTEXT, AgentPlan
@@ -29,6 +30,8 @@ def take_down(table: ProcessTable, progress: Progress) -> None:
     coordinators = {n: who for n, who in living.items() if n not in agents}
     _end(table, agents, _AGENTS_S, "agents and their tasks stopped", progress)
     _end(table, coordinators, _COORDINATORS_S, "coordinators and their etcd stopped", progress)
+    for agent in table.layout.agents:
+        end_proxy(table.layout.data_dir(agent.name))
     orphans = find_orphans(table)
     _end(table, orphans, _ORPHANS_S, "leftover processes stopped", progress)
     end_stray_children(table)
