@@ -158,6 +158,19 @@ def test_why_a_workload_waits_can_be_read_and_nothing_it_says_is_markup(page: An
     assert page.locator("main img").count() == 0
 
 
+def test_a_workload_shows_its_url_and_what_is_missing(page: Any, cluster: LocalCluster) -> None:
+    must(run_cli(cluster, "network", "set", "--proxy-labels", "edge=true"))
+    cluster.apply(manifest_of("site", replicas=0, ports=[{"name": "http"}], ingress=["site.localhost"]))
+    try:
+        go(page, "workloads/default/site")
+        page.wait_for_selector("a[href='https://site.localhost']")
+        page.wait_for_selector("text=no node is chosen for a proxy")
+        go(page, "nodes/agent-1")
+        page.wait_for_selector("text=Network fault")
+    finally:
+        must(run_cli(cluster, "workload", "delete", "site", "--wait"))
+
+
 def test_output_is_followed(page: Any) -> None:
     go(page, "workloads/default/talker")
     page.wait_for_selector(".logs >> text=line")

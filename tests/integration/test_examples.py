@@ -6,7 +6,9 @@ itself, so that an example is run from the day on which nothing of it stands the
 
 from __future__ import annotations
 
+import http.client
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -26,13 +28,14 @@ from cloudless.rpc.v1.secret_pb2 import SetConfigRequest
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest, GetWorkloadRequest, ListTasksRequest, Workload
 from tests.architecture.tree import ROOT
 from tests.docker_engine import IMAGE, DockerDaemon
-from tests.integration.cluster import LocalCluster
+from tests.integration.cloudless_cli import must, run_cli
+from tests.integration.cluster import LocalCluster, free_ports
 from tests.integration.running_cluster import AGENTS
 
 pytestmark = pytest.mark.integration
 
-EXAMPLES = sorted(path for path in (ROOT / "examples").glob("*.yaml") if path.stem != "secrets")
-"""Secrets need certificates: `test_tls` applies that one."""
+EXAMPLES = sorted(path for path in (ROOT / "examples").glob("*.yaml") if path.stem not in ("secrets", "ingress"))
+"""Secrets need certificates: `test_tls` applies that one. Ingress needs a proxy, and has its test below."""
 EXAMPLE_IMAGE = ("busybox", "1.36")
 EXAMPLES_LEAST = 10
 RUNS_S = 60.0
@@ -142,6 +145,41 @@ def test_an_example_runs_or_is_refused_by_just_what_is_not_honoured_yet(example:
             cluster.call(DELETE_WORKLOAD, DeleteWorkloadRequest(namespace=document.namespace, name=document.name))
         for document in wanted:
             cluster.until(lambda: find(cluster, document) is None, f"{document.name} is gone", RUNS_S)  # noqa: B023
+
+
+def test_the_ingress_example_answers_at_the_url_that_apply_prints(
+    own_cluster: LocalCluster, caddy_binary: Path
+) -> None:
+    cluster, agent = own_cluster, own_cluster.processes["agent-1"]
+    http_port, https_port = free_ports(2)
+    cluster.stop(agent.name)
+    agent.settings |= {
+        "CADDY_BIN": str(caddy_binary),
+        "PROXY_HTTP_PORT": str(http_port),
+        "PROXY_HTTPS_PORT": str(https_port),
+    }
+    cluster.start(agent.name)
+    cluster.wait_ready()
+    must(run_cli(cluster, "node", "label", agent.name, "edge=true"))
+    must(run_cli(cluster, "network", "set", "--proxy-labels", "edge=true"))
+    url = f"https://hello.localhost:{https_port}"
+
+    def greets() -> bool:
+        with closing(http.client.HTTPConnection(agent.host, http_port, timeout=RUNS_S)) as connection:
+            connection.request("GET", "/", headers={"Host": "hello.localhost"})
+            return connection.getresponse().read() == b"hello\n"
+
+    try:
+        must(run_cli(cluster, "workload", "apply", "-f", "example:ingress"))
+        cluster.until(lambda: "READY" in run_cli(cluster, "ingress", "list").text, "the route is ready", RUNS_S)
+        assert url in must(run_cli(cluster, "workload", "apply", "-f", "example:ingress", "--wait"))
+        cluster.until(greets, "the proxy answers", RUNS_S)
+        must(run_cli(cluster, "ingress", "explain", url))
+        must(run_cli(cluster, "workload", "scale", "ingress", "0", "--wait"))
+        said = run_cli(cluster, "ingress", "explain", url)
+        assert (said.code, "no task is ready" in said.text) == (1, True)
+    finally:
+        must(run_cli(cluster, "workload", "delete", "ingress", "--wait"))
 
 
 def _is_well(workload: Workload | None) -> bool:

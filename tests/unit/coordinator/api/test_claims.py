@@ -91,6 +91,15 @@ async def test_one_apply_hands_a_host_on_and_strangers_do_not_learn_to_whom():
 
 
 @virtually
+async def test_a_deletion_from_a_full_store_ends_the_claims():
+    async with serving("0.3") as made:
+        await apply(made.workloads, SITE)
+        made.cluster.memory.full = True
+        await made.workloads.DeleteWorkload(pb.DeleteWorkloadRequest(name="site"), CONTEXT)
+        assert (await apply(made.workloads, RIVALS["host"][1], dry_run=True)).action == "created"
+
+
+@virtually
 async def test_the_ports_of_cloudless_and_the_proxy_are_not_published():
     async with serving("0.3") as made:
         await made.cluster.put(keys.coordinator("c9"), CoordinatorRecord(id="c9", api_address="10.0.0.9:8080"))
