@@ -229,3 +229,16 @@ async def test_a_server_that_cannot_be_started_is_a_fault_until_it_can(node):
     assert "the name server cannot be started" in node.names.describe(NodeNetwork()).names_fault
     await node.names.require()
     assert (node.names.fault, await node.find(DB)) == ("", ["10.218.0.2"])
+
+
+async def test_a_miss_beside_a_starting_task_waits_for_the_workload(node):
+    await node.serve()
+    async with asyncio.timeout(DEADLINE_S):
+        while True:  # a starved machine may take longer than a miss is held back
+            await node.names.require(starting="shop.cloudless")
+            asking = asyncio.create_task(node.find(DB))
+            await until(lambda asking=asking: asking.done() or psutil.Process(node.process.pid).num_threads() > 1)
+            await node.serve(service())
+            if await asking == ["10.218.0.2"]:
+                return
+            await node.serve()
