@@ -182,6 +182,28 @@ def test_the_ingress_example_answers_at_the_url_that_apply_prints(
         must(run_cli(cluster, "workload", "delete", "ingress", "--wait"))
 
 
+@pytest.mark.parametrize("example", [ROOT / "examples/docker.yaml"], ids=["docker"])
+def test_a_container_reaches_the_workload_of_the_guide_to_names(
+    example: Path, cluster: LocalCluster, tmp_path: Path
+) -> None:
+    db = (ROOT / "docs/guides/names.md").read_text(encoding="utf-8").split("```yaml\n")[1].partition("```")[0]
+    stand_in = f"image: {IMAGE}\n  stopGrace: 1s\n  command: [httpd, -f, -p, '5432', -h, /etc]"
+    fetch = "for n in db postgres db.shop.cloudless; do until wget -O- $n:5432/mark; do sleep 0.1; done; done"
+    rest = "restartPolicy: {policy: NEVER}, dns: {servers: [127.0.0.1]}"  # no miss goes to this machine's resolver
+    web = f"{{image: '{IMAGE}', command: [sh, -c, '{fetch}'], {rest}}}"
+    text = db.replace("image: postgres:17", stand_in)
+    text += f"---\napiVersion: cloudless/v1\nkind: Workload\nmetadata: {{name: web, namespace: shop}}\nspec: {web}\n"
+    (tmp_path / "both.yaml").write_text(text)
+    both = documents(tmp_path / "both.yaml")
+    cluster.apply(text)
+    try:
+        cluster.until(lambda: find(cluster, both[1]).summary.state == "COMPLETED", "web has reached db", RUNS_S)
+    finally:
+        for document in both:
+            cluster.call(DELETE_WORKLOAD, DeleteWorkloadRequest(namespace=document.namespace, name=document.name))
+        cluster.until(lambda: not any(find(cluster, document) for document in both), "both are gone", RUNS_S)
+
+
 def _is_well(workload: Workload | None) -> bool:
     return workload is not None and workload.summary.state in ("RUNNING", "COMPLETED")
 

@@ -107,6 +107,7 @@ def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> Non
     """Drain this host's node, then stop and remove its agent's service. Its data and settings stay."""
     from cloudless.adapters.caddy.process import end_proxy
     from cloudless.cli.commands.node import drain, remove
+    from cloudless.cli.install.host_names import take_names_away
     from cloudless.cli.install.host_network import take_rules_away
     from cloudless.cli.install.layout import AGENT, Layout
     from cloudless.cli.install.taking_down import InstalledService
@@ -119,6 +120,7 @@ def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> Non
             ctx.invoke(drain, node_ids=(settings.node_id,), wait=True, wait_timeout=wait_timeout)
         service.take_down()
         end_proxy(settings.data_dir)
+        take_names_away(settings)
         take_rules_away(settings.data_dir)
         click.echo(f"agent/{settings.node_id} is uninstalled; its data stay in {settings.data_dir}")
         if not force:

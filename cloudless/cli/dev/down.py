@@ -11,6 +11,7 @@ from pathlib import Path
 from cloudless.adapters.caddy.process import end_proxy
 from cloudless.adapters.etcd_process.pidfile import ProcessIdentity
 from cloudless.adapters.host.memory_files import find_memory_dir
+from cloudless.adapters.name_server.link import end_server
 from cloudless.cli.dev.layout import FORMER_CONTEXT, AgentPlan
 from cloudless.cli.dev.orphans import end_stray_children, find_orphans
 from cloudless.cli.dev.processes import ProcessTable, send, wait_ended
@@ -32,6 +33,7 @@ def take_down(table: ProcessTable, progress: Progress) -> None:
     _end(table, coordinators, _COORDINATORS_S, "coordinators and their etcd stopped", progress)
     for agent in table.layout.agents:
         end_proxy(table.layout.data_dir(agent.name))
+        end_server(table.layout.data_dir(agent.name))
     orphans = find_orphans(table)
     _end(table, orphans, _ORPHANS_S, "leftover processes stopped", progress)
     end_stray_children(table)

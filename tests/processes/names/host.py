@@ -53,7 +53,7 @@ class Agent:
         (data := folder / name).mkdir()
         told = {"NODE_ID": "n1", "DATA_DIR": data, "AGENT_ADDR": "10.0.0.1:8090", "COORDINATOR_ADDR": "10.0.0.1:1"}
         told["DOCKER_HOST"] = engine.host if engine else f"unix://{data}/no-engine"
-        settings = read_agent_settings({f"CLOUDLESS_{key}": str(value) for key, value in told.items()})
+        self.settings = settings = read_agent_settings({f"CLOUDLESS_{key}": str(value) for key, value in told.items()})
         self.rules = None if cluster else host.do(KernelRules, settings, name, {}, lambda: None)
         self.server = NameServer(NameServerProcess(data, "0.0.0.0"), "n1", self.rules, lambda: None)
         self.names = TaskNames(self.server, ContainerNetworks(settings, lambda: cluster), {}, lambda: None)

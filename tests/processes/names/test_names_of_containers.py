@@ -11,6 +11,8 @@ import pytest
 
 from cloudless.adapters.docker import Engine
 from cloudless.adapters.docker.networks import Networks
+from cloudless.adapters.docker.request import build_create, container_name
+from cloudless.cli.install.host_names import take_names_away
 from cloudless.core.model import Dns, ExecutorKind
 from cloudless.errors import ExecutorAway
 from tests.docker_engine import DockerDaemon, find_lack
@@ -96,6 +98,19 @@ def test_agents_make_a_network_once_and_a_start_outlasts_its_removal(host, engin
     assert list_networks(engine) == []
     with pytest.raises(ExecutorAway):
         host.do(agents[0].executors[ExecutorKind.DOCKER].start, requests[0])
+
+
+def test_uninstall_leaves_no_server_and_no_network_not_even_for_a_container_yet_to_start(host, engine, new_agent):
+    agent = new_agent(engine)
+    agent.apply(WEB)
+    request = host.do(agent.prepare, container())
+    with closing(engine.client()) as client:
+        document = build_create(request, agent.settings.data_dir.name)
+        client.create_container_from_config(document, container_name(request.task_id, request.attempt))
+    host.do(asyncio.to_thread, take_names_away, agent.settings)
+    assert (list_networks(engine), "names.sock" in host.run("ss -lx")) == ([], False)
+    with pytest.raises(ExecutorAway):
+        host.do(agent.executors[ExecutorKind.DOCKER].start, request)
 
 
 @pytest.mark.parametrize("count", [1, pytest.param(40, marks=pytest.mark.slow)])

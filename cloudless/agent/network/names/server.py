@@ -6,7 +6,7 @@ In kernel mode it runs from the cluster's first workload on; in plain mode only 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
@@ -46,11 +46,11 @@ class NameServer:
         self._process = process
         self._node_id = node_id
         self._on_changed = on_changed
-        self._table: NameTable | None = None
+        self._table = NameTable()
         self._wanted = False
         self._redirected_port = 0
         self._hosts = HostAddresses()
-        self._resolved: Mapping[str, str] = {}
+        self._built_from: object = None
         self._turn = asyncio.Condition()
         # One thread: a call whose caller was cancelled still ends before the next begins.
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="names")
@@ -75,7 +75,7 @@ class NameServer:
             if self.services is None:
                 self._wanted |= await self._call(self._process.adopt)
             self._wanted |= self.kernel is not None and bool(services.services)
-            self.services, self._table = services, None
+            self.services = services
             await self._serve()
             self._turn.notify_all()
 
@@ -111,9 +111,9 @@ class NameServer:
         if not self._wanted or self.services is None:
             return
         resolved = await self._hosts.find(self.services)
-        if self._table is None or resolved != self._resolved:
-            self._table = await self._call(build_table, self.services, self._node_id, resolved)
-            self._resolved = resolved
+        if self._built_from != (self.services, resolved):
+            self._table = await self._call(build_table, self.services, self._node_id, resolved, self._table)
+            self._built_from = (self.services, resolved)
         try:
             await self._call(self._process.serve, self._table, starting)
         except OSError as error:

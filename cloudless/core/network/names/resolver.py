@@ -15,7 +15,8 @@ _HOSTS_LINE = re.compile(r"^[ \t]*hosts[ \t]*:([^#\n]*)", re.MULTILINE)
 
 def build_resolver(name_server: str, domain: str, resolv_conf: str, host_name: str) -> Dns:
     """Return the settings for a task of the namespace with this domain, on a host with that resolv.conf and name."""
-    search, options = [host_name.partition(".")[2]], []
+    search = [host_name.partition(".")[2]]
+    options: list[str] = []
     for line in resolv_conf.splitlines():
         match re.split("[#;]", line)[0].split():
             case ["search" | "domain", *words] if words:

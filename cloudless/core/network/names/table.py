@@ -34,35 +34,54 @@ Records = tuple[str, ...]
 _Entries = Iterator[tuple[str, Records]]
 
 
+@dataclass(frozen=True, slots=True)
+class _Share:
+    """The names of one service. The `lesser` ones yield to those of any other."""
+
+    service: MappedService
+    names: Mapping[str, Records]
+    lesser: Mapping[str, Records]
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NameTable:
-    """`address`: where tasks ask. `searches`: by bridge, the domain in which its containers' names are tried first."""
+    """`address`: where tasks ask. `searches`: by bridge, the domain in which its containers' names are tried first.
+
+    The next table takes over the `shares` of unchanged services, if it is made on the same `grounds`.
+    """
 
     domain: str = ""
     address: str = ""
     names: Mapping[str, Records] = field(default_factory=dict)
     searches: Mapping[str, str] = field(default_factory=dict)
+    shares: Mapping[tuple[str, str], _Share] = field(default_factory=dict)
+    grounds: object = None
 
 
-def build_table(services: ServiceMap, node_id: str, resolved: Mapping[str, str]) -> NameTable:
+def build_table(
+    services: ServiceMap, node_id: str, resolved: Mapping[str, str], last: NameTable | None = None
+) -> NameTable:
     """Return the table of a node. `resolved` has the addresses of those hosts that are names, as far as known."""
     node, domain = _Viewpoint(services, node_id, resolved), services.domain
     names: dict[str, Records] = {domain: (), f"{SERVICES}.{domain}": ()}
     lesser: dict[str, Records] = {
         address_name(domain, address): (_address_record(address),) for address in node.addresses.values()
     }
+    grounds = (domain, node_id, services.nodes, node.addresses)
+    kept = last.shares if last and last.grounds == grounds else {}
+    shares = {(one.namespace, one.name): _build_share(node, one, kept) for one in services.services}
     # Of two ways to read a name below `svc`, that with the shorter namespace comes last, and wins.
-    for service in sorted(services.services, key=lambda one: -one.namespace.count(".")):
-        tasks = node.rank(service.tasks)
-        names.update(_workload_names(node, service, tasks))
-        names.update(_port_names(node, service, tasks))
-        lesser.update(_lesser_names(node, service, names[full_name(domain, service.namespace, service.name)]))
+    for share in sorted(shares.values(), key=lambda one: -one.service.namespace.count(".")):
+        names.update(share.names)
+        lesser.update(share.lesser)
     namespaces = sorted({service.namespace for service in services.services})
     return NameTable(
         domain=domain,
         address=services.name_server,
         names=_with_parents({**lesser, **names}, f".{SERVICES}.{domain}"),
         searches={bridge_name(namespace): namespace_domain(domain, namespace) for namespace in namespaces},
+        shares=shares,
+        grounds=grounds,
     )
 
 
@@ -95,6 +114,16 @@ class _Viewpoint:
     def srv_record(self, task: MappedTask, port_name: str, target: str, ttl_s: int) -> str:
         target = target if task.host in self.addresses else task.host
         return f"{ttl_s} SRV {self.priority(task)} 1 {task.ports[port_name]} {target}"
+
+
+def _build_share(node: _Viewpoint, service: MappedService, kept: Mapping[tuple[str, str], _Share]) -> _Share:
+    last = kept.get((service.namespace, service.name))
+    if last is not None and last.service == service:
+        return last
+    tasks = node.rank(service.tasks)
+    names = dict((*_workload_names(node, service, tasks), *_port_names(node, service, tasks)))
+    own = names[full_name(node.domain, service.namespace, service.name)]
+    return _Share(service, names, dict(_lesser_names(node, service, own)))
 
 
 def _workload_names(node: _Viewpoint, service: MappedService, tasks: Sequence[MappedTask]) -> _Entries:

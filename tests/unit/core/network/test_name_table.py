@@ -29,8 +29,17 @@ def test_no_namespace_answers_for_another_or_for_the_internet(name, namespace):
     assert not [one for one in after.keys() - before.keys() if one.endswith((".shop.cloudless", ".com"))]
 
 
+def test_a_table_is_the_same_whatever_came_before_it():
+    first = map_of(service(tasks=3), service("web", address=""))
+    last = build_table(first, "n1", {})
+    for later in (map_of(service(tasks=2)), replace(first, domain="other"), replace(first, nodes=first.nodes[1:])):
+        assert build_table(later, "n1", {}, last) == build_table(later, "n1", {})
+
+
 def test_an_alias_yields_to_a_workload():
-    assert names_of(service(), service("new", address="10.218.0.9", aliases=("db",)))["db.shop.cloudless"] == ("5 A 10.218.0.2",)
+    assert names_of(service(), service("new", address="10.218.0.9", aliases=("db",)))["db.shop.cloudless"] == (
+        "5 A 10.218.0.2",
+    )
 
 
 def test_the_nearest_task_comes_first_and_a_doubtful_one_only_alone():
