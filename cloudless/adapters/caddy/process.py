@@ -13,7 +13,7 @@ import re
 import select
 import signal
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -145,8 +145,8 @@ def _spawn(
     with open(os.memfd_create("caddy.json"), "w+b") as given, binary.open("rb") as program:
         given.write(json.dumps(config).encode())
         given.seek(0)
-        spawn = partial(
-            subprocess.Popen[bytes],
+        spawn: Callable[..., subprocess.Popen] = partial(
+            subprocess.Popen,
             _argv(home, command),
             stdin=given,
             stdout=output,

@@ -21,7 +21,7 @@ FORGETS_AFTER_S = (_REFRESH_MS + 2 * _STALE_MS) / 1000
 
 _UPSTREAM = "{http.vars.upstream}"
 _REPEATABLE = {"method": ["GET", "HEAD"], "header": {"Upgrade": None}}
-_NEVER = {"not": [{}]}
+_NEVER: Json = {"not": [{}]}
 _KEPT = {"idle_timeout": "1s", "probe_interval": "15s", "max_idle_conns_per_host": 32}
 _NOT_KEPT = {"enabled": False, "probe_interval": "15s"}
 
