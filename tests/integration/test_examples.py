@@ -6,9 +6,10 @@ itself, so that an example is run from the day on which nothing of it stands the
 
 from __future__ import annotations
 
-import http.client
+import socket
+import ssl
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -164,16 +165,12 @@ def test_the_ingress_example_answers_at_the_url_that_apply_prints(
     must(run_cli(cluster, "network", "set", "--proxy-labels", "edge=true"))
     url = f"https://hello.localhost:{https_port}"
 
-    def greets() -> bool:
-        with closing(http.client.HTTPConnection(agent.host, http_port, timeout=RUNS_S)) as connection:
-            connection.request("GET", "/", headers={"Host": "hello.localhost"})
-            return connection.getresponse().read() == b"hello\n"
-
     try:
         must(run_cli(cluster, "workload", "apply", "-f", "example:ingress"))
         cluster.until(lambda: "READY" in run_cli(cluster, "ingress", "list").text, "the route is ready", RUNS_S)
         assert url in must(run_cli(cluster, "workload", "apply", "-f", "example:ingress", "--wait"))
-        cluster.until(greets, "the proxy answers", RUNS_S)
+        trust = ssl.create_default_context(cadata=must(run_cli(cluster, "certificate", "root")))
+        cluster.until(lambda: _greets(agent.host, https_port, trust), "the proxy answers", RUNS_S)
         must(run_cli(cluster, "ingress", "explain", url))
         must(run_cli(cluster, "workload", "scale", "ingress", "0", "--wait"))
         said = run_cli(cluster, "ingress", "explain", url)
@@ -202,6 +199,18 @@ def test_a_container_reaches_the_workload_of_the_guide_to_names(
         for document in both:
             cluster.call(DELETE_WORKLOAD, DeleteWorkloadRequest(namespace=document.namespace, name=document.name))
         cluster.until(lambda: not any(find(cluster, document) for document in both), "both are gone", RUNS_S)
+
+
+def _greets(host: str, port: int, trust: ssl.SSLContext) -> bool:
+    with (
+        suppress(OSError),  # the proxy gets its certificate a moment after the cluster
+        socket.create_connection((host, port), RUNS_S) as plain,
+        trust.wrap_socket(plain, server_hostname="hello.localhost") as secure,
+        secure.makefile("rb") as answer,
+    ):
+        secure.sendall(b"GET / HTTP/1.0\r\nHost: hello.localhost\r\n\r\n")
+        return answer.read().endswith(b"hello\n")
+    return False
 
 
 def _is_well(workload: Workload | None) -> bool:

@@ -129,6 +129,7 @@ def root() -> None:
     """Print the root of the internal authority, for browsers and programs to trust."""
     from cloudless.cli.client.methods import GET_CERTIFICATE_ROOT
     from cloudless.cli.output.formats import show_plain
+    from cloudless.cli.output.terminal import echo_lines
     from cloudless.rpc.v1.certificate_pb2 import GetCertificateRootRequest
 
     options = current()
@@ -137,4 +138,4 @@ def root() -> None:
     if options.output in ("json", "yaml"):
         show_plain(options, {"rootPem": pem})
     else:
-        click.echo(pem, nl=False)
+        echo_lines(pem)

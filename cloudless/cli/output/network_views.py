@@ -41,7 +41,7 @@ def show_checks(checks: Iterable[RouteCheck]) -> None:
 def show_exposure(exposure: Exposure, *, with_address: bool = False) -> None:
     """Say where a workload is reached and what is missing. On stderr: scripts read one line a workload from stdout."""
     lines = [(one.kind, f"{one.address} ({one.note})" if one.note else one.address) for one in exposure.entries]
-    if with_address and exposure.address and lines:
+    if with_address and exposure.address and any(kind == "name" for kind, _ in lines):
         lines.insert(0, ("address", exposure.address))
     for kind, text in (*lines, *(("warning:", fault) for fault in exposure.faults)):
         click.echo(f"  {kind:<11}{show_controls(text)}", err=True)

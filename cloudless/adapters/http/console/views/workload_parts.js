@@ -39,7 +39,7 @@ function reason({ reason: text, count }, total) {
 
 // Where it is reached, and what its manifest asks for and does not get.
 export function exposure({ address, entries = [], faults = [] }) {
-  const shown = [...(address && entries.length ? [{ kind: "address", address }] : []), ...entries.slice(0, SHOWN_MAX)];
+  const shown = [...(address && entries.some((one) => one.kind === "name") ? [{ kind: "address", address }] : []), ...entries.slice(0, SHOWN_MAX)];
   const place = (one) => (one.kind === "url" && !one.address.includes("*")
     ? h("a", { href: one.address, target: "_blank", rel: "noreferrer" }, one.address) : h("code", {}, one.address));
   const rows = shown.map((one) => [one.kind, place(one), one.port ?? "", one.note ?? ""]);
