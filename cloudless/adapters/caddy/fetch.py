@@ -8,11 +8,7 @@ from __future__ import annotations
 import hashlib
 import os
 import shutil
-import sys
 import tarfile
-import zipfile
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 from cloudless.adapters.caddy.releases import Release
@@ -50,28 +46,11 @@ def _check(archive: Path, release: Release) -> None:
 def _unpack(archive: Path, program: Path) -> None:
     program.parent.mkdir(exist_ok=True)
     program.parent.chmod(0o755)
-    with _open(archive) as files:
+    with tarfile.open(archive, "r|gz") as files:
         for member in files:
-            if member.name in ("caddy", "bin/caddy") and (packed := files.extractfile(member)):
+            if member.name == "caddy" and (packed := files.extractfile(member)):
                 with replacing(program) as file:
                     shutil.copyfileobj(packed, file)
                     os.fchmod(file.fileno(), 0o755)
                 return
     raise DownloadFailed(f"{archive.name} has no program called caddy")
-
-
-@contextmanager
-def _open(archive: Path) -> Iterator[tarfile.TarFile]:
-    """Open a .tar.gz, or a .conda: that is a zip file with a .tar.zst inside."""
-    if archive.suffix != ".conda":
-        with tarfile.open(archive, "r|gz") as files:
-            yield files
-        return
-    if sys.version_info >= (3, 14):
-        from compression import zstd
-    else:
-        from backports import zstd
-    with zipfile.ZipFile(archive) as outer:
-        name = next(name for name in outer.namelist() if name.startswith("pkg-"))
-        with outer.open(name) as packed, zstd.open(packed) as plain, tarfile.open(fileobj=plain, mode="r|") as files:
-            yield files

@@ -1,7 +1,6 @@
-"""The builds of Caddy that are known here with their checksums, in the order in which they are tried. All are static.
+"""The official releases of Caddy that are known here with their checksums. They are static, and run on any Linux.
 
-The checksum of conda-forge's build is in its channel's index. Those of Caddy's own releases are in the release's
-checksums.txt, and in the Dockerfiles of github.com/caddyserver/caddy-docker.
+The checksums are in a release's checksums.txt, and in the Dockerfiles of github.com/caddyserver/caddy-docker.
 """
 
 from __future__ import annotations
@@ -24,34 +23,28 @@ class Release:
 
 
 def _official(architecture: str, machines: tuple[str, ...], sha512: str) -> Release:
-    version = "2.11.4"
+    version = "2.11.2"
     folder = f"https://github.com/caddyserver/caddy/releases/download/v{version}"
     return Release(version, machines, f"{folder}/caddy_{version}_linux_{architecture}.tar.gz", f"sha512:{sha512}")
 
 
 RELEASES = (
-    Release(
-        "2.11.2",
-        ("x86_64",),
-        "https://packages.example/conda-forge/linux-64/caddy-2.11.2-hfc2019e_0.conda",
-        "sha256:b8bdc235d38389f7cce76b8f75ce36d47e3f5bb7af631883328d9793be350622",
-    ),
     _official(
         "amd64",
         ("x86_64",),
-        "8220d1f013b6f27510247b2360c9e0ca9f018feebd82515f07635318b34ff977"
-        "7ccc8fd0b6e6f2486ce3a33fe389fbb7db12d05baa474f4587509fb4f5ebf1c9",
+        "2513b289054386b76642a9e8bfc10d217df2b5361e4cdd0c72672b0eeab57ae7"
+        "37d57466eb70f1a44233cbcc697ecf21de88137ca45ef4b64f150a32b58f5f14",
     ),
     _official(
         "arm64",
         ("aarch64",),
-        "d5a7c423853c24a799765e0e8210d5c7c22a8f56ed37a3cae2fb9f58be138853"
-        "c02b4efd6b59d576e6d8c7c0d30b9c1592deeaa6a536ff69bcca23b8c1ea709c",
+        "630d1e096e3c9594fd2f4f7129356ee5d6c7e53d0ca1b9a0c7486612c6d752ff"
+        "355c96738c7a28c60367a5f1da4b51afca731bb745fb0b97cda4c811214cdc48",
     ),
     _official(
         "armv7",
         ("armv7l", "armv8l"),
-        "081959488f0d0da2725aea2d01330bc1501b3e52c1147b6c9da1da007524890c"
-        "eba6845415355ba8f97aa29535e6f37521da1d7f10c5c63c55bb86c5d9f51bfb",
+        "acb0dc3ece97922b374fef492682b7ecd6d302a417e01abd12570360f055ebe1"
+        "673d6032a987525475c1181eee7ea7c2efc0b17f1aeec1799303a1efa57deabd",
     ),
 )

@@ -1,3 +1,5 @@
+"""A node of its own for each test of the proxy."""
+
 import pytest
 
 from tests.processes.proxy.rig import Node

@@ -1,11 +1,8 @@
 """Where Caddy comes from. Releases are files here, with a script that names a version."""
 
 import hashlib
-import io
 import platform
-import sys
 import tarfile
-import zipfile
 from dataclasses import replace
 
 import pytest
@@ -13,11 +10,6 @@ import pytest
 from cloudless.adapters.caddy.find import find_caddy
 from cloudless.adapters.caddy.releases import RELEASES, Release
 from cloudless.errors import HostNotReady
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 
 @pytest.fixture
@@ -32,16 +24,10 @@ def program(folder, version):
     return path
 
 
-def release(folder, name="caddy.tar.gz"):
-    built, archive = program(folder / "built", "2.12.0"), folder / name
-    if name.endswith(".conda"):
-        with tarfile.open(fileobj=(inner := io.BytesIO()), mode="w") as files:
-            files.add(built, "bin/caddy")
-        with zipfile.ZipFile(archive, "w") as outer:
-            outer.writestr("pkg-caddy.tar.zst", zstd.compress(inner.getvalue()))
-    else:
-        with tarfile.open(archive, "w:gz") as files:
-            files.add(built, "caddy")
+def release(folder):
+    built, archive = program(folder / "built", "2.12.0"), folder / "caddy.tar.gz"
+    with tarfile.open(archive, "w:gz") as files:
+        files.add(built, "caddy")
     checksum = f"sha512:{hashlib.sha512(archive.read_bytes()).hexdigest()}"
     return Release("2.12.0", (platform.machine(),), archive.as_uri(), checksum)
 
@@ -52,10 +38,9 @@ def test_one_on_the_path_is_taken_but_not_in_place_of_a_chosen_one(tmp_path, env
         find_caddy(environ | {"CLOUDLESS_CADDY_BIN": str(program(tmp_path / "own", "2.6.2"))}, releases=())
 
 
-@pytest.mark.parametrize("name", ["caddy.tar.gz", "caddy.conda"])
-def test_beside_an_old_one_the_first_release_that_can_be_had_is_fetched_once(tmp_path, environ, name):
+def test_beside_an_old_one_the_first_release_that_can_be_had_is_fetched_once(tmp_path, environ):
     program(tmp_path / "bin", "2.6.2")
-    good = release(tmp_path, name)
+    good = release(tmp_path)
     fetched = find_caddy(environ, releases=[replace(good, url=(tmp_path / "gone").as_uri()), good])
     assert fetched == tmp_path / "cache/cloudless/caddy/2.12.0/caddy" == find_caddy(environ, releases=())
 
