@@ -1,3 +1,5 @@
+"""A host for each module, with a resolver of its own, and agents on it for each test."""
+
 from __future__ import annotations
 
 import shutil
