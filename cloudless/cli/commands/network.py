@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING, Any, BinaryIO
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -49,7 +49,7 @@ def get() -> None:
 @click.option("--acme-email", metavar="ADDRESS", help='Contact for the ACME account; "": none.')
 @click.option(
     "--acme-roots",
-    type=click.File("rb"),
+    type=click.Path(exists=True, dir_okay=False, allow_dash=True),
     metavar="FILE",
     help="Certificates (PEM) to trust the authority's server by, beside the system's; /dev/null: none.",
 )
@@ -78,7 +78,7 @@ def set_(yes: bool, if_revision: int, request_id: str, **given: Any) -> None:
 
 
 def _build_request(
-    trusted_ranges: tuple[str, ...], proxy_labels: tuple[str, ...], acme_roots: BinaryIO | None, **texts: Any
+    trusted_ranges: tuple[str, ...], proxy_labels: tuple[str, ...], acme_roots: str | None, **texts: Any
 ) -> SetNetworkRequest:
     from cloudless.rpc.v1.network_pb2 import SetNetworkRequest
 
@@ -87,9 +87,15 @@ def _build_request(
         clear_trusted_ranges=bool(trusted_ranges),
         proxy_labels=parse_selector(proxy_labels),
         clear_proxy_labels=bool(proxy_labels),
-        acme_roots=acme_roots.read(_READ_BYTES_MAX).decode("ascii", "ignore") if acme_roots else None,
+        acme_roots=_read_roots(acme_roots) if acme_roots else None,
         **texts,
     )
+
+
+def _read_roots(path: str) -> str:
+    """Return a file of PEM. What is not ASCII can only be in the comments of a bundle."""
+    with click.open_file(path, "rb", lazy=True) as file:
+        return str(file.read(_READ_BYTES_MAX), "ascii", "ignore")
 
 
 def _show(options: Options, answer: GetNetworkResponse | SetNetworkResponse) -> None:

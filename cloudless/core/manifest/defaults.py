@@ -140,12 +140,9 @@ def _find_fields_of_0_3(spec: WorkloadSpec) -> list[str]:
     asked |= {f"spec.files[{index}].config": bool(one.config) for index, one in enumerate(spec.files)}
     asked["spec.after"] = bool(spec.after)
     asked |= {"spec.aliases": bool(spec.service.aliases), "spec.ingress": bool(spec.service.routes)}
-    served = {one.name: one for one in spec.service.ports}
-    for index, port in enumerate(spec.ports):
-        path = f"spec.ports[{index}]"
-        asked[f"{path}.protocol"] = spec.executor is ExecutorKind.PROCESS and port.protocol is PortProtocol.UDP
-        if numbers := served.get(port.name):
-            asked |= {f"{path}.port": bool(numbers.port), f"{path}.publish": bool(numbers.published)}
+    asked |= {"spec.ports[].publish" if one.published else "spec.ports[].port": True for one in spec.service.ports}
+    for index, port in enumerate(spec.ports if spec.executor is ExecutorKind.PROCESS else ()):
+        asked[f"spec.ports[{index}].protocol"] = port.protocol is PortProtocol.UDP
     return [path for path, is_asked in asked.items() if is_asked]
 
 

@@ -64,6 +64,8 @@ def test_network_set_sends_only_what_was_given(coordinator):
     for words in ((), ("--yes",)):
         run(coordinator, "network", "set", "--service-range", "10.9.0.0/16", *words)
         assert coordinator.requests[-1].readdress == bool(words)
+    run(coordinator, "network", "set", "--acme-roots", "-", stdin="roots")
+    assert coordinator.requests[-1].acme_roots == "roots"
     assert run(coordinator, "network", "set").exit_code == 2
 
 

@@ -51,9 +51,12 @@ OF_AGENTS = [
     for name in ("Log", "Exec", "Volume")
 ]
 OF_ALL = [*health_pb2.DESCRIPTOR.services_by_name.values(), *reflection_pb2.DESCRIPTOR.services_by_name.values()]
-BY_ID = {f"TaskService/{name}" for name in ("GetTask", "RestartTask", "StopTask", "ExecTask")}
-"""Name no namespace: the door lets them in, and their handlers say "not found" of tasks elsewhere (`test_sight`,
-`test_task_orders`)."""
+BY_ID = {
+    *(f"TaskService/{name}" for name in ("GetTask", "RestartTask", "StopTask", "ExecTask")),
+    "NetworkService/ExplainRoute",
+}
+"""Name no namespace: the door lets them in, and their handlers say "not found" of what is elsewhere (`test_sight`,
+`test_task_orders`, `test_network`)."""
 REFUSED = {grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTICATED}
 
 

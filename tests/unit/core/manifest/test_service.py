@@ -107,7 +107,7 @@ def test_none_of_it_replaces_a_task_and_all_of_it_waits_for_the_feature_level():
     assert diff_fields(valid(), after) == ("aliases", "ingress", "ports[].port", "ports[].publish")
     with pytest.raises(InvalidSpec) as refused:
         complete_spec(after, (), None, "0.2")
-    assert len(refused.value.problems) == 4
+    assert [one.field for one in refused.value.problems] == ["spec.aliases", "spec.ingress", "spec.ports[].publish"]
 
 
 def test_credentials_in_headers_are_hidden_and_come_back_to_their_own_routes():
