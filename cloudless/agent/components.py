@@ -242,6 +242,7 @@ class Components:
             meter,
             self._credentials,
             self._reach,
+            self.network,
         )
         self._metrics.watch(sources.sample)
 

@@ -15,13 +15,14 @@ from cloudless.adapters.pki.certificate import read_certificates, validity_of
 from cloudless.agent.coordinators.contact import Contact
 from cloudless.agent.coordinators.links import Links
 from cloudless.agent.credentials import NodeCredentials
+from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.agent.state.disk_space import DiskWatch
 from cloudless.agent.state.reach import Reachability
 from cloudless.agent.tasks.docker import DockerSupply
 from cloudless.agent.tasks.reports import ReportBook
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.agent.tasks.usage import UsageMeter
-from cloudless.core.model import NodeInfo, Resources
+from cloudless.core.model import NodeInfo, NodeNetwork, Resources
 from cloudless.core.tasks.probes import ProbeAnswer
 from cloudless.core.tasks.states import is_final
 from cloudless.core.tasks.usage import UNKNOWN
@@ -47,6 +48,7 @@ class Sources:
     meter: UsageMeter
     credentials: NodeCredentials | None
     reach: Reachability
+    network: ServiceNetwork
 
     async def sample(self) -> Mapping[str, Value]:
         """Return a value for every declared metric; takes up to `USAGE_MAX_S`."""
@@ -56,6 +58,7 @@ class Sources:
             "info": {who: 1.0},
             **self._sessions(),
             **self._tasks(),
+            **self._network(),
             **await self._usage(),
             "certificate_expiry_timestamp_seconds": self._certificates(),
             "asyncio_tasks": float(len(asyncio.all_tasks())),
@@ -93,6 +96,22 @@ class Sources:
             "capacity_memory_bytes": float(self.info.capacity.memory_mb << 20),
             "requested_cpu_cores": requested.cpu_millicores / 1000,
             "requested_memory_bytes": float(requested.memory_mb << 20),
+        }
+
+    def _network(self) -> dict[str, Value]:
+        network = self.network
+        told = network.describe() or NodeNetwork()
+        faults = {
+            "kernel": told.kernel_fault,
+            "names": told.names_fault,
+            "proxy": told.proxy_fault,
+            "ports": told.port_faults,
+            "disk": network.files and network.files.fault,
+        }
+        return {
+            "service_map_lag_seconds": network.applier.find_lag_s(),
+            "network_fault": {part: float(bool(fault)) for part, fault in faults.items()},
+            "task_drains": {outcome: float(count) for outcome, count in network.drain.outcomes.items()},
         }
 
     async def _usage(self) -> dict[str, Value]:

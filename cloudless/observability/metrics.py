@@ -301,6 +301,20 @@ AGENT: tuple[Declared, ...] = (
     counter("probes", "probes by purpose and result", label="result", values=(*PROBES, "unknown")),
     gauge("starts_refused", "1 while no task can start because the disk, or the journal on it, fails"),
     gauge("docker_available", "1 while containers can be started here"),
+    # --- the service network ---
+    gauge("service_map_lag_seconds", "age of the oldest change of the service map that is held and not applied"),
+    gauge(
+        "network_fault",
+        "1 while a part of the service network does not work here",
+        label="part",
+        values=("kernel", "names", "proxy", "ports", "disk"),
+    ),
+    counter(
+        "task_drains",
+        "waits of a stop signal for other nodes, by outcome",
+        label="outcome",
+        values=("drained", "timeout"),
+    ),
     # --- what is there, what is promised, what is used ---
     gauge("capacity_cpu_cores", "processor cores offered to tasks"),
     gauge("capacity_memory_bytes", "memory offered to tasks"),

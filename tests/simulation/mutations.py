@@ -26,6 +26,7 @@ from cloudless.testing.sim.options import FULL
 from cloudless.testing.sim.run import collecting_later, run_seed
 from tests.simulation.move_bugs import MOVE_BUGS
 from tests.simulation.mutation import Mutation, Patch
+from tests.simulation.network_bugs import NETWORK_BUGS
 from tests.simulation.placement_bugs import PLACEMENT_BUGS
 from tests.simulation.rollout_bugs import QUIET, ROLLOUT_BUGS
 from tests.simulation.secret_bugs import SECRET_BUGS
@@ -516,7 +517,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     ),
 )
 
-MUTATIONS = (*MUTATIONS, *MOVE_BUGS, *PLACEMENT_BUGS, *ROLLOUT_BUGS, *SECRET_BUGS, *VOLUME_BUGS)
+MUTATIONS = (*MUTATIONS, *MOVE_BUGS, *NETWORK_BUGS, *PLACEMENT_BUGS, *ROLLOUT_BUGS, *SECRET_BUGS, *VOLUME_BUGS)
 
 MASKED: tuple[Mutation, ...] = (
     Mutation(

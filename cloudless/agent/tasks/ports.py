@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import random
 import socket
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from cloudless.agent.config import AgentLimits
 from cloudless.core.model import Port, PortProtocol
 from cloudless.errors import PortTaken
+
+ResolvePorts = Callable[[Sequence[Port], Mapping[str, int], Collection[int], AgentLimits], dict[str, int]]
 
 
 def resolve_ports(

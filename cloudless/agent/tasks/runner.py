@@ -34,6 +34,7 @@ from cloudless.agent.tasks.files import TaskFiles
 from cloudless.agent.tasks.gpu_use import GpuUse
 from cloudless.agent.tasks.hooks import TaskHooks
 from cloudless.agent.tasks.log import StepLog
+from cloudless.agent.tasks.ports import ResolvePorts, resolve_ports
 from cloudless.agent.tasks.probes import Prober, Surroundings
 from cloudless.agent.tasks.reports import ReportBook
 from cloudless.agent.tasks.start import Starter
@@ -95,6 +96,7 @@ class TaskRunner:
         logins: RegistryLogins | None = None,
         find_gpus: Callable[[], tuple[Gpu, ...]] = tuple,
         hooks: TaskHooks | None = None,
+        resolve: ResolvePorts = resolve_ports,
     ) -> None:
         self._hooks = hooks or TaskHooks()
         self._clock = clock
@@ -134,6 +136,7 @@ class TaskRunner:
             volumes,
             self._use,
             logins,
+            resolve,
         )
         self._background: set[asyncio.Task[None]] = set()
         self.probes = Prober(clock, limits.probe_starts_max, self.surroundings_of, self._tell, self._spawn)

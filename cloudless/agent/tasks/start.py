@@ -17,7 +17,7 @@ from cloudless.agent.tasks.files import TaskFiles
 from cloudless.agent.tasks.gpu_use import GpuUse
 from cloudless.agent.tasks.hooks import TaskHooks
 from cloudless.agent.tasks.log import note_outcome, start_span
-from cloudless.agent.tasks.ports import resolve_ports
+from cloudless.agent.tasks.ports import ResolvePorts, resolve_ports
 from cloudless.agent.tasks.start_limiter import StartLimiter
 from cloudless.agent.tasks.start_request import build_request
 from cloudless.agent.tasks.volume_use import LENT, VolumeUse
@@ -47,7 +47,9 @@ class Starter:
         volumes: VolumeStore | None = None,
         use: VolumeUse | None = None,
         logins: RegistryLogins | None = None,
+        resolve: ResolvePorts = resolve_ports,
     ) -> None:
+        self._resolve = resolve
         self._settings = settings
         self._limits = limits
         self._executors = executors
@@ -126,7 +128,7 @@ class Starter:
         held = (self._ports.get(other.id, other.ports) for other in self._tasks.values() if other.id != task.id)
         others = {number for ports in held for number in ports.values()}
         others |= self._hook.list_reserved_ports()
-        return resolve_ports(task.desired.spec.ports, task.ports, others, self._limits)
+        return self._resolve(task.desired.spec.ports, task.ports, others, self._limits)
 
 
 def fault_of(error: Exception) -> StartFault:

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from random import Random
@@ -18,19 +18,22 @@ from cloudless.agent.coordinators.assignments import Cursor, Gate, TaskFollower
 from cloudless.agent.coordinators.links import Links
 from cloudless.agent.coordinators.session_parts import SessionParts
 from cloudless.agent.coordinators.stream import StreamBroken
+from cloudless.agent.network.part import NetworkParts
+from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.agent.state.journal import Head, Journal, _from_entry, _to_entry
 from cloudless.agent.state.volumes import Note
 from cloudless.agent.tasks.files import TaskFiles
 from cloudless.agent.tasks.reports import ReportBook
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.model import Resources
+from cloudless.core.model import Port, Resources
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.core.tasks.network_drives import MOUNT
-from cloudless.core.tasks.node_features import KEEP_VOLUMES, MOUNTS, MOVE_VOLUMES, SECRETS
+from cloudless.core.tasks.node_features import KEEP_VOLUMES, MOUNTS, MOVE_VOLUMES, SECRETS, SERVICE_MAP
 from cloudless.ports import StartRequest
 from cloudless.rpc.v1 import agent_pb2
 from cloudless.settings import AgentSettings
 from cloudless.testing.fake_executor import FakeExecutor, FakeMachine
+from cloudless.testing.fake_network_part import FakeNetworkPart
 from cloudless.testing.sim.clock import SimClock
 from cloudless.testing.sim.connections.streams import Connection, Ended
 from cloudless.testing.sim.happenings import Began, Finished, Followed, RefusedAssignments, ReportAcknowledged
@@ -39,7 +42,14 @@ from cloudless.testing.sim.surroundings import Surroundings
 from cloudless.testing.sim.users import NETWORK_DRIVE
 from cloudless.testing.sim.volumes import SimVolumes
 
-ABILITIES = {KEEP_VOLUMES: "", MOVE_VOLUMES: "", MOUNTS: "", SECRETS: "", f"{MOUNT}{NETWORK_DRIVE}": ""}
+ABILITIES = {
+    KEEP_VOLUMES: "",
+    MOVE_VOLUMES: "",
+    MOUNTS: "",
+    SECRETS: "",
+    SERVICE_MAP: "",
+    f"{MOUNT}{NETWORK_DRIVE}": "",
+}
 DISK_MAX_S = 0.004
 START_MAX_S = 0.05
 
@@ -186,6 +196,7 @@ class AgentLife:
         self.runner: TaskRunner | None = None
         self.volumes: SimVolumes | None = None
         self.links: Links | None = None
+        self.kernel = FakeNetworkPart(takes_s=0.01)
         self.certificates = world.find_agent_certificates(self.process, host.clock)
         self.error: BaseException | None = None
 
@@ -219,6 +230,8 @@ class AgentLife:
         store = world.build_secret_store(host, random, reports.changed.set)
         if world.moving:
             self.volumes = SimVolumes(host.disk.volumes, random, reports.changed.set)
+        network = ServiceNetwork(host.node_id, host.clock, reports.changed.set)
+        await network.load(NetworkParts(kernel=self.kernel))
         self.runner = runner = TaskRunner(
             settings,
             limits,
@@ -228,6 +241,8 @@ class AgentLife:
             host.clock,
             files=TaskFiles(store, None) if store is not None else None,
             volumes=self.volumes,
+            hooks=network,
+            resolve=_resolve_ports,
         )
         head, tasks = await journal.load()
         if store is not None:
@@ -252,16 +267,26 @@ class AgentLife:
             on_refused=lambda kind: world.tell(RefusedAssignments(host.node_id, kind)),
             on_resent=lambda count: None,
             secrets=store,
+            network=network,
         )
         self.links = links = Links(world.build_seeds(), parts)
         async with asyncio.TaskGroup() as group:
             group.create_task(runner.run())
+            group.create_task(network.run())
             group.create_task(links.run())
             if self.certificates is not None:
                 group.create_task(self.certificates.run(links.addresses))
 
     def _dial(self, address: str) -> _SessionStream:
         return _SessionStream(self._world.connect(self.process, address, "sessions"))
+
+
+def _resolve_ports(
+    ports: Sequence[Port], kept: Mapping[str, int], taken: Collection[int], limits: AgentLimits
+) -> dict[str, int]:
+    """Return the lowest numbers that no other task has: a simulated host has no sockets to try them with."""
+    free = (number for number in range(limits.port_lowest, limits.port_highest) if number not in taken)
+    return {port.name: next(free) for port in ports}
 
 
 class _SessionStream:

@@ -6,6 +6,7 @@ from cloudless.core.membership.records import joins_of, replacements_of
 from cloudless.core.model import AuthorityPurpose, RolloutPhase, TaskState
 from cloudless.core.orchestration import find_rollout
 from cloudless.testing.sim.checkers.moves import find_uneven
+from cloudless.testing.sim.checkers.network import find_stale_map
 from cloudless.testing.sim.checkers.placement import find_room
 from cloudless.testing.sim.connections.handshake import judge_certificate
 from cloudless.testing.sim.hosts import VOTERS_MAX
@@ -14,7 +15,7 @@ from cloudless.testing.sim.world import World, instances
 
 def find_trouble(world: World) -> str:
     """Return what is not yet as it should be, "" if all is."""
-    checks = (_members, _certificates, _leaders, _copies, _workloads, _tasks, find_uneven)
+    checks = (_members, _certificates, _leaders, _copies, _workloads, _tasks, find_uneven, find_stale_map)
     return next((trouble for check in checks if (trouble := check(world))), "")
 
 

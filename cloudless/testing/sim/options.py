@@ -132,6 +132,11 @@ class Options:
         """Whether people move persistent volumes to other nodes: where there are any, in every second run."""
         return self.volumes and self.seed % 2 == 0
 
+    @property
+    def networked(self) -> bool:
+        """Whether there are ports and a service map: in every fourth run, and where volumes move."""
+        return self.moving if self.volumes else self.seed % 4 == 3
+
 
 ROLLOUTS_SHARE = 0.1
 PLACING_SHARE = 0.15

@@ -84,6 +84,7 @@ class Users:
         keeping: bool = False,
         secrets: tuple[str, ...] = (),
         moving: bool = False,
+        networked: bool = False,
     ) -> None:
         self._loop = loop
         self._random = random
@@ -99,6 +100,7 @@ class Users:
         self._keeping = keeping
         self._secrets = secrets
         self._moving = moving
+        self._networked = networked
         self._count = 0
         self.known_revision = 0
         self._under_way: set[asyncio.Task[None]] = set()
@@ -305,6 +307,8 @@ class Users:
             rollout |= {"maxSurge": 0, "maxUnavailable": 1}
         if named := [name for bit, name in enumerate(self._secrets) if number >> bit & 1]:
             placed["secrets"] = [{"name": name, "env": name.upper()} for name in named]
+        if self._networked and number % 6:
+            placed["ports"] = [{"name": "http" if number % 4 else "web"}]
         labels = {"loud": "yes"} if self._placing and number % 7 == 0 else {}
         return {
             "apiVersion": "cloudless.io/v1",

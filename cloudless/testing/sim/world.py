@@ -79,7 +79,7 @@ class World:
             node_timeout_s=options.node_timeout_s,
             heartbeat_period_s=HEARTBEAT_PERIOD_S,
             lease_ttl_s=options.lease_ttl_s,
-            feature_level="0.3" if options.moving else "0.2" if options.volumes else "",
+            feature_level="0.3" if options.networked else "0.2" if options.volumes else "",
             moving=options.moving,
             find_agent=lambda node_id: self.agents.get(node_id),
             address_of=self.address_of,
@@ -122,6 +122,7 @@ class World:
             keeping=options.volumes,
             secrets=NAMES if self.secrecy else (),
             moving=options.moving,
+            networked=options.networked,
         )
         if options.placing is not None or options.rebalance_after_s:
             preemption = options.placing is not None and options.placing.preemption

@@ -255,6 +255,25 @@ groups:
           summary: "{{ $labels.instance }} cannot start tasks"
           description: "The disk of the agent {{ $labels.instance }} is full or read-only, or its journal cannot be written. What runs there goes on."
           runbook_url: docs/runbooks/CloudlessNodeRefusesStarts.md
+      - alert: CloudlessServiceMapStale
+        expr: cloudless_agent_service_map_lag_seconds > 30
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not apply the service map"
+          description: "A change has waited for {{ $value | humanizeDuration }} on {{ $labels.instance }}. Connections from there may go to tasks that have ended."
+          runbook_url: docs/runbooks/CloudlessServiceMapStale.md
+      # A node without root has neither kernel rules nor names: those count only where they have been working.
+      - alert: CloudlessNodeNetworkFault
+        expr: >-
+          cloudless_agent_network_fault{part=~"proxy|ports|disk"} == 1
+          or (cloudless_agent_network_fault == 1 and avg_over_time(cloudless_agent_network_fault[1d]) < 0.5)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The service network of {{ $labels.instance }} has a fault: {{ $labels.part }}"
+          description: "The part {{ $labels.part }} does not work on {{ $labels.instance }}. `cloudless node describe` says why."
+          runbook_url: docs/runbooks/CloudlessNodeNetworkFault.md
 
   # Workloads and their tasks.
   - name: cloudless-work

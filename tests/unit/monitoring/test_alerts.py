@@ -226,6 +226,11 @@ CASES = (
     Case("CloudlessAgentCutOff", {a("contact_lost_seconds"): "0 1 5 20 0 1x60"}, "4m", 0),
     Case("CloudlessNodeRefusesStarts", {a("starts_refused"): "0 1x60"}, "6m", 1),
     Case("CloudlessNodeRefusesStarts", {a("starts_refused"): "0 1x9 0x60"}, "6m", 0),
+    Case("CloudlessServiceMapStale", {a("service_map_lag_seconds"): "0+10x60"}, "4m", 1),
+    Case("CloudlessServiceMapStale", {a("service_map_lag_seconds"): "0 1 40 0x60"}, "4m", 0),
+    Case("CloudlessNodeNetworkFault", {a("network_fault", part="proxy"): "1x60"}, "6m", 1),
+    Case("CloudlessNodeNetworkFault", {a("network_fault", part="kernel"): "0x60 1x60"}, "17m", 1),
+    Case("CloudlessNodeNetworkFault", {a("network_fault", part="kernel"): "0 1x60"}, "6m", 0),
     Case("CloudlessTasksUnplaced", {c("tasks_unplaced", reason="capacity"): "3x100"}, "12m", 1),
     Case("CloudlessTasksUnplaced", {c("tasks_unplaced", reason="capacity"): "3x20 0x100"}, "12m", 0),
     Case(

@@ -12,6 +12,7 @@ from cloudless.testing.sim.checkers.members import (
     RemovedIsOut,
 )
 from cloudless.testing.sim.checkers.moves import MovesKept
+from cloudless.testing.sim.checkers.network import AddressesKept
 from cloudless.testing.sim.checkers.nodes import HealthyNodesStay
 from cloudless.testing.sim.checkers.placement import PlacementKept
 from cloudless.testing.sim.checkers.requests import AcknowledgedSurvive, AnsweredInTime, OneEffect, ReadsFresh
@@ -69,6 +70,7 @@ def checkers_for(options: Options) -> tuple[type[Checker], ...]:
     common = [checker for checker in ALL if not options.moving or checker not in (HealthyTasksStay, FloorKept)]
     return (
         *common,
+        *((AddressesKept,) if options.networked else ()),
         *(OF_MEMBERS if options.membership is not None else ()),
         *(OF_ROLLOUTS if options.rollouts is not None else ()),
         *(OF_TRUST if options.certificates is not None else ()),

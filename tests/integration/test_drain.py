@@ -1,0 +1,51 @@
+"""Stop signals on a live cluster: they wait for a node that follows another coordinator."""
+
+import signal
+
+import pytest
+
+from tests.integration.cloudless_cli import must, run_cli
+from tests.integration.cluster import LocalCluster, manifest_of
+
+pytestmark = pytest.mark.integration
+
+
+@pytest.fixture
+def cluster(tmp_path, binary):
+    made = LocalCluster(tmp_path, binary.path)
+    made.add_coordinators()
+    made.found_together()
+    for name, coordinator in zip(("near", "far"), made.coordinators, strict=False):
+        made.add_agent(name)
+        made.processes[name].settings |= {"COORDINATOR_ADDR": coordinator.address(), "NODE_LABELS": f"name={name}"}
+    for coordinator in made.coordinators:
+        coordinator.settings["NODE_TIMEOUT"] = "120"
+    made.start(*made.processes)
+    try:
+        made.wait_ready()
+        yield made
+    finally:
+        made.close()
+
+
+def count_drains(cluster, outcome):
+    return cluster.metric("near", f'cloudless_agent_task_drains_total{{outcome="{outcome}"}}')
+
+
+def test_a_stop_signal_waits_for_all_nodes_but_not_for_ever(cluster):
+    def find_running(after=0):
+        return next((one for one in cluster.tasks("web") if one.observed.pid and one.observed.attempt > after), None)
+
+    def restart():
+        task = cluster.until(find_running, "it runs")
+        must(run_cli(cluster, "task", "restart", task.desired.id))
+        return cluster.until(lambda: find_running(task.observed.attempt), "it runs again")
+
+    cluster.apply(
+        manifest_of("web", replicas=1, ports=[{"name": "http"}], placement={"nodeSelector": {"name": "near"}})
+    )
+    cluster.until(lambda: restart() and count_drains(cluster, "drained"), "all nodes have answered in time", 120)
+    timeouts = count_drains(cluster, "timeout")
+    cluster.signal("far", signal.SIGSTOP)
+    restart()
+    assert count_drains(cluster, "timeout") == timeouts + 1
