@@ -17,7 +17,7 @@ def cluster(tmp_path, binary):
     made.found_together()
     for name, coordinator in zip(("near", "far"), made.coordinators, strict=False):
         made.add_agent(name)
-        made.processes[name].settings |= {"COORDINATOR_ADDR": coordinator.address(), "NODE_LABELS": f"name={name}"}
+        made.processes[name].settings |= {"COORDINATOR_ADDR": coordinator.address(), "LABELS": f"name={name}"}
     for coordinator in made.coordinators:
         coordinator.settings["NODE_TIMEOUT"] = "120"
     made.start(*made.processes)
@@ -29,7 +29,8 @@ def cluster(tmp_path, binary):
 
 
 def count_drains(cluster, outcome):
-    return cluster.metric("near", f'cloudless_agent_task_drains_total{{outcome="{outcome}"}}')
+    lines = cluster.metrics_text("near").splitlines()
+    return next(float(line.split()[-1]) for line in lines if f'task_drains_total{{outcome="{outcome}"}}' in line)
 
 
 def test_a_stop_signal_waits_for_all_nodes_but_not_for_ever(cluster):

@@ -29,6 +29,7 @@ class MapFeed:
         self.wake = wake
         self.awaited_revision = 0
         self.held_up_s: float | None = None
+        self.has_map = held.revision > 0
         self._held = held
         self._opened_s = opened_s
         self._replica, self._source, self._secrets = sources
@@ -68,6 +69,7 @@ class MapFeed:
         update = next(self._sending) if self._sending is not None else None
         if update is not None and not update.more:
             self._sending = None
+            self.has_map = True
         return update
 
     def _lags(self) -> bool:

@@ -26,6 +26,8 @@ from cloudless.rpc.v1.agent_pb2 import CoordinatorMessage
 from cloudless.rpc.v1.service_map_pb2 import HeldMap, MapSpread, MapStatus
 
 HOLD_MAX_S = 3.0
+HOLD_FIRST_MAX_S = 30.0
+"""A node without any map does not close the ports of its tasks."""
 PAUSE_S = 0.02
 PAUSE_A_SESSION_S = 0.003
 """An update and its acknowledgement cost about what a heartbeat does: so they take a sixth of the processor at most."""
@@ -111,7 +113,7 @@ class MapPublisher:
             return False
         feed.held_up_s = feed.held_up_s or now_s
         self._held_up[feed.node_id] = feed
-        return now_s - feed.held_up_s < HOLD_MAX_S
+        return now_s - feed.held_up_s < (HOLD_MAX_S if feed.has_map else HOLD_FIRST_MAX_S)
 
     def _is_in_use(self) -> bool:
         return has_reached(feature_level_of(self._replica.machine), LEVEL)

@@ -2,7 +2,9 @@
 
 import pytest
 
+from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.agents.map import log
+from cloudless.coordinator.agents.sessions import Sessions, SessionSettings
 from cloudless.coordinator.controllers.service_addresses import AddressController
 from cloudless.core import keys
 from cloudless.core.model import (
@@ -197,3 +199,13 @@ async def test_an_address_reaches_the_nodes_and_a_full_range_is_told_once():
             await cluster.add_workload(build_workload("db", ports=PORTS))
             await CLOCK.sleep(400)
         assert [event[:2] for event in told] == [("ServiceRangeFull", "workload/default/db")]
+
+
+@virtually
+async def test_a_coordinator_that_has_no_map_sends_no_empty_one_and_assigns_all_the_same():
+    async with serving() as (cluster, sessions):
+        async with Node().following(sessions) as node:
+            pass
+        settings = SessionSettings(coordinator_id="c2")
+        async with node.following(Sessions(cluster.replica, cluster.committer, HeartbeatTable(CLOCK), CLOCK, settings)):
+            assert not node.updates
