@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 
 from cloudless.adapters.nftables.firewalls import find_firewall
 from cloudless.cli.client.methods import LIST_WORKLOADS
@@ -39,7 +39,7 @@ def read_networks(nodes: Iterable[Node], feature_level: str) -> tuple[NodeNetwor
 
 
 def list_workload_ports(
-    serving: Sequence[str], timeout_s: float, credentials: Credentials | None
+    serving: list[str], timeout_s: float, credentials: Credentials | None
 ) -> tuple[WorkloadPortFacts, ...]:
     """Return the ports of all workloads; none if no coordinator tells."""
     request = ListWorkloadsRequest(read=ReadOptions(consistency=CONSISTENCY_STALE))
