@@ -54,8 +54,8 @@ def _list_faults(node: NodeNetworkFacts, *, has_ports: bool) -> Iterator[tuple[s
     network = node.network
     if not network.plain:
         yield "kernel-rules", network.kernel_fault
+        yield "name-server", network.names_fault
     elif has_ports:
         yield "plain-mode-local" if node.on_loopback else "plain-mode", network.kernel_fault
-    yield "name-server", network.names_fault
     yield "proxy-fails", network.proxy_fault
     yield from (("port-unpublished", f"{port}: {fault}") for port, fault in sorted(network.port_faults.items()))

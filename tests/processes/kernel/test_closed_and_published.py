@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import os
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
+from cloudless.cli.install.host_network import take_rules_away
 from cloudless.core.model import NodeNetwork, TaskSpec
 from cloudless.errors import ExecutorAway
 from tests.processes.kernel.lan import PORTS, PROTOCOLS, WEB, Machine, eventually, talk, web
@@ -105,12 +107,13 @@ def test_a_node_is_no_router_until_its_owner_makes_it_one(lan):
     assert lan.outsider.is_ignored(WEB, 80)
 
 
-def test_nothing_is_left_behind(lan):
+@pytest.mark.parametrize("uninstalled", [False, True])
+def test_nothing_is_left_behind(lan, uninstalled):
     look = "nft list tables; iptables -S; ip route; cat /proc/sys/net/ipv4/conf/*/forwarding"
     before = lan.a.run(f"iptables -P FORWARD DROP; {look}")
     lan.apply(web(lan.b.start_task("two", 20002), published=8080))
     assert lan.outsider.ask(lan.a.address, 8080).startswith("two")
     lan.a.stop_agent()
-    lan.a.do(lan.a.rules.take_down)
+    lan.a.do(partial(take_rules_away, lan.a.data_dir) if uninstalled else lan.a.rules.take_down)
     assert lan.a.run(look) == before
     assert not list(lan.a.data_dir.iterdir())

@@ -5,13 +5,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.journal import Journal
+from cloudless.agent.tasks.hooks import TaskHooks
 from cloudless.agent.tasks.reports import ReportBook
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.model import Instance, TaskState
+from cloudless.core.model import Instance, Port, TaskState
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.ports import ExecRequest, StartRequest
 from cloudless.settings import AgentSettings
@@ -136,3 +138,19 @@ async def test_a_task_that_waits_for_its_executor_is_not_tried_and_told_of_again
     await runner.add_executor(HeldUp(FakeMachine()))
     await eventually(lambda: runner.tasks["t1"].attempt == 2)
     runner.leave()
+
+
+@virtually
+async def test_a_reserved_port_is_not_chosen() -> None:
+    limits = AgentLimits()
+
+    class Reserving(TaskHooks):
+        def list_reserved_ports(self) -> set[int]:
+            return set(range(limits.port_lowest, limits.port_highest + 1))
+
+    settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
+    executors, task = {"docker": HeldUp(FakeMachine())}, build_task("last")
+    runner = TaskRunner(settings, limits, executors, NoDisk(), ReportBook(), VirtualClock(), hooks=Reserving())
+    await runner.recover((), incarnation=1)
+    runner.assign(replace(task, spec=replace(task.spec, ports=(Port(name="http"),))))
+    await eventually(lambda: "no free port" in runner.tasks["last"].message)

@@ -240,6 +240,11 @@ def test_of_the_healthy_nothing_is_said(facts: Facts) -> None:
     assert codes(facts) == []
 
 
+def test_the_plain_mode_of_a_dev_cluster_is_no_warning() -> None:
+    found = diagnose(network(plain=True, on_loopback=True, kernel_fault="loopback", names_fault="no rules"))
+    assert [finding.severity for finding in found] == [Severity.NOTE]
+
+
 def test_a_spare_that_keeps_up_is_not_called_behind() -> None:
     spare = replace(coordinator(3), id="c4", address="c4:8080", known=(), linked=())
     standby = tuple(replace(member, health="standby") for member in LEARNER)

@@ -122,12 +122,13 @@ class KernelRules:
                     group.create_task(loop())
         finally:
             self._inquiries.close()
-            self._thread.submit(self._writer.table.close)
+            await self._call(self._writer.table.close)  # after a write under way: none may follow the next agent's
 
     def describe(self, told: NodeNetwork) -> NodeNetwork:
         """`told` has the proxy's ports already, which a firewall has to let in too."""
         agent_port = int(self._settings.listen_address.rpartition(":")[2])
-        served = [Opening("tcp", port, port) for port in (agent_port, told.http_port, told.https_port) if port]
+        ports = filter(None, (agent_port, told.http_port, told.https_port))
+        served = [Opening("tcp", port, port, public=port != agent_port) for port in ports]
         return replace(
             told,
             kernel_fault=self._told.kernel_fault,

@@ -49,7 +49,7 @@ def list_openings(services: ServiceMap, host: Host, own: Sequence[TaskPort], cho
     Containers need nothing: Docker opens their ports. firewalld lets published ports in by itself.
     """
     if host.firewall is not None and host.firewall.name == UFW:
-        yield from (Opening(port.protocol, port.number, port.number) for port in list_published(services))
+        yield from (Opening(port.protocol, port.number, port.number, public=True) for port in list_published(services))
     processes = [port for port in own if not port.container]
     yield from (Opening(one.port.protocol, one.port.number, one.port.number) for one in processes if one.fixed)
     trusted = (network for network in list_trusted(services, host) if isinstance(network, IPv4Network))

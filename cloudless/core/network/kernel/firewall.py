@@ -9,6 +9,7 @@ from ipaddress import IPv4Network
 UFW = "ufw"
 FIREWALLD = "firewalld"
 ANYWHERE = IPv4Network("0.0.0.0/0")
+_ALL_PORTS = range(65536)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -17,7 +18,7 @@ class FirewallRule:
 
     allows: bool = True
     protocol: str = ""
-    ports: range = range(65536)
+    ports: range = _ALL_PORTS
     source: IPv4Network = ANYWHERE
     destination: IPv4Network = ANYWHERE
     link: str = ""
@@ -37,12 +38,16 @@ class Firewall:
 
 @dataclass(frozen=True, slots=True)
 class Opening:
-    """Ports that `source` has to reach. None: whoever the host's owner wants, as long as that is anybody."""
+    """Ports that `source` has to reach. None: whoever the host's owner has chosen, as long as there is somebody.
+
+    `public`: they are meant for outsiders, so a rule that lets some hosts reach every port is no such choice.
+    """
 
     protocol: str
     lowest: int
     highest: int
     source: IPv4Network | None = None
+    public: bool = False
 
 
 def list_cures(firewall: Firewall | None, needed: Iterable[Opening]) -> tuple[str, ...]:
@@ -65,6 +70,8 @@ def _list_deciding(firewall: Firewall, opening: Opening) -> list[FirewallRule | 
 def _find_deciding(firewall: Firewall, opening: Opening, number: int) -> FirewallRule | None:
     """Which link and address a client comes by is not known: the owner is taken to have named the right ones."""
     for rule in firewall.rules_for(opening.protocol, number):
+        if opening.public and rule.ports == _ALL_PORTS and (rule.link or rule.source != ANYWHERE):
+            continue
         covers = (opening.source or ANYWHERE).subnet_of(rule.source)
         if (covers or opening.source is None) if rule.allows else (covers and not rule.link):
             return rule
