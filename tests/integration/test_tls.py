@@ -28,6 +28,7 @@ from cloudless.adapters.grpc.identity_calls import ask_identity_service
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.adapters.pki.joining import enrol
 from cloudless.adapters.pki.self_signing import sign_own
+from cloudless.adapters.pki.server_certificates import build_root, new_key_pem, sign_host
 from cloudless.adapters.pki.vault import Holdings, Vault
 from cloudless.cli.identity.contexts import ContextFile
 from cloudless.cli.install.layout import COORDINATOR, Layout
@@ -250,6 +251,8 @@ async def test_etcd_answers_nobody_but_its_coordinator(cluster: LocalCluster) ->
 # --- secrets ---
 
 PASSWORD, TOKEN, LOGIN = SECRETS = (plant("tiger"), plant("token"), plant("login"))
+SERVER_KEY = new_key_pem()
+KEY_LINE = SERVER_KEY.decode().splitlines()[2]
 """Two secrets that a task names, and a registry's password."""
 WRITTEN = plant("written")
 """A password that stands in a manifest: it is in the cluster's state, but no viewer sees it."""
@@ -277,6 +280,9 @@ def test_only_the_task_that_names_a_secret_gets_it(cluster: LocalCluster, tmp_pa
     must(run_cli(cluster, *login))
     (tmp_path / "given").write_text(f"password = {json.dumps(WRITTEN)}\n")
     must(run_cli(cluster, "config", "set", "beside", "-f", tmp_path / "given"))
+    chain = sign_host("app.test", SERVER_KEY, build_root(SERVER_KEY, 0), SERVER_KEY, int(time.time() * 1000))
+    (tmp_path / "given").write_text(chain.pem + SERVER_KEY.decode())
+    must(run_cli(cluster, "certificate", "set", "app", tmp_path / "given"))
     (tmp_path / "given").unlink()
     applied = cluster.apply((ROOT / "examples" / "secrets.yaml").read_text(encoding="utf-8"))
     for number in range(2):
@@ -306,7 +312,7 @@ def test_only_the_task_that_names_a_secret_gets_it(cluster: LocalCluster, tmp_pa
         (
             "workload get secrets -o yaml", "workload list -o json", "workload history secrets -o json",
             "workload explain secrets -o json", "task list -o json", "secret list -o json", "events -o json",
-            "node list -o json", "cluster status -o json",
+            "node list -o json", "cluster status -o json", "certificate list -o json",
         )
     ):  # fmt: skip
         (answers / str(number)).write_text(must(run_cli(cluster, *words_said.split())))
@@ -318,7 +324,7 @@ def test_only_the_task_that_names_a_secret_gets_it(cluster: LocalCluster, tmp_pa
     (tmp_path / "parts").mkdir()
     extract(tmp_path / "backup", None, tmp_path / "parts")
     assert len(list((tmp_path / "parts").iterdir())) > 1
-    assert find_files(SECRETS, cluster.root, tmp_path) == []
+    assert find_files([*SECRETS, KEY_LINE], cluster.root, tmp_path) == []
     assert find_files([WRITTEN], cluster.root, pattern="*.log") == []
     assert find_files([WRITTEN], tmp_path, pattern="bundle") == []
 
@@ -332,8 +338,9 @@ def test_only_the_task_that_names_a_secret_gets_it(cluster: LocalCluster, tmp_pa
     viewer = enter_as_viewer(cluster, tmp_path, known)
     heard = dict(viewer.ask_all())
     refused = {what for what, answer in heard.items() if answer.startswith(b"refused")}
-    assert (refused, len(heard) > 60) == ({"Renew", "GetVolume"}, True)  # no request to sign, no volume
-    assert {what: found for what, answer in heard.items() if (found := find_in(answer, (*SECRETS, WRITTEN)))} == {}
+    assert (refused, len(heard) > 60) == ({"Renew", "GetVolume", "GetCertificateRoot"}, True)  # of what is not there
+    hidden = (*SECRETS, WRITTEN, KEY_LINE)
+    assert {what: found for what, answer in heard.items() if (found := find_in(answer, hidden))} == {}
 
 
 def test_a_new_value_rolls_out_and_what_is_used_stays(cluster: LocalCluster, tmp_path: Path) -> None:
@@ -463,7 +470,7 @@ def test_a_coordinator_leaves_over_tls_too(cluster: LocalCluster) -> None:
 def test_a_cluster_made_from_a_backup_opens_its_secrets_and_logins_and_has_its_files(
     cluster: LocalCluster, tmp_path: Path
 ) -> None:
-    kinds = ("secret", "registry", "config")
+    kinds = ("secret", "registry", "config", "certificate")
     before = {kind: told(cluster, kind, "list") for kind in kinds}
     assert all(before.values())
     must(run_cli(cluster, "cluster", "snapshot", "save", tmp_path / "backup", "--unencrypted", "--quick"))

@@ -14,11 +14,14 @@ from dataclasses import replace
 from email.utils import parsedate_to_datetime
 from typing import Any
 
-import josepy
 import requests
 from acme import challenges, errors, messages
 from acme.client import ClientNetwork
 from cryptography import x509
+from josepy.errors import Error as JoseError
+from josepy.json_util import encode_b64jose
+from josepy.jwa import ES256
+from josepy.jwk import JWK
 from requests.adapters import HTTPAdapter
 
 from cloudless import __version__
@@ -41,9 +44,9 @@ class AcmeClient:
 
     def __init__(self, account: Account) -> None:
         self._account = account
-        self._key = josepy.JWK.load(account.key_pem)
+        self._key = JWK.load(account.key_pem)
         agent = f"cloudless/{__version__}"
-        self._net = ClientNetwork(self._key, alg=josepy.ES256, user_agent=agent, timeout=REQUEST_TIMEOUT_S)
+        self._net = ClientNetwork(self._key, alg=ES256, user_agent=agent, timeout=REQUEST_TIMEOUT_S)
         self._net.session.hooks["response"].append(self._on_response)
         self._urls: dict[str, Any] = {}
         self._status = 0
@@ -92,7 +95,7 @@ class AcmeClient:
         except (requests.exceptions.SSLError, ssl.SSLError) as error:
             cure = "for a private authority give its root: `cloudless network set --acme-roots FILE`"
             raise AcmeFailed(f"TLS with {directory} fails: {_first_cause(error)}; {cure}") from error
-        except (errors.Error, josepy.Error, ValueError, LookupError, TypeError, AttributeError) as error:
+        except (errors.Error, JoseError, ValueError, LookupError, TypeError, AttributeError) as error:
             words = f"{directory} does not answer as an ACME authority does (HTTP {self._status})"
             gone = self._status in (404, 410)
             raise AcmeFailed(words, refused=gone, retry_after_ms=self._retry_after_ms(None)) from error
@@ -116,7 +119,7 @@ class AcmeClient:
             order,
             challenge_url=challenge["url"] if challenge["status"] == "pending" else "",
             token=challenge["token"],
-            answer=f"{challenge['token']}.{josepy.encode_b64jose(self._key.thumbprint())}",
+            answer=f"{challenge['token']}.{encode_b64jose(self._key.thumbprint())}",
         )
 
     def _find_challenge(self, order: dict[str, Any]) -> dict[str, Any] | None:
