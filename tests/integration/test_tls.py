@@ -338,7 +338,8 @@ def test_only_the_task_that_names_a_secret_gets_it(cluster: LocalCluster, tmp_pa
     viewer = enter_as_viewer(cluster, tmp_path, known)
     heard = dict(viewer.ask_all())
     refused = {what for what, answer in heard.items() if answer.startswith(b"refused")}
-    assert (refused, len(heard) > 60) == ({"Renew", "GetVolume", "GetCertificateRoot"}, True)  # of what is not there
+    lacking = {"Renew", "GetVolume", "GetCertificateRoot", "ExplainRoute"}  # no request to sign, no volume, no route
+    assert (refused, len(heard) > 60) == (lacking, True)
     hidden = (*SECRETS, WRITTEN, KEY_LINE)
     assert {what: found for what, answer in heard.items() if (found := find_in(answer, hidden))} == {}
 
