@@ -1,3 +1,5 @@
+"""A network of its own for each test, where the machine allows that."""
+
 from __future__ import annotations
 
 import shutil
