@@ -16,7 +16,7 @@ import yaml
 PASSING = re.compile(
     r"id|uid|.*Uid|.*Id|.*AtMs|.*SinceMs|.*UntilMs|.*AfterMs|revision|.*Revision|host|port|ports|order|pid|usage|term|sequence|"
     r"message|problems|reason|atMs|inUse|coordinators|sinceMs|.*Urls|clusterKeys|enrolledBy|lastHeardS|tasksLive|reserved|free|.*[sS]taleness.*|.*AgeS|.*InS|.*Pem|.*pin|.*Hash.*|.*Address.*|traceparent|address.*|digest|.*Bytes|.*Mb|zone|incarnation|"
-    r"version|.*Version|featureLevel|capabilities|cloudless\.io/arch"
+    r"version|.*Version|featureLevel|capabilities|entries|cloudless\.io/arch"
 )
 """Fields that differ between clusters, machines, tasks and moments, and words for people: only their type must stay."""
 NEW_DEFAULTS = {"spreadTopology": ("NONE", "NODE")}
