@@ -41,6 +41,7 @@ SECTIONS = {
     "memory": "each process idle, and after a minute of writes",
     "agents": "1,000 simulated agents given tasks, 5,000 held through a leader's death",
     "scheduler": "placements a second on 1,000 to 10,000 nodes",
+    "services": "200 services with 1,000 endpoints beside plain nftables and plain Caddy",
 }
 PROFILED_S = 8.0
 PAGE = ROOT / "docs/reference/performance.md"

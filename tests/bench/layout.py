@@ -149,6 +149,22 @@ LAYOUTS = (
             ("empty Python program", "python"),
         )),
     )),
+    Layout(("services",), "Service addresses and HTTPS",
+        "200 services with a route each and 1,000 tasks on three nodes. *Plain* is one nftables rule, or Caddy with "
+        "one site.", (
+        Table(("from `apply` until", "in every kernel, s", "slowest", "in every proxy, s", "slowest"), (
+            ("an endpoint is gone", "gone_kernel", "gone_kernel_max", "gone_proxy", "gone_proxy_max"),
+            ("a new task answers", "new_kernel", "new_kernel_max", "new_proxy", "new_proxy_max"),
+        )),
+        Table(("16 in flight", "per second", "plain", "÷ plain"), (
+            ("new connections to a service address", "connections", "connections_plain", "connections_to_plain"),
+            ("GET over HTTPS", "gets", "gets_plain", "gets_to_plain"),
+            ("POST over HTTPS", "posts", "posts_plain", "posts_to_plain"),
+        )),
+        Table(("after that load", "agent", "name server", "proxy", "plain Caddy"), (
+            ("memory, MB", "agent_rss", "names_rss", "proxy_rss", "plain_rss"),
+        )),
+    )),
     Layout(("telling",), "Cost of metrics and HTTP API", "Applies, 64 in flight.", (
         Table(("cluster", "per second", "CPU ms each", "rate ÷ without", "CPU ÷ without"), (
             ("without metrics", "untold_rate", "untold_cpu"),

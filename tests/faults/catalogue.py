@@ -127,6 +127,19 @@ _ROWS: tuple[tuple[str, tuple[tuple[int, str, str], ...]], ...] = (
             ),
         ),
     ),
+    (
+        "Services",
+        (
+            (63, "a host outside tries tasks' ports", "only routes and published ports answer, on every node"),
+            (
+                64,
+                "rolling update, drain, dead leader, agent restart and new route under load",
+                "no request and no WebSocket is lost",
+            ),
+            (65, "node dies under load", "only requests that it was answering are lost"),
+            (66, "all coordinators dead, and a node reboots", "names, service addresses and HTTPS go on"),
+        ),
+    ),
 )
 _WAITING: dict[int, str] = {}
 """What a fault without a test waits for, by its number."""

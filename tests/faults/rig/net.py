@@ -8,10 +8,16 @@ from b to a, established connections fall silent without a FIN, and a host that 
 
 from __future__ import annotations
 
+import ctypes
 import itertools
+import os
+import signal
 import subprocess
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from typing import Any
 
 from tests.architecture.tree import ROOT
 from tests.faults.rig.sandbox import NETNS_DIR
@@ -31,7 +37,7 @@ class Net:
         self._hosts = {CLIENT: _SUBNET + "1"}
         self._ruled: set[str] = set()
         self._wire: subprocess.Popen[str] | None = None
-        self._run("ip", "link", "add", _BRIDGE, "type", "bridge")
+        self._run("ip", "link", "add", _BRIDGE, "address", "02:00:00:00:01:00", "type", "bridge")
         self._run("ip", "addr", "add", f"{_SUBNET}1/24", "dev", _BRIDGE)
         self._run("ip", "link", "set", _BRIDGE, "up")
         self._nft(CLIENT, _TABLE)
@@ -42,7 +48,7 @@ class Net:
         if name not in self._hosts:
             number = len(self._hosts)
             self._hosts[name] = f"{_SUBNET}{10 + number}"
-            self._add_host(name, f"veth{number}")
+            self._add_host(name)
         return self._hosts[name]
 
     def ports_of(self, name: str, *uses: str) -> dict[str, int]:
@@ -51,7 +57,34 @@ class Net:
     def command_at(self, name: str, argv: list[str]) -> list[str]:
         return [*self._enter(name), *argv]
 
+    def call_at(self, name: str, call: Callable[[], Any]) -> Any:
+        """Return what `call` does, with the sockets that it opens on that host."""
+
+        def enter_and_call() -> Any:
+            with open(f"{NETNS_DIR}/{name}") as namespace:
+                assert ctypes.CDLL(None).setns(namespace.fileno(), 0) == 0
+            return call()
+
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(enter_and_call).result()
+
+    def pids_at(self, name: str) -> list[int]:
+        return [int(pid) for pid in subprocess.check_output(["ip", "netns", "pids", name]).split()]
+
     # --- faults ---
+
+    def power_off(self, name: str) -> None:
+        """Let a host fall silent, then end every process on it."""
+        self._run("ip", "link", "del", self._link_of(name))
+        while pids := self.pids_at(name):
+            for pid in pids:
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+
+    def power_on(self, name: str) -> None:
+        """Bring it back with its address, and without any rule, route or connection of before."""
+        self._run("ip", "netns", "del", name)
+        self._add_host(name)
 
     def cut(self, source: str, target: str, *uses: str, percent: int = 100) -> None:
         """Drop what goes from one host to another, or only what belongs to connections to the named services.
@@ -107,13 +140,17 @@ class Net:
 
     # --- making it so ---
 
-    def _add_host(self, name: str, link: str) -> None:
+    def _link_of(self, name: str) -> str:
+        return f"veth{list(self._hosts).index(name)}"
+
+    def _add_host(self, name: str) -> None:
+        link, card = self._link_of(name), f"02:00:00:00:00:{list(self._hosts).index(name):02x}"
         self._run("ip", "netns", "add", name)
         self._run("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0", "netns", name)
         self._run("ip", "link", "set", link, "master", _BRIDGE, "up")
         inside = ["ip", "-n", name]
         self._run(*inside, "addr", "add", f"{self._hosts[name]}/24", "dev", "eth0")
-        self._run(*inside, "link", "set", "eth0", "up")
+        self._run(*inside, "link", "set", "eth0", "address", card, "up")
         self._run(*inside, "link", "set", "lo", "up")
         self._nft(name, _TABLE)
 

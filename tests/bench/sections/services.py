@@ -1,0 +1,213 @@
+"""The service network with 200 services and 1,000 endpoints, beside one plain nftables rule and a plain Caddy.
+
+Three coordinators and three agents have a network namespace each, and every endpoint is a real process. A change is
+timed from before its `apply` until the last node's kernel, or proxy, has been seen to go by it: so a new endpoint
+includes placing and starting its task. Rates are wrk's, in turns against the same task on another node. Needs root.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import pickle
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from functools import partial
+from pathlib import Path
+
+import psutil
+
+from cloudless.adapters.caddy.find import find_caddy
+from etcd.find import Search, find
+from tests.architecture.tree import ROOT
+from tests.bench.bench import Bench
+from tests.bench.figures import Figure, at_most, ratio
+from tests.faults.rig import sandbox
+from tests.faults.rig.net import Net
+from tests.faults.rig.tasks import wait_running
+from tests.faults.site.hosting import NODES, Site, give_caddy, hosting, post_plain
+from tests.integration.cloudless_cli import must, run_cli
+from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.trusted import Trusted
+
+SERVICES, REPLICAS = 200, 5
+PLAIN = "plain"
+PLAIN_ADDRESS = "10.77.0.250"
+CHANGING_PORT = 8801
+LOOK_S = 0.02
+
+
+async def measure(bench: Bench) -> list[Figure]:
+    if lack := sandbox.lack() or ("" if shutil.which("wrk") else "wrk is not installed"):
+        raise RuntimeError(lack)
+    order = pickle.dumps((bench, Path(find(Search()).path), find_caddy()))
+    command = sandbox.wrap([sys.executable, "-m", __name__])
+    return pickle.loads(await asyncio.to_thread(subprocess.check_output, command, input=order, cwd=ROOT))
+
+
+def _measure_inside(root: Path, bench: Bench, etcd: Path, caddy: Path) -> list[Figure]:
+    net = Net()
+    with closing(LocalCluster(root, etcd, net, Trusted(root))) as cluster:
+        cluster.add_coordinators()
+        cluster.found_together()
+        for number, node in enumerate(NODES):
+            cluster.add_agent(node, zone=f"zone-{number}", cpu_cores=64)
+            cluster.processes[node].settings |= {"MEMORY_MB": "16384", "CGROUP_PARENT": "none"}
+        for process in cluster.processes.values():
+            process.settings["LOG_LEVEL"] = "INFO"
+        give_caddy(cluster, caddy)
+        cluster.start(*cluster.processes)
+        cluster.wait_ready()
+        with hosting(cluster, net, caddy) as site:
+            _populate(bench, cluster)
+            return [*_compare(bench, site, caddy), *_time_changes(bench, site)]
+
+
+def _populate(bench: Bench, cluster: LocalCluster) -> None:
+    for number in range(bench.size(SERVICES)):
+        name = f"service-{number}"
+        routes = [{"host": f"{name}.test", "tls": "internal"}]
+        cluster.apply(manifest_of(name, replicas=REPLICAS, ports=[{"name": "http", "port": 80}], ingress=routes))
+        if number % 10 == 9:
+            wait_running(cluster, name, REPLICAS, 120.0)
+            bench.say(f"{number + 1} services run")
+
+
+def _time_changes(bench: Bench, site: Site) -> list[Figure]:
+    # It goes on answering after its stop signal: only the rules can keep a connection from it.
+    spec = {"env": {"LINGER_S": "3"}, "readinessProbe": None, "ingress": [{"host": "changing.test"}]}
+    scale = partial(site.run, "changing", port={"publish": CHANGING_PORT}, **spec)
+    scale(1)
+    site.wait_answers("changing.test", "/", "changing")
+    asks = {
+        "kernel": [partial(post_plain, site.net.host_of(node), CHANGING_PORT, "/") for node in NODES],
+        "proxy": [partial(site.post, node, "changing.test", "/") for node in NODES],
+    }
+    taken: dict[tuple[str, str], list[float]] = {}
+    with ThreadPoolExecutor(2 * len(NODES)) as threads:
+        for replicas in (0, 1) * 2 * bench.rounds:
+            began_s = time.monotonic()
+            scale(replicas)
+            seen = {part: [threads.submit(_look, ask, bool(replicas)) for ask in asks[part]] for part in asks}
+            for part, looks in seen.items():
+                last_s = max(look.result() for look in looks)
+                taken.setdefault(("new" if replicas else "gone", part), []).append(last_s - began_s)
+            wait_running(site.cluster, "changing", replicas)
+    return [
+        Figure(f"{how}_{part}{suffix}", f"endpoint {how}, every {part}{words}", "s", values, at_most(1.0))
+        for (how, part), seconds in taken.items()
+        for suffix, words, values in (("", "", tuple(seconds)), ("_max", ", slowest", (max(seconds),)))
+    ]
+
+
+def _look(ask: Callable[[], object], wanted: bool) -> float:
+    """Return when the first answer came, or if none is `wanted`, when the first request began that got none."""
+    deadline_s = time.monotonic() + 30.0
+    while (asked_s := time.monotonic()) < deadline_s:
+        try:
+            ask()
+        except OSError:
+            if not wanted:
+                return asked_s
+        else:
+            if wanted:
+                return time.monotonic()
+        time.sleep(LOOK_S)
+    raise RuntimeError("a change never arrived")
+
+
+def _compare(bench: Bench, site: Site, caddy: Path) -> list[Figure]:
+    net, node = site.net, NODES[0]
+    address, endpoint = _run_backend(site, caddy)
+    plain = _start_plain(site, caddy, endpoint)
+    script = site.cluster.root / "post.lua"
+    script.write_text('wrk.method = "POST"\nwrk.body = "x"\n')
+    anew, posts = ["-H", "Connection: close"], ["-s", str(script)]
+    steps = {
+        "connections": (
+            net.command_at(node, ["wrk", *anew, f"http://{address}/"]),
+            net.command_at(PLAIN, ["wrk", *anew, f"http://{PLAIN_ADDRESS}/"]),
+        ),
+        "gets": (["wrk", "https://fast.test/"], ["wrk", "https://plain.test/"]),
+        "posts": (["wrk", *posts, "https://fast.test/"], ["wrk", *posts, "https://plain.test/"]),
+    }
+    figures = []
+    for name, commands in steps.items():
+        ours, theirs = zip(*([_rate(bench, one) for one in commands] for _ in range(bench.rounds)), strict=True)
+        figures += [
+            Figure(name, name, "1/s", ours),
+            Figure(f"{name}_plain", f"{name}, plain", "1/s", theirs),
+            ratio(f"{name}_to_plain", f"{name} ÷ plain", ours, theirs),
+        ]
+    processes = {"agent": site.cluster.processes[node].pid, **_find_parts(site, node), "plain": plain.pid}
+    figures += [
+        Figure(f"{name}_rss", f"memory, {name}", "MB", (psutil.Process(pid).memory_info().rss / 2**20,))
+        for name, pid in processes.items()
+    ]
+    plain.kill()
+    return figures
+
+
+def _run_backend(site: Site, caddy: Path) -> tuple[str, str]:
+    """Run a task that answers at once; return its service's address, and its own."""
+    command = [str(caddy), "respond", "--listen", ":$(CLOUDLESS_PORT_HTTP)", json.dumps({"workload": "fast"})]
+    where = {"placement": {"zones": ["zone-1"]}, "securityContext": {"runAsNonRoot": False}}
+    site.run("fast", 1, command=command, readinessProbe=None, ingress=[{"host": "fast.test"}], **where)
+    site.wait_answers("fast.test", "/", "fast")
+    (task,) = site.cluster.tasks("fast")
+    found = must(run_cli(site.cluster, "task", "exec", task.desired.id, "--", "getent", "hosts", "fast"))
+    return found.split()[0], f"{task.observed.host}:{task.observed.ports['http']}"
+
+
+def _start_plain(site: Site, caddy: Path, endpoint: str) -> subprocess.Popen:
+    """Give a host one rule and a Caddy as its manual shows it, both leading to `endpoint`."""
+    net, root = site.net, site.cluster.root
+    must(run_cli(site.cluster, "network", "set", "--trusted-ranges", f"{net.host_of(PLAIN)}/32"))
+    rule = f"ip daddr {PLAIN_ADDRESS} tcp dport 80 dnat to {endpoint}"
+    table = f"table ip plain {{ chain out {{ type nat hook output priority -100; {rule}; }}; }}"
+    subprocess.run(net.command_at(PLAIN, ["nft", table]), check=True)
+    (root / "hosts").write_text(
+        f"127.0.0.1 localhost\n{net.host_of(NODES[0])} fast.test\n{net.host_of(PLAIN)} plain.test\n"
+    )
+    subprocess.run(["mount", "--bind", root / "hosts", "/etc/hosts"], check=True)  # for the sandbox alone
+    (root / "Caddyfile").write_text(
+        f"{{\nadmin off\nskip_install_trust\n}}\nplain.test {{\ntls internal\nreverse_proxy {endpoint}\n}}\n"
+    )
+    with (root / "plain.log").open("wb") as log:
+        command = net.command_at(PLAIN, ["env", "-i", f"HOME={root}", str(caddy), "run"])
+        process = subprocess.Popen(command, cwd=root, stdout=log, stderr=log)
+    site.cluster.until(lambda: "obtained successfully" in (root / "plain.log").read_text(), "plain Caddy serves")
+    site.cluster.until(lambda: net.call_at(PLAIN, partial(post_plain, PLAIN_ADDRESS, 80)), "the plain rule works")
+    return process
+
+
+def _rate(bench: Bench, command: list[str]) -> float:
+    said = subprocess.check_output([*command, "-t1", "-c16", f"-d{max(1, round(2 * bench.slice_s))}s"], text=True)
+    if "Non-2xx" in said or "Socket errors" in said:
+        raise RuntimeError(f"requests were lost: {' '.join(said.split())}")
+    return float(re.search(r"Requests/sec: +([\d.]+)", said)[1])
+
+
+def _find_parts(site: Site, node: str) -> dict[str, int]:
+    found = {}
+    for pid in site.net.pids_at(node):
+        with suppress(psutil.Error):
+            process = psutil.Process(pid)
+            if process.name() == "caddy":
+                found["proxy"] = pid
+            elif "cloudless-names" in process.cmdline():
+                found["names"] = pid
+    return found
+
+
+if __name__ == "__main__":
+    assert sandbox.is_inside()
+    with tempfile.TemporaryDirectory(prefix="cloudless-bench-", ignore_cleanup_errors=True) as folder:
+        sys.stdout.buffer.write(pickle.dumps(_measure_inside(Path(folder), *pickle.load(sys.stdin.buffer))))
