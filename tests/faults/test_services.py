@@ -22,7 +22,7 @@ REPLICAS = {"api": 2, "web": 3}
 
 @pytest.fixture
 def site(trial, caddy_binary):
-    cluster = trial.start(agents=len(NODES), tasks=0, prepare=partial(give_caddy, caddy=caddy_binary))
+    cluster = trial.start(agents=len(NODES), tasks=0, loaded=False, prepare=partial(give_caddy, caddy=caddy_binary))
     with hosting(cluster, trial.net, caddy_binary) as made:
         made.open()
         yield made

@@ -74,7 +74,7 @@ def strangers(cluster: LocalCluster) -> list[str]:
     for pid in psutil.pids():
         words, environment = " ".join(procfs.argv_of(pid)), _environment(pid)
         ours = root in words or any(root in value for value in environment.values())
-        if environment.get(TASK_ID_VARIABLE) in tasks:
+        if environment.get(TASK_ID_VARIABLE) in tasks or "watch-caddy" in words:  # that one ends with its proxy
             continue
         if ours and procfs.start_ticks(pid) and not {pid, _group_of(pid)} & known and pid != os.getpid():
             found.append(f"{pid}: {words[:200]}")

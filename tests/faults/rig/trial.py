@@ -80,10 +80,11 @@ class Trial:
         place: Place | None = None,
         trust: Plain | None = None,
         prepare: Callable[[LocalCluster], None] | None = None,
+        loaded: bool = True,
     ) -> LocalCluster:
         """Start a cluster with a steady workload and load on it; `prepare` may change settings before.
 
-        `trust`: another than mTLS as users run it.
+        `trust`: another than mTLS as users run it. Not `loaded`: the load begins with `load_up`.
         """
         self.cluster = self.build(coordinators, agents, place, trust)
         if prepare:
@@ -92,7 +93,8 @@ class Trial:
         self.cluster.wait_ready()
         self.note("cluster ready")
         self._run_steady(tasks)
-        self._put_load_on()
+        if loaded:
+            self._put_load_on()
         return self.cluster
 
     def build(
@@ -205,6 +207,8 @@ class Trial:
 
     def load_up(self, acks: int = ACKS_MIN) -> None:
         """Wait for so many further acknowledged writes, and a read at every coordinator."""
+        if not hasattr(self, "load"):
+            self._put_load_on()
         history = self.history.counts
         wanted, reads = len(self.load.acks) + acks, self.load.reads + len(self.cluster.coordinators)
         self.cluster.until(

@@ -13,6 +13,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from tests.acme_authority import AcmeAuthority
 from tests.faults.rig.net import CLIENT, Net
@@ -117,7 +118,10 @@ def hosting(cluster: LocalCluster, net: Net, caddy: Path) -> Iterator[Site]:
     dns = DnsServer()
     dns.start()
     try:
-        with AcmeAuthority(caddy, cluster.root / "acme", net.host_of(CLIENT), resolver=dns.address) as authority:
+        with (
+            TemporaryDirectory() as folder,
+            AcmeAuthority(caddy, Path(folder), net.host_of(CLIENT), resolver=dns.address) as authority,
+        ):
             options = ("--acme-directory", authority.directory, "--acme-roots", authority.root_file)
             must(run_cli(cluster, "network", "set", *options))
             yield Site(cluster, net, authority, dns)
