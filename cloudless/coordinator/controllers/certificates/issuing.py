@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 from cloudless.adapters.acme.session import AcmeSession
-from cloudless.adapters.acme.values import Account, AcmeFailed
+from cloudless.adapters.acme.values import Account, AcmeFailed, Order
 from cloudless.adapters.pki.certificate_files import read_certificate_files
 from cloudless.adapters.pki.server_certificates import build_signing_request, new_key_pem, sign_host
 from cloudless.coordinator.controllers.certificates.ledger import Event, Ledger
@@ -26,7 +26,7 @@ from cloudless.ports import Clock
 PROXIES_TIMEOUT_S = 30.0
 
 WaitApplied = Callable[[int, float], Awaitable[bool]]
-"""Returns whether all reachable proxies serve the state of a revision within so many seconds."""
+"""Returns whether all reachable nodes serve the state of a revision within so many seconds."""
 OpenSession = Callable[[Account], AcmeSession]
 
 
@@ -78,12 +78,19 @@ class Issuing:
         await self._ledger.store(
             host, lambda held: open_order(held, order.url, order.token, order.answer, self._now_ms())
         )
-        if order.challenge_url and not await self._wait_applied(self._view.revision, PROXIES_TIMEOUT_S):
-            raise AcmeFailed(
-                f"not every proxy took the challenge within {PROXIES_TIMEOUT_S:g} s: see `cloudless doctor`"
-            )
-        chain_pem = await session.finish_order(order, build_signing_request(host, key_pem))
+        chain_pem = await self._finish(session, order, build_signing_request(host, key_pem))
         return _read_chain(host, chain_pem, key_pem, self._now_ms())
+
+    async def _finish(self, session: AcmeSession, order: Order, request_pem: bytes) -> bytes:
+        """Go on without a node that is late with the challenge: the host's name need not lead to it."""
+        taken = not order.challenge_url or await self._wait_applied(self._view.revision, PROXIES_TIMEOUT_S)
+        try:
+            return await session.finish_order(order, request_pem)
+        except AcmeFailed as error:
+            if taken or not error.failure.refused:
+                raise
+            words = f"{error}; not every node took the challenge within {PROXIES_TIMEOUT_S:g} s: see `cloudless doctor`"
+            raise AcmeFailed(words, refused=True, retry_after_ms=error.failure.retry_after_ms) from error
 
     async def _sign_in(self, directory: str) -> AcmeSession:
         _, key_pem = await self._ledger.require_issuer(account_id(directory))

@@ -79,7 +79,10 @@ def list_certificate_statuses(view: View, now_ms: int) -> list[CertificateStatus
 def find_obstacle(view: View, wanted: TlsHost) -> Obstacle | None:
     """Return what keeps the leader from asking the host's issuer."""
     issuer_id = INTERNAL if wanted.issuer == INTERNAL else account_id(wanted.issuer)
-    for key in (keys.issued_certificate(wanted.host), keys.certificate_issuer(issuer_id)):
+    held = find_issued(view, wanted.host) or IssuedCertificate(host=wanted.host)
+    # Without the settings the issuer is a guess: a private authority's hosts would go to a public or the internal one.
+    settings = () if held.issuer == wanted.issuer == INTERNAL else (keys.NETWORK,)
+    for key in (keys.issued_certificate(wanted.host), keys.certificate_issuer(issuer_id), *settings):
         if key in view.quarantined:
             return Obstacle(f"the stored record {key} cannot be read", "see `cloudless cluster status`")
     if wanted.issuer == INTERNAL:
@@ -94,17 +97,20 @@ def find_obstacle(view: View, wanted: TlsHost) -> Obstacle | None:
             "this cluster runs without TLS, so it has no key to seal a public certificate's key with",
             "set CLOUDLESS_TLS_ENABLED=true for coordinators and agents, or `tls: internal` on the route",
         )
-    problem = _find_proxy_problem(view)
+    problem = _find_proxy_problem(view, renewing=held.chain is not None)
     return Obstacle(problem, "it is ordered once they are up", passing=True) if problem else None
 
 
-def _find_proxy_problem(view: View) -> str:
-    """One that has failed is not waited for: the host's name need not lead to it."""
+def _find_proxy_problem(view: View, *, renewing: bool) -> str:
+    """One that has failed is not waited for: the host's name need not lead to it.
+
+    Nor does a renewal wait for one that is starting, which it may be until the certificate has expired.
+    """
     settings, listening = network_of(view), False
     for node in view.nodes.values():
         told = node.info.network if node.info is not None else None
         if told is not None and node.reachable and is_proxy_node(node, settings):
-            if not (told.http_port or told.https_port or told.proxy_fault):
+            if not (renewing or told.http_port or told.https_port or told.proxy_fault):
                 return f"proxies have to answer the authority's challenge, and that of {node.id} is still starting"
             listening |= bool(told.http_port)
     return "" if listening else "proxies have to answer the authority's challenge, and none listens for HTTP"

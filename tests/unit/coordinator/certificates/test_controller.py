@@ -17,6 +17,7 @@ from cloudless.core.network.certificates.orders import DAY_MS, HOUR_MS, MINUTE_M
 from cloudless.core.network.certificates.records import find_issued
 from cloudless.core.network.certificates.sources import LETS_ENCRYPT_STAGING
 from cloudless.errors import Conflict
+from cloudless.ports import Put, Txn
 from cloudless.testing.faulty_store import Fault, always, script
 from cloudless.testing.virtual_time import virtually
 from tests.unit.coordinator.certificates.rig import rigged
@@ -199,13 +200,47 @@ async def test_nothing_is_ordered_before_proxies_listen_nor_validated_before_the
         await later(rig)
         assert "n2 is still starting" in rig.status().problem
         assert not authority.accounts
-        rig.proxies_follow = False
         await rig.proxy("n2", proxy_fault="port 80 is in use")
         await later(rig)
-        assert (rig.state(), authority.validations) == ("FAILING", 0)
-        rig.proxies_follow = True
-        await later(rig, MINUTE_MS)
         assert (rig.state(), len(authority.hosts)) == ("VALID", 1)
+
+
+@virtually
+async def test_a_node_that_applies_no_map_prevents_no_validation_and_is_suspected_if_one_fails(tmp_path):
+    async with rigged(tmp_path) as rig, rig.leading(authority := Authority(rig)):
+        rig.proxies_follow = False
+        authority.error = AcmeFailed("404", refused=True)
+        await rig.route("app.test")
+        await later(rig)
+        assert authority.validations == 1
+        assert rig.status().problem.startswith("404; not every node took the challenge")
+        authority.error = None
+        await later(rig, MINUTE_MS)
+        assert rig.state() == "VALID"
+
+
+@virtually
+async def test_a_proxy_that_never_starts_prevents_no_renewal(tmp_path):
+    async with rigged(tmp_path) as rig, rig.leading(authority := Authority(rig)):
+        await rig.route("app.test")
+        await later(rig)
+        await rig.proxy("n2")
+        await later(rig, 61 * DAY_MS)
+        assert (rig.state(), len(authority.signed)) == ("VALID", 2)
+
+
+@virtually
+async def test_settings_that_cannot_be_read_change_the_issuer_of_no_host(tmp_path):
+    async with rigged(tmp_path) as rig, rig.leading(authority := Authority(rig)):
+        await rig.route("app.test", PUBLIC, "app.localhost")
+        await later(rig)
+        first = await rig.served()
+        await rig.cluster.memory.txn(Txn(then=(Put(keys.NETWORK, b"damaged"),)), timeout_s=1)
+        await later(rig)
+        await later(rig, 61 * DAY_MS)
+        assert [host for host, one in (await rig.served()).items() if one != first[host]] == ["app.localhost"]
+        assert {one.directory for one in authority.accounts} == {"https://ca.test/directory"}
+        assert "cannot be read" in rig.status().problem
 
 
 @virtually
