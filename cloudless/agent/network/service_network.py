@@ -15,6 +15,8 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 
+from loguru import logger
+
 from cloudless.agent.network.applier import MapApplier
 from cloudless.agent.network.changes import Changes
 from cloudless.agent.network.drain import Drain
@@ -26,6 +28,7 @@ from cloudless.core.model import Instance, NodeNetwork, TaskDesired
 from cloudless.core.network.kernel.forwards import list_published
 from cloudless.core.network.map.own_tasks import derive_own_entry
 from cloudless.core.tasks.local_task import LocalTask
+from cloudless.errors import ExecutorAway, ExecutorError
 from cloudless.ports import Clock, StartRequest
 from cloudless.rpc.v1.service_map_pb2 import MapUpdate
 
@@ -113,12 +116,21 @@ class ServiceNetwork(TaskHooks):
     async def before_start(self, desired: TaskDesired, request: StartRequest) -> StartRequest:
         await self.applier.wait_for(("kernel", "names"), START_WAIT_S)
         for hook in self._parts.start_hooks:
-            request = await hook.before_start(desired, request)
+            try:
+                request = await hook.before_start(desired, request)
+            except (ExecutorError, OSError):
+                raise
+            except Exception as error:  # as in the applier: the same map would end every agent, at each of its starts
+                logger.opt(exception=error).error("task {task}: its network cannot be set up", task=desired.id)
+                raise ExecutorAway(f"its network fails with {type(error).__name__}: see the agent's log") from error
         return request
 
     async def after_start(self, desired: TaskDesired, instance: Instance) -> None:
         for hook in self._parts.start_hooks:
-            await hook.after_start(desired, instance)
+            try:
+                await hook.after_start(desired, instance)
+            except Exception as error:  # the attempt runs, and has to be known
+                logger.opt(exception=error).error("task {task}: its network is not fully set up", task=desired.id)
 
     def after_step(self, task: LocalTask) -> None:
         if self.held.assembly.take_own(task.id, derive_own_entry(task, self._host)):

@@ -14,6 +14,7 @@ from cloudless.core.model import TaskState
 from cloudless.core.network.map.derive import build_task_entry
 from cloudless.core.network.map.entries import MapEntry, service_key
 from cloudless.core.network.service_map import MappedService
+from cloudless.errors import ExecutorAway, Permanent
 from cloudless.rpc.map_entries import encode_entry
 from cloudless.rpc.v1 import service_map_pb2 as pb
 from cloudless.rpc.v1.agent_pb2 import CoordinatorMessage
@@ -144,3 +145,18 @@ async def test_a_part_that_raises_is_told_of_and_tried_again_while_the_others_go
         names.error = None
         await eventually(lambda: names.task_ids == ["t1"])
         assert (network.describe().names_fault, network.applier.find_lag_s()) == ("", 0)
+
+
+@pytest.mark.parametrize(("error", "told"), [(KeyError("bug"), ExecutorAway), (Permanent("never"), Permanent)])
+@virtually
+async def test_a_bug_of_a_start_hook_holds_the_task_back_and_does_not_end_the_agent(tmp_path, error, told):
+    class Failing:
+        async def before_start(self, *_):
+            raise error
+
+        after_start = before_start
+
+    network, _ = await start(tmp_path, start_hooks=[Failing()])
+    with pytest.raises(told):
+        await network.before_start(desired("t1"), None)
+    await network.after_start(desired("t1"), None)
