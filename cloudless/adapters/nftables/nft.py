@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from contextlib import suppress
+from contextlib import closing, suppress
 
 from cloudless.adapters.nftables.netlink import ask, connect, read_attributes, write_attribute
 from cloudless.adapters.nftables.programs import run_program
@@ -43,6 +43,10 @@ class KernelTable:
         """Return whether the kernel still has the table that was put last."""
         return self._held is not None and self._has_stamp(self._stamp)
 
+    def exists(self) -> bool:
+        """Return whether the kernel has a table of ours, whichever agent has put it."""
+        return self._has_stamp("")
+
     def read_generation(self) -> bytes:
         """Return what changes with every transaction, whoever makes it and in whichever table."""
         return read_attributes(self._ask(_GET_GENERATION)[0])[_GENERATION_ID]
@@ -64,6 +68,12 @@ class KernelTable:
         except OSError:
             self.close()
             raise
+
+
+def has_table() -> bool:
+    with suppress(OSError), closing(KernelTable()) as table:
+        return table.exists()
+    return False
 
 
 def check_table(table: Table) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 from loguru import logger
 
 from cloudless.adapters.nftables.footprint import has_footprint, remove_rules
-from cloudless.adapters.nftables.nft import check_table
+from cloudless.adapters.nftables.nft import check_table, has_table
 from cloudless.adapters.nftables.programs import find_program
 from cloudless.agent.config import read_boot_id
 from cloudless.core.model import NetworkRecord, NodeNetwork
@@ -72,6 +72,8 @@ def _find_host_fault() -> str:
     try:
         if not _claim_namespace():
             return "another agent makes the rules of this host; run one agent on a host"
+        if has_table():  # a trial may fail by chance, and plain mode would take the rules from running tasks
+            return ""
         check_table(build_table(ServiceMap(service_range=NetworkRecord().service_range), Host(node_id=""), (), ()))
     except OSError as error:
         return f"nftables cannot be used ({error}); the agent needs CAP_NET_ADMIN and a kernel with nftables NAT"
