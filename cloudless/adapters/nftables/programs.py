@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import shutil
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import IO
 
 RUN_S = 20.0
 _WORDS_MAX = 300
@@ -21,19 +25,46 @@ def run_program(name: str, *arguments: str, given: str = "") -> str:
     if path is None:
         raise OSError(f"{name} is not installed")
     try:
-        done = subprocess.run(
-            [path, *arguments],
-            input=given,
-            capture_output=True,
-            encoding="utf-8",
-            errors="replace",
-            timeout=RUN_S,
-            env={**os.environ, "LC_ALL": "C"},
-            check=False,
-        )
+        with _holding(given.encode()) as whole:
+            done = subprocess.run(
+                [path, *arguments],
+                stdin=whole,
+                capture_output=True,
+                encoding="utf-8",
+                errors="replace",
+                timeout=RUN_S,
+                env={**os.environ, "LC_ALL": "C"},
+                check=False,
+            )
     except subprocess.TimeoutExpired as error:
         raise OSError(f"{name} did not end within {RUN_S:g} s") from error
     if done.returncode:
         complaint = done.stderr.strip().partition("\n")[0].rpartition("Error: ")[2][:_WORDS_MAX]
         raise OSError(f"{name}: {complaint or f'exit code {done.returncode}'}")
     return done.stdout
+
+
+@contextmanager
+def _holding(content: bytes) -> Iterator[IO[bytes]]:
+    """Give an input that is complete before the tool starts: nft would commit the half that a killed agent wrote.
+
+    It is a pipe if one can be that large, since a confined tool may be forbidden the files of its caller.
+    """
+    ends = os.pipe()
+    with open(ends[0], "rb") as reading, open(ends[1], "wb") as writing:
+        if _make_room(writing, len(content)):
+            writing.write(content)
+            writing.close()
+            yield reading
+            return
+    with open(os.memfd_create("input"), "w+b") as file:
+        file.write(content)
+        file.seek(0)
+        yield file
+
+
+def _make_room(pipe: IO[bytes], size_bytes: int) -> bool:
+    try:
+        return fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, size_bytes) >= size_bytes
+    except OSError:
+        return False
