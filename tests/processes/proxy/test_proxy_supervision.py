@@ -1,5 +1,6 @@
 """When a node's Caddy runs, as whom and where."""
 
+import asyncio
 import os
 import shutil
 import signal
@@ -73,6 +74,16 @@ async def test_it_is_replaced_when_it_dies_or_hangs(node, web, number):
     await node.until_served()
     await until(lambda: node.pid)
     os.kill(pid := node.pid, number)
+    await until(lambda: node.pid not in (None, pid))
+    await node.until_served()
+
+
+async def test_a_loop_that_is_run_again_supervises_without_a_new_route(node, pid):
+    await until(lambda: node.told.https_port)
+    node.running[-1].cancel()
+    await asyncio.wait(node.running[-1:])
+    os.kill(pid, signal.SIGKILL)
+    node.running[-1] = asyncio.create_task(node.proxy.run())
     await until(lambda: node.pid not in (None, pid))
     await node.until_served()
 

@@ -73,7 +73,7 @@ class Proxy:
             await _wait(self._settled, _MOVE_WAIT_S)
 
     async def run(self) -> None:
-        pause_s: float | None = None
+        pause_s = None if self._plan is None else 0.0  # run again after a failure, it has its plan already
         while True:
             await _wait(self._planned, pause_s)
             self._planned.clear()
