@@ -8,6 +8,7 @@ from functools import partial
 
 import pytest
 
+from cloudless.adapters.nftables.footprint import has_footprint
 from cloudless.cli.install.host_network import take_rules_away
 from cloudless.core.model import NodeNetwork, TaskSpec
 from cloudless.errors import ExecutorAway
@@ -54,6 +55,16 @@ def test_a_task_whose_ports_cannot_be_closed_is_not_started(lan, tmp_path, monke
             lan.a.prepare_task("one", 20001)
         assert "nft" in lan.a.rules.describe(NodeNetwork()).kernel_fault
     eventually(lambda: not lan.a.rules.describe(NodeNetwork()).kernel_fault)
+
+
+def test_an_iptables_that_refuses_our_rule_is_told_and_holds_nothing_else_up(lan, tmp_path, monkeypatch):
+    (tmp_path / "iptables").write_text('#!/bin/sh\n[ "$3" = -S ] && echo "-A INPUT -j f2b-sshd"\n')
+    (tmp_path / "iptables").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    lan.apply(web(lan.a.start_task("one", 20001), published=8080))
+    assert "iptables" in lan.b.rules.describe(NodeNetwork()).kernel_fault
+    assert has_footprint(lan.b.data_dir)
+    assert lan.outsider.ask(lan.b.address, 8080).startswith("one")
 
 
 def test_a_published_port_answers_on_every_node(lan):

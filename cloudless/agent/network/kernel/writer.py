@@ -61,10 +61,12 @@ class RuleWriter:
             self._prepare_host(services)
             self._note(footprint)
             links.set_forwarding(self._forwarding, on=True)
-            self._surveyed_for = grounds
         if "udp" in self._outdated:
             forget_flows(self._find_stale("udp"))
             self._outdated.discard("udp")
+        if look:
+            iptables.add_passes(self._survey.iptables)  # last: another's table may refuse it for good
+            self._surveyed_for = grounds
 
     def move_connections(self) -> None:
         """Forget connections that a removed task has not answered since the last call.
@@ -97,7 +99,6 @@ class RuleWriter:
         for link in survey.links:
             if link.bridge in bridges and not link.hairpin:
                 links.allow_hairpin(link.name)
-        iptables.add_passes(survey.iptables)
 
     def _note(self, footprint: Footprint) -> None:
         """A full disk stops only new forwarding: the next agent would take that for the owner's, and not guard it."""
