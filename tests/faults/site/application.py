@@ -1,7 +1,7 @@
 """A web application as people write them, from the standard library alone: it is a task's whole command.
 
-`POST /order` asks the service `api` by its name; `/chat` is a WebSocket that echoes. Told to stop, it closes its port at
-once and finishes what it is answering: a connection that is sent to it after that is lost.
+`POST /order` asks the service `api` by its name; `/chat` is a WebSocket that echoes. Told to stop, it closes its port
+at once and finishes what it is answering: a connection that is sent to it after that is lost.
 """
 
 import base64
