@@ -34,6 +34,9 @@ NOT_RUN = {
     r"volume (adopt|release|move)": "needs a volume with its data: tests/unit/coordinator/api/test_volumes.py",
     r"task logs .*--previous": "needs a task that was restarted: test_logs",
     r"--no-rollout": "needs files of its reader: tests/unit/coordinator/api/test_secrets.py",
+    r"certificate (set|delete)|--acme-roots|logins\.txt": "needs files of its reader, and a cluster with TLS: test_tls",
+    r"certificate (renew|root)|ingress explain|example:ingress": "needs a route with its proxy: test_examples",
+    r"--acme-directory": "names a public authority, which no test may ask",
     r" -f$|--follow": "goes on for ever: test_logs",
     r"-it? ": "talks with its reader: test_exec",
 }

@@ -14,8 +14,8 @@ _T, _W, _N = Severity.TROUBLE, Severity.WARNING, Severity.NOTE
 # fmt: off
 _REACH = (
     Kind("no-coordinator", _T, "no coordinator answers",
-        "start them, or give an address with `--coordinator HOST:PORT`; if they run, use `cloudless cluster doctor "
-        "--data-dir DIR` on their hosts",
+        "start them, or give an address with `--coordinator HOST:PORT`; if they run, a firewall may be in the way: use "
+        "`cloudless cluster doctor --data-dir DIR` on their hosts",
         "nothing can be changed; tasks run on"),
     Kind("coordinator-silent", _T, "{subject} does not answer",
         "start it, or run `cloudless cluster doctor --data-dir DIR` on its host; if it is lost for good: `cloudless "

@@ -76,7 +76,10 @@ def check_target(view: View, one: HostPath) -> Check:
         return Check("route", Verdict.OK, f"{where} is redirected to {one.route.redirect} by {name}")
     goes = f"{where} goes to port {one.route.port} of {name}"
     if ready := count_ready(view, one.workload, one.route.port):
-        return Check("route", Verdict.OK, f"{goes}: {ready} ready")
+        unchecked = "nothing checks that they listen there: if requests hang, compare the port and add a readinessProbe"
+        return Check(
+            "route", Verdict.OK, f"{goes}: {ready} ready", "" if one.workload.spec.readiness_probe else unchecked
+        )
     return Check("route", Verdict.PROBLEM, f"{goes}: no task is ready", f"see `cloudless workload explain {name}`")
 
 
