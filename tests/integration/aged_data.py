@@ -27,6 +27,7 @@ EXPIRED_FOR = datetime.timedelta(days=2)
 LIFETIME = datetime.timedelta(days=1)
 _END = "-----END CERTIFICATE-----\n"
 _GONE = re.compile(r"(tokens|identities): \(.*'([^']+)'\) is gone")
+_NEXT_PHASE = re.compile(r"authorities\[.*'([^']+)'\]\.phaseSinceMs: was \d+, is \d+")
 
 
 def copy_aged(kept: Path, into: Path) -> Path:
@@ -67,7 +68,10 @@ def _sign_again(certificate: x509.Certificate, authority: Authority) -> x509.Cer
 
 
 def find_missing(verdict: str, expected: Path) -> list[str]:
-    """Return what `look.py` complains of, but for tokens and revoked identities that are forgotten by now."""
+    """Return what `look.py` complains of, but for what time has done.
+
+    Old tokens and revoked identities are forgotten, and a rotation of authorities takes the step that is due.
+    """
     told = verdict.rpartition("}\n")[2].splitlines()
     now_ms = time.time_ns() // 1_000_000
     kept = json.loads(expected.read_text(encoding="utf-8"))
@@ -77,4 +81,7 @@ def find_missing(verdict: str, expected: Path) -> list[str]:
     records = [one["record"] for one in kept["identities"]]
     forgotten |= {one["name"] for one in records if 0 < one["revokedAtMs"] < now_ms - REVOKED_KEPT_MS}
     missing = [line for line in told if line != "everything is there" and not line.startswith("it runs in namespace")]
+    due = {one["purpose"] for one in kept["authorities"] if 0 < one["nextPhaseAtMs"] < now_ms}
+    rotating = {one["id"] for one in kept["authorities"] if one["purpose"] in due}
+    missing = [line for line in missing if not ((moved := _NEXT_PHASE.fullmatch(line)) and moved[1] in rotating)]
     return [line for line in missing if not ((gone := _GONE.fullmatch(line)) and gone[2] in forgotten)]
