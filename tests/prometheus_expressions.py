@@ -19,6 +19,7 @@ _OURS = r"\b(?:cloudless_(?:coordinator|agent)|raft)_\w+"
 # selector or expression                                          why it has no data in a healthy cluster
 EMPTY = {
     'cloudless_coordinator_member_healthy{role="learner"}': "nobody joins",
+    "cloudless_coordinator_route_certificate_expiry_timestamp_seconds": "there is no route",
 }
 HOLDS_AT_FIRST = {
     "CloudlessBackupOld": "the first backup is due ten minutes after a cluster began",

@@ -141,7 +141,8 @@ def put_in_place(cluster: LocalCluster) -> dict[str, Any]:
     return config
 
 
-ONLY_IN_TROUBLE = ("workload_replicas_unwell",)
+MAY_BE_ABSENT = ("workload_replicas_unwell", "route_certificate_expiry_timestamp_seconds")
+"""There is one for each workload in trouble, and for each host with a certificate."""
 
 
 def missing_of(served: str, prefix: str, declared: tuple[Declared, ...]) -> list[str]:
@@ -150,7 +151,7 @@ def missing_of(served: str, prefix: str, declared: tuple[Declared, ...]) -> list
     return [
         one.name
         for one in declared
-        if f"{one.name_under(prefix)}{suffix.get(one.kind, '')}" not in names and one.name not in ONLY_IN_TROUBLE
+        if f"{one.name_under(prefix)}{suffix.get(one.kind, '')}" not in names and one.name not in MAY_BE_ABSENT
     ]
 
 
