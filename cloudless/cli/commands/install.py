@@ -99,7 +99,7 @@ def install_agent(join: tuple[str, ...], token: str | None, name: str, address: 
 
 
 @click.command("uninstall", cls=Command)
-@click.option("--force", is_flag=True, help="Do not drain the node first: tasks that run are left running.")
+@click.option("--force", is_flag=True, help="Do not drain the node first: tasks run on, with their ports open.")
 @click.option("--wait-timeout", default=300.0, show_default=True, metavar="SECONDS", help="Time limit for draining.")
 @accepts_yes
 @click.pass_context
