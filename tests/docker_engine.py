@@ -123,6 +123,17 @@ class DockerDaemon:
         assert self.process
         self.process.send_signal(signal.SIGCONT)
 
+    @contextlib.contextmanager
+    def runtime_frozen(self) -> Iterator[None]:
+        """Stop its containerd: the engine goes on answering, but no command begins."""
+        containerd = psutil.Process(int((self.root / "exec/containerd/containerd.pid").read_text()))
+        containerd.suspend()
+        try:
+            yield
+        finally:
+            with contextlib.suppress(psutil.NoSuchProcess):  # the engine replaces one that hangs for long
+                containerd.resume()
+
     def discard(self) -> None:
         """End it and everything it started, and remove all it made."""
         with contextlib.suppress(Exception):  # the bridges of its networks would outlive it

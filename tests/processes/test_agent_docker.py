@@ -243,6 +243,23 @@ async def test_a_container_is_ready_by_a_command_inside_it_and_an_engine_that_ha
     assert (report.attempt, report.probe_failures) == (1, 0)
 
 
+async def test_a_probe_that_the_engine_is_slow_to_start_has_not_failed(
+    agent: AgentProcess, pair: Pair, docker_daemon: DockerDaemon
+) -> None:
+    probe = exec_probe("true", failure_threshold=1, timeout_s=3.0)
+    assign_all(pair, build_container("t1", readiness_probe=probe, liveness_probe=probe))
+    start(agent, pair, docker_daemon)
+    await until(lambda: newest(pair, "t1").ready)
+    with docker_daemon.runtime_frozen():
+        watch = Stopwatch()
+        await until(lambda: watch.look() > 2 * probe.timeout_s or watch.wall_s > 4 * probe.timeout_s)
+    await docker_exec(docker_daemon, "true")
+    beats = primary_of(pair).stream.heartbeats
+    await until(lambda: primary_of(pair).stream.heartbeats >= beats + 5)
+    report = newest(pair, "t1")
+    assert (report.ready, report.attempt, report.probe_failures) == (True, 1, 0)
+
+
 async def docker_exec(daemon: DockerDaemon, *command: str) -> None:
     """Run a command in the one container there is."""
 

@@ -33,6 +33,8 @@ CHUNK_BYTES = 32 * 1024
 HEAD_BYTES_MAX = 64 * 1024
 END_LOOKS_MAX = 100
 END_LOOK_S = 0.02
+BEGIN_LOOK_S = 0.04
+BEGIN_LOOK_LONGEST_S = 0.5
 KILL_ROUNDS_MAX = 100
 KILL_AGAIN_S = 0.02
 END_OF_INPUT = b"\x04"
@@ -60,7 +62,7 @@ class DockerExecution:
         self._refusal = b""
 
     async def open(self) -> None:
-        """Create the command and start it. Raises NotFound, Unanswered or Refused."""
+        """Create the command and return when it has begun. Raises NotFound, Unanswered or Refused."""
         terminal = self._request.terminal
         try:
             self._id, self._group = await self._ask(self._create)
@@ -71,6 +73,7 @@ class DockerExecution:
         try:
             async with asyncio.timeout(self._engine.limits.call_timeout_s):
                 await self._start()
+                await self._until_begun()
         except (TimeoutError, OSError, EOFError, asyncio.LimitOverrunError) as error:
             self._engine.suspect()
             raise Unanswered(f"the Docker engine at {self._engine.host} does not answer") from error
@@ -199,6 +202,16 @@ class DockerExecution:
             raise Refused(status, words)
         self._code = int(seen["ExitCode"])
         self._refusal = words.encode()
+
+    async def _until_begun(self) -> None:
+        """Wait for the command's process: a busy engine says yes seconds before, and a probe's time would run."""
+        pause_s = BEGIN_LOOK_S
+        while self._code is None:
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, BEGIN_LOOK_LONGEST_S)
+            seen = await self._ask(lambda client: client.exec_inspect(self._id))
+            if seen["Pid"] or seen["ExitCode"] is not None:
+                return
 
 
 def _read_message(said: str) -> str:
