@@ -28,8 +28,10 @@ class CertificateOrder(Evolving):
     """How far it is with getting a certificate from the ACME authority at `directory`.
 
     `url` names an order that whoever leads can go on with; proxies serve `answer` for `token` meanwhile. `error` is why
-    the last of the `attempts` failed. The next one is due at `next_try_ms`, which a person may bring forward, but not
-    to before `retry_after_ms`, which the authority set. `validations_ms`: when it was last let to validate the host.
+    the last attempt failed. The next one is due at `next_try_ms`, which a person may bring forward, but not to before
+    `retry_after_ms`, which the authority set. `validations_ms`: when it was last let to validate the host.
+
+    `attempts` were begun since the last of the `refusals`; `resumptions` of them went on with the order at `url`.
     """
 
     directory: str
@@ -41,6 +43,8 @@ class CertificateOrder(Evolving):
     url: str = ""
     token: str = ""
     answer: str = ""
+    refusals: int = 0
+    resumptions: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,7 +52,7 @@ class IssuedCertificate(Evolving):
     """What the leader has got for a host, from `issuer`: an ACME directory, or "internal".
 
     `next_key` belongs to `order`. `duplicates_ms`: when Let's Encrypt last issued one. `unused_since_ms` is 0 while a
-    route needs it.
+    route needs it. `waiting_since_ms`: since when the first one waits for proxies that are starting.
     """
 
     host: str
@@ -60,6 +64,7 @@ class IssuedCertificate(Evolving):
     next_key: SecretVersion | None = None
     duplicates_ms: tuple[int, ...] = ()
     unused_since_ms: int = 0
+    waiting_since_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

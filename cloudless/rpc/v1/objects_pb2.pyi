@@ -3807,8 +3807,11 @@ class CertificateOrder(_message.Message):
     URL_FIELD_NUMBER: _builtins.int
     TOKEN_FIELD_NUMBER: _builtins.int
     ANSWER_FIELD_NUMBER: _builtins.int
+    REFUSALS_FIELD_NUMBER: _builtins.int
+    RESUMPTIONS_FIELD_NUMBER: _builtins.int
     directory: _builtins.str
     attempts: _builtins.int
+    """Begun since the last refusal."""
     next_try_ms: _builtins.int
     retry_after_ms: _builtins.int
     """Until when the authority wants to be left alone."""
@@ -3819,6 +3822,9 @@ class CertificateOrder(_message.Message):
     token: _builtins.str
     """The HTTP-01 challenge that proxies answer."""
     answer: _builtins.str
+    refusals: _builtins.int
+    resumptions: _builtins.int
+    """How often the order at `url` was taken up again."""
     @_builtins.property
     def validations_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """When it was last let to validate the host."""
@@ -3835,10 +3841,12 @@ class CertificateOrder(_message.Message):
         url: _builtins.str = ...,
         token: _builtins.str = ...,
         answer: _builtins.str = ...,
+        refusals: _builtins.int = ...,
+        resumptions: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "attempts", b"attempts", "directory", b"directory", "error", b"error", "next_try_ms", b"next_try_ms", "retry_after_ms", b"retry_after_ms", "token", b"token", "url", b"url", "validations_ms", b"validations_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "attempts", b"attempts", "directory", b"directory", "error", b"error", "next_try_ms", b"next_try_ms", "refusals", b"refusals", "resumptions", b"resumptions", "retry_after_ms", b"retry_after_ms", "token", b"token", "url", b"url", "validations_ms", b"validations_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3859,12 +3867,15 @@ class IssuedCertificate(_message.Message):
     NEXT_KEY_FIELD_NUMBER: _builtins.int
     DUPLICATES_MS_FIELD_NUMBER: _builtins.int
     UNUSED_SINCE_MS_FIELD_NUMBER: _builtins.int
+    WAITING_SINCE_MS_FIELD_NUMBER: _builtins.int
     host: _builtins.str
     issuer: _builtins.str
     """An ACME directory, or "internal"."""
     renew_at_ms: _builtins.int
     unused_since_ms: _builtins.int
     """0 while a route needs it."""
+    waiting_since_ms: _builtins.int
+    """Since when the first one waits for proxies that are starting."""
     @_builtins.property
     def chain(self) -> Global___CertificateChain: ...
     @_builtins.property
@@ -3891,10 +3902,11 @@ class IssuedCertificate(_message.Message):
         next_key: Global___SecretVersion | None = ...,
         duplicates_ms: _abc.Iterable[_builtins.int] | None = ...,
         unused_since_ms: _builtins.int = ...,
+        waiting_since_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["chain", b"chain", "key", b"key", "next_key", b"next_key", "order", b"order"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["chain", b"chain", "duplicates_ms", b"duplicates_ms", "host", b"host", "issuer", b"issuer", "key", b"key", "next_key", b"next_key", "order", b"order", "renew_at_ms", b"renew_at_ms", "unused_since_ms", b"unused_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chain", b"chain", "duplicates_ms", b"duplicates_ms", "host", b"host", "issuer", b"issuer", "key", b"key", "next_key", b"next_key", "order", b"order", "renew_at_ms", b"renew_at_ms", "unused_since_ms", b"unused_since_ms", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

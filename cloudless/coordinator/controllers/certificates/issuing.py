@@ -13,8 +13,16 @@ from cloudless.adapters.pki.certificate_files import read_certificate_files
 from cloudless.adapters.pki.server_certificates import build_signing_request, new_key_pem, sign_host
 from cloudless.coordinator.controllers.certificates.ledger import Event, Ledger
 from cloudless.core import keys
-from cloudless.core.model import CertificateChain, Severity
-from cloudless.core.network.certificates.orders import Failure, begin_attempt, complete_order, fail_attempt, open_order
+from cloudless.core.model import CertificateChain, CertificateOrder, Severity
+from cloudless.core.network.certificates.orders import (
+    RESUMPTIONS_MAX,
+    Failure,
+    begin_attempt,
+    complete_order,
+    fail_attempt,
+    open_order,
+    resume_order,
+)
 from cloudless.core.network.certificates.records import INTERNAL, account_id
 from cloudless.core.network.certificates.requests import format_time
 from cloudless.core.network.certificates.sources import TlsHost
@@ -72,14 +80,23 @@ class Issuing:
         begun = await self._ledger.store(host, lambda held: begin_attempt(held, directory, fresh, self._now_ms()))
         assert begun.order is not None
         assert begun.next_key is not None
-        key_pem = self._ledger.open(begun.next_key, label)
         session = await self._sign_in(directory)
+        if begun.order.url:
+            await self._resume(host, begun.order)
+        key_pem = self._ledger.open(begun.next_key, label)
         order = await session.open_order(host, begun.order.url)
         await self._ledger.store(
             host, lambda held: open_order(held, order.url, order.token, order.answer, self._now_ms())
         )
         chain_pem = await self._finish(session, order, build_signing_request(host, key_pem))
         return _read_chain(host, chain_pem, key_pem, self._now_ms())
+
+    async def _resume(self, host: str, order: CertificateOrder) -> None:
+        """Count another go at an open order. Raises AcmeFailed if it has had its share."""
+        if order.resumptions >= RESUMPTIONS_MAX:
+            words = f"the order got no verdict in {order.resumptions + 1} attempts, and is given up"
+            raise AcmeFailed(f"{words}: {order.error}" if order.error else words, refused=True)
+        await self._ledger.store(host, resume_order)
 
     async def _finish(self, session: AcmeSession, order: Order, request_pem: bytes) -> bytes:
         """Go on without a node that is late with the challenge: the host's name need not lead to it."""

@@ -1,7 +1,7 @@
 """When a certificate is ordered, and what is recorded of each step.
 
-    begin_attempt ──► open_order ──► complete_order
-          └───────────────┴────────► fail_attempt
+    begin_attempt ──► (resume_order) ──► open_order ──► complete_order
+          └─────────────────┴────────────────┴────────► fail_attempt
 
 Each step is stored before the next is taken. An attempt counts as failed from its beginning, so that leaders that die
 one after another ask no more often than one that lives. An order is stored with its key before the authority validates
@@ -23,7 +23,9 @@ WEEK_MS = 7 * DAY_MS
 PAUSES_MS = (MINUTE_MS, 5 * MINUTE_MS, 15 * MINUTE_MS, 45 * MINUTE_MS, 2 * HOUR_MS, 6 * HOUR_MS)
 """After each attempt that the authority refuses; the last one is repeated."""
 OUTAGE_PAUSES_MS = (10_000, 30_000, 2 * MINUTE_MS, 10 * MINUTE_MS)
-"""After each one that fails without a verdict, which counts against no limit."""
+"""After each one that fails without a verdict, which counts against no limit. A refusal begins these anew."""
+RESUMPTIONS_MAX = 5
+"""Of one order, while the authority answers. Giving it up is a refusal: the next order counts against limits."""
 VALIDATIONS_AN_HOUR_MAX = 5
 DUPLICATES_A_WEEK_MAX = 5
 """Let's Encrypt's limits for one host. The second is kept for it alone: other authorities issue for hours only."""
@@ -72,6 +74,13 @@ def begin_attempt(record: IssuedCertificate, directory: str, key: SecretVersion,
     return replace(record, order=begun, next_key=record.next_key if order.url else key)
 
 
+def resume_order(record: IssuedCertificate) -> IssuedCertificate:
+    """Count that the open order is taken up again, at an authority that answers."""
+    order = record.order
+    assert order is not None, "the attempt has begun"
+    return replace(record, order=replace(order, resumptions=order.resumptions + 1))
+
+
 def open_order(record: IssuedCertificate, url: str, token: str, answer: str, now_ms: int) -> IssuedCertificate:
     """Keep the order, and have proxies answer its challenge (`token` "": the authority asks for none)."""
     order = record.order
@@ -85,13 +94,16 @@ def fail_attempt(record: IssuedCertificate, failure: Failure, now_ms: int) -> Is
     """Keep why it failed and when to try again. The certificate that there is stays."""
     order = record.order
     assert order is not None, "the attempt has begun"
-    pause_ms = _pause_ms(PAUSES_MS if failure.refused else OUTAGE_PAUSES_MS, order.attempts)
+    if failure.refused:
+        order = replace(order, refusals=order.refusals + 1, attempts=0, resumptions=0, url="")
+        pause_ms = _pause_ms(PAUSES_MS, order.refusals)
+    else:
+        pause_ms = _pause_ms(OUTAGE_PAUSES_MS, order.attempts)
     failed = replace(
         order,
         error=failure.error,
         next_try_ms=now_ms + pause_ms,
         retry_after_ms=min(failure.retry_after_ms, now_ms + WEEK_MS),
-        url="" if failure.refused else order.url,
         token="",
         answer="",
     )
@@ -112,6 +124,7 @@ def complete_order(record: IssuedCertificate, issuer: str, chain: CertificateCha
         renew_at_ms=start_ms + (chain.not_after_ms - start_ms) * 2 // 3,
         order=None,
         next_key=None,
+        waiting_since_ms=0,
         duplicates_ms=duplicates_ms[-DUPLICATES_A_WEEK_MAX:],
     )
 
@@ -121,5 +134,5 @@ def ask_renewal(record: IssuedCertificate) -> IssuedCertificate:
     return replace(record, renew_at_ms=0, order=record.order and replace(record.order, next_try_ms=0))
 
 
-def _pause_ms(pauses_ms: tuple[int, ...], attempts: int) -> int:
-    return pauses_ms[min(attempts, len(pauses_ms)) - 1]
+def _pause_ms(pauses_ms: tuple[int, ...], times: int) -> int:
+    return pauses_ms[min(times, len(pauses_ms)) - 1]

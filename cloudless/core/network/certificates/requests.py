@@ -77,7 +77,7 @@ def plan_renewal(view: View, wanted: TlsHost, now_ms: int) -> Change:
     if not wanted.issuer:
         words = f"{wanted.host} takes an own certificate, which the cluster cannot renew"
         raise Conflict(words, hint="store a new one with `cloudless certificate set`")
-    if (obstacle := find_obstacle(view, wanted)) is not None:
+    if (obstacle := find_obstacle(view, wanted, now_ms)) is not None:
         raise Conflict(obstacle.problem, hint=obstacle.hint)
     record = find_issued(view, wanted.host) or IssuedCertificate(host=wanted.host)
     if (allowed_ms := allowed_from_ms(record, wanted.issuer)) > now_ms:

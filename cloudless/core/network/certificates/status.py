@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from cloudless.core import keys
 from cloudless.core.model import IssuedCertificate
-from cloudless.core.network.certificates.orders import DAY_MS, next_try_ms, order_at
+from cloudless.core.network.certificates.orders import DAY_MS, MINUTE_MS, next_try_ms, order_at
 from cloudless.core.network.certificates.records import INTERNAL, account_id, find_issued
 from cloudless.core.network.certificates.sources import CertificateSource, TlsHost, find_served, map_tls_hosts
 from cloudless.core.network.settings import is_proxy_node, network_of
@@ -16,6 +16,8 @@ from cloudless.core.state.view import View
 
 OWN_WARNING_MS = 21 * DAY_MS
 """An own certificate is EXPIRING this long before its end, or for the last quarter of a short life."""
+STARTING_PATIENCE_MS = 2 * MINUTE_MS
+"""How long a first certificate waits for proxies that are starting, once another one listens."""
 _SET = "`cloudless certificate set NAME CERT_FILE KEY_FILE -n {}`"
 
 
@@ -58,11 +60,12 @@ class CertificateStatus:
 
 
 class Obstacle(NamedTuple):
-    """Why nothing is ordered. `passing`: it may go by itself."""
+    """Why nothing is ordered. `passing`: it may go by itself. `timed`: it counts for a while only."""
 
     problem: str
     hint: str
     passing: bool = False
+    timed: bool = False
 
 
 def find_certificate_status(view: View, host: str, now_ms: int) -> CertificateStatus | None:
@@ -76,7 +79,7 @@ def list_certificate_statuses(view: View, now_ms: int) -> list[CertificateStatus
     return [_describe(view, wanted, now_ms) for wanted in map_tls_hosts(view).values()]
 
 
-def find_obstacle(view: View, wanted: TlsHost) -> Obstacle | None:
+def find_obstacle(view: View, wanted: TlsHost, now_ms: int) -> Obstacle | None:
     """Return what keeps the leader from asking the host's issuer."""
     issuer_id = INTERNAL if wanted.issuer == INTERNAL else account_id(wanted.issuer)
     held = find_issued(view, wanted.host) or IssuedCertificate(host=wanted.host)
@@ -97,23 +100,26 @@ def find_obstacle(view: View, wanted: TlsHost) -> Obstacle | None:
             "this cluster runs without TLS, so it has no key to seal a public certificate's key with",
             "set CLOUDLESS_TLS_ENABLED=true for coordinators and agents, or `tls: internal` on the route",
         )
-    problem = _find_proxy_problem(view, renewing=held.chain is not None)
-    return Obstacle(problem, "it is ordered once they are up", passing=True) if problem else None
+    waited_ms = now_ms - (held.waiting_since_ms or now_ms)
+    return _find_proxy_obstacle(view, patient=held.chain is None and waited_ms < STARTING_PATIENCE_MS)
 
 
-def _find_proxy_problem(view: View, *, renewing: bool) -> str:
+def _find_proxy_obstacle(view: View, *, patient: bool) -> Obstacle | None:
     """One that has failed is not waited for: the host's name need not lead to it.
 
-    Nor does a renewal wait for one that is starting, which it may be until the certificate has expired.
+    One that is starting may stay so, and is waited for only if `patient`.
     """
-    settings, listening = network_of(view), False
-    for node in view.nodes.values():
-        told = node.info.network if node.info is not None else None
-        if told is not None and node.reachable and is_proxy_node(node, settings):
-            if not (renewing or told.http_port or told.https_port or told.proxy_fault):
-                return f"proxies have to answer the authority's challenge, and that of {node.id} is still starting"
-            listening |= bool(told.http_port)
-    return "" if listening else "proxies have to answer the authority's challenge, and none listens for HTTP"
+    settings, why = network_of(view), "proxies have to answer the authority's challenge"
+    chosen = (node for node in view.nodes.values() if node.reachable and is_proxy_node(node, settings))
+    told = {node.id: node.info.network for node in chosen if node.info is not None and node.info.network is not None}
+    starting = sorted(name for name, one in told.items() if not (one.http_port or one.https_port or one.proxy_fault))
+    problem = f"{why}, and that of {starting[0]} is still starting" if starting else f"{why}, and none listens for HTTP"
+    if not any(one.http_port for one in told.values()):
+        return Obstacle(problem, "it is ordered once they are up", passing=True)
+    if starting and patient:
+        hint = f"it is ordered once they are up, or after {STARTING_PATIENCE_MS // MINUTE_MS} minutes"
+        return Obstacle(problem, hint, passing=True, timed=True)
+    return None
 
 
 def _describe(view: View, wanted: TlsHost, now_ms: int) -> CertificateStatus:
@@ -156,7 +162,7 @@ def _judge_issued(view: View, wanted: TlsHost, status: CertificateStatus, now_ms
     if record.issuer == wanted.issuer and now_ms < record.renew_at_ms:
         return status
     state = CertificateState.RENEWING if status.usable else CertificateState.PENDING
-    if (obstacle := find_obstacle(view, wanted)) is not None:
+    if (obstacle := find_obstacle(view, wanted, now_ms)) is not None:
         if not obstacle.passing:
             state = CertificateState.FAILING if status.usable else CertificateState.MISSING
         return replace(status, state=state, next_try_ms=0, problem=obstacle.problem, hint=obstacle.hint)

@@ -33,22 +33,28 @@ class Upkeep:
 def plan_upkeep(view: View, hosts: Mapping[str, TlsHost], busy: Collection[str], now_ms: int) -> Upkeep:
     """Plan for `hosts`, which are those of `view`. The `busy` ones have an attempt under way, and are left alone."""
     issuers = {host: wanted.issuer for host, wanted in hosts.items() if wanted.issuer}
-    due, looks_ms = [], [now_ms + LOOK_PERIOD_MS]
+    due, waits, looks_ms = [], {}, [now_ms + LOOK_PERIOD_MS]
     for host in (host for host in issuers if host not in busy):
         record = find_issued(view, host) or IssuedCertificate(host=host)
         if (due_ms := next_try_ms(record, issuers[host])) > now_ms:
             looks_ms.append(due_ms)
-        elif (obstacle := find_obstacle(view, hosts[host])) is None:
-            due.append((order_at(record, issuers[host]).attempts, host))
+        elif (obstacle := find_obstacle(view, hosts[host], now_ms)) is None:
+            order = order_at(record, issuers[host])
+            due.append((order.refusals + order.attempts, host))
         elif obstacle.passing:
             looks_ms.append(now_ms + WAITING_LOOK_PERIOD_MS)
-    idle = (record for record in list_issued(view) if record.host not in busy)
-    changes = (_plan_tidying(view, record, issuers.get(record.host, ""), now_ms) for record in idle)
-    return Upkeep(tuple(hosts[host] for _, host in sorted(due)), tuple(filter(None, changes)), min(looks_ms))
+            if obstacle.timed and not record.waiting_since_ms:
+                waits[host] = plan_put(view, replace(record, waiting_since_ms=now_ms), f"{host} waits for proxies")
+    idle = (record for record in list_issued(view) if record.host not in busy and record.host not in waits)
+    tidyings = (_plan_tidying(view, record, issuers.get(record.host, ""), now_ms) for record in idle)
+    changes = (*waits.values(), *filter(None, tidyings))
+    return Upkeep(tuple(hosts[host] for _, host in sorted(due)), changes, min(looks_ms))
 
 
 def _plan_tidying(view: View, record: IssuedCertificate, issuer: str, now_ms: int) -> Change | None:
     tidy = replace(record, unused_since_ms=0 if issuer else record.unused_since_ms or now_ms)
+    if not issuer:
+        tidy = replace(tidy, waiting_since_ms=0)
     if record.order is not None and record.order.directory != issuer:
         tidy = replace(tidy, order=replace(record.order, token="", answer=""))
     kept_ms = KEPT_OTHERS_MS if record.issuer in ("", INTERNAL) and not record.duplicates_ms else KEPT_MS

@@ -1,5 +1,6 @@
 """A coordinator's share in certificates over a store in memory: its API, its controller, what it tells proxies."""
 
+import asyncio
 from contextlib import asynccontextmanager
 from functools import partial
 
@@ -84,3 +85,8 @@ async def rigged(folder):
         await rig.use("https://ca.test/directory")
         await rig.proxy(http_port=80)
         yield rig
+
+
+async def later(rig, by_ms=0):
+    rig.clock.ahead_ms += by_ms
+    await asyncio.sleep(31)

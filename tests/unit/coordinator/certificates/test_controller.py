@@ -1,14 +1,12 @@
 """The leader gets and renews certificates, whatever fails meanwhile. Real authorities: `processes/test_acme.py`."""
 
 import asyncio
-from dataclasses import replace
 
 import pytest
 
-from cloudless.adapters.acme.values import AcmeFailed, Order, OrderStatus
+from cloudless.adapters.acme.values import AcmeFailed
 from cloudless.adapters.pki.sealing import ClusterKey
-from cloudless.adapters.pki.server_certificates import build_root, new_key_pem, sign_host
-from cloudless.coordinator.identity.sealed_secrets import open_private_key, plan_secret_resealing
+from cloudless.coordinator.identity.sealed_secrets import plan_secret_resealing
 from cloudless.coordinator.state.apply import commit_changes
 from cloudless.core import keys
 from cloudless.core.identity.key_rotation import sealing_keys
@@ -20,58 +18,10 @@ from cloudless.errors import Conflict
 from cloudless.ports import Put, Txn
 from cloudless.testing.faulty_store import Fault, always, script
 from cloudless.testing.virtual_time import virtually
-from tests.unit.coordinator.certificates.rig import rigged
+from tests.unit.coordinator.certificates.authority import Authority
+from tests.unit.coordinator.certificates.rig import later, rigged
 
-ROOT_KEY = new_key_pem()
-ROOT = build_root(ROOT_KEY, 0)
 PUBLIC = "shop.cloudless-users.org"
-
-
-class Authority:
-    """Stands in for every session, and connects to nothing. It signs each order once."""
-
-    def __init__(self, rig):
-        self.rig = rig
-        self.accounts, self.hosts, self.signed = [], [], {}
-        self.validations = 0
-        self.error = None
-        self.stuck = set()
-        self.on_signed = lambda: None
-
-    def __call__(self, account):
-        self.accounts.append(account)
-        return self
-
-    async def sign_in(self):
-        pass
-
-    async def open_order(self, host, url):
-        if not url:
-            url = str(len(self.hosts))
-            self.hosts.append(host)
-        order = Order(url=url, status=OrderStatus.VALID, finalize_url=url)
-        pending = replace(order, status=OrderStatus.PENDING, challenge_url=url, token=f"t{url}", answer="a")
-        return order if url in self.signed else pending
-
-    async def finish_order(self, order, request_pem):
-        host = self.hosts[int(order.url)]
-        if order.url not in self.signed:
-            assert self.rig.challenges[order.token] == order.answer
-            self.validations += 1
-            if self.error:
-                raise self.error
-            stored = find_issued(self.rig.view, host).next_key
-            key = open_private_key(self.rig.service.issuer, stored, keys.issued_certificate(host))
-            self.signed[order.url] = sign_host(host, key, ROOT, ROOT_KEY, self.rig.clock.wall_ms()).pem
-            self.on_signed()
-        while host in self.stuck:
-            await self.rig.clock.sleep(1)
-        return self.signed[order.url].encode()
-
-
-async def later(rig, by_ms=0):
-    rig.clock.ahead_ms += by_ms
-    await asyncio.sleep(31)
 
 
 @virtually
