@@ -55,7 +55,8 @@ class Certificates:
             return Decided(with_puts(change, event), {"changed": True})
 
         bare = pb.SetCertificateRequest(namespace=namespace, name=name, chain=given.chain.pem)
-        written = await self._access.write(request.options, content_of(bare), decide, context)
+        replaces = unchanged(self._access.view, place).mod_revision > 0  # must not expire for want of space
+        written = await self._access.write(request.options, content_of(bare), decide, context, makes_room=replaces)
         return pb.SetCertificateResponse(
             header=self._access.header(written.revision),
             changed=written.answer["changed"],
@@ -88,7 +89,7 @@ class Certificates:
             event = self._access.event("CertificateRenewalAsked", f"certificate/{wanted.host}", "to be ordered at once")
             return Decided(with_puts(change, event), {})
 
-        written = await self._access.write(request.options, content_of(request), decide, context)
+        written = await self._access.write(request.options, content_of(request), decide, context, makes_room=True)
         return pb.RenewCertificateResponse(header=self._access.header(written.revision))
 
     async def GetCertificateRoot(
