@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -17,12 +17,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from cloudless.core.model import CertificateChain
+from cloudless.core.network.certificates.clocks import Span, plan_host_span, plan_root_span
 from cloudless.core.text.controls import show_controls
 
-ROOT_LIFETIME = timedelta(days=30 * 365)
-LIFETIME = timedelta(days=90)
-DATED_BACK = timedelta(hours=1)
-"""For clients whose clock is behind."""
 _COMMON_NAME_LENGTH_MAX = 64
 
 
@@ -46,15 +43,17 @@ def build_root(key_pem: bytes, now_ms: int) -> str:
     key = _load(key_pem)
     mark = x509.SubjectKeyIdentifier.from_public_key(key.public_key()).digest.hex()[:8]
     name = _name(f"cloudless internal authority {mark}")
-    builder = _begin(name, key, now_ms, ROOT_LIFETIME, is_root=True).issuer_name(name)
+    builder = _begin(name, key, plan_root_span(now_ms), is_root=True).issuer_name(name)
     return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
 
 
-def sign_host(host: str, key_pem: bytes, root_pem: str, root_key_pem: bytes, now_ms: int) -> CertificateChain:
-    """Return the internal authority's certificate for a host."""
-    root_key = _load(root_key_pem)
+def sign_host(
+    host: str, key_pem: bytes, root_pem: str, root_key_pem: bytes, now_ms: int, replaced: CertificateChain | None = None
+) -> CertificateChain:
+    """Return the internal authority's certificate for a host, in the place of its own `replaced` one."""
+    root_key, span = _load(root_key_pem), plan_host_span(now_ms, replaced)
     builder = (
-        _begin(_name(host[-_COMMON_NAME_LENGTH_MAX:]), _load(key_pem), now_ms, LIFETIME, is_root=False)
+        _begin(_name(host[-_COMMON_NAME_LENGTH_MAX:]), _load(key_pem), span, is_root=False)
         .issuer_name(x509.load_pem_x509_certificate(root_pem.encode()).subject)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(root_key.public_key()), critical=False)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
@@ -78,10 +77,7 @@ def describe_chain(certificates: Sequence[x509.Certificate]) -> CertificateChain
     )
 
 
-def _begin(
-    name: x509.Name, key: ec.EllipticCurvePrivateKey, now_ms: int, lifetime: timedelta, *, is_root: bool
-) -> x509.CertificateBuilder:
-    now = datetime.fromtimestamp(now_ms // 1000, UTC)
+def _begin(name: x509.Name, key: ec.EllipticCurvePrivateKey, span: Span, *, is_root: bool) -> x509.CertificateBuilder:
     usage = x509.KeyUsage(
         digital_signature=not is_root,
         key_cert_sign=is_root,
@@ -98,8 +94,8 @@ def _begin(
         .subject_name(name)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - DATED_BACK)
-        .not_valid_after(now + lifetime)
+        .not_valid_before(datetime.fromtimestamp(span.not_before_ms // 1000, UTC))
+        .not_valid_after(datetime.fromtimestamp(span.not_after_ms // 1000, UTC))
         .add_extension(x509.BasicConstraints(ca=is_root, path_length=0 if is_root else None), critical=True)
         .add_extension(usage, critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)

@@ -32,6 +32,7 @@ class CertificateOrder(Evolving):
     `retry_after_ms`, which the authority set. `validations_ms`: when it was last let to validate the host.
 
     `attempts` were begun since the last of the `refusals`; `resumptions` of them went on with the order at `url`.
+    `noted_at_ms`: what the leader's clock said when it set the pauses.
     """
 
     directory: str
@@ -45,6 +46,7 @@ class CertificateOrder(Evolving):
     answer: str = ""
     refusals: int = 0
     resumptions: int = 0
+    noted_at_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

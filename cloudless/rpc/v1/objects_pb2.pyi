@@ -3809,6 +3809,7 @@ class CertificateOrder(_message.Message):
     ANSWER_FIELD_NUMBER: _builtins.int
     REFUSALS_FIELD_NUMBER: _builtins.int
     RESUMPTIONS_FIELD_NUMBER: _builtins.int
+    NOTED_AT_MS_FIELD_NUMBER: _builtins.int
     directory: _builtins.str
     attempts: _builtins.int
     """Begun since the last refusal."""
@@ -3825,6 +3826,8 @@ class CertificateOrder(_message.Message):
     refusals: _builtins.int
     resumptions: _builtins.int
     """How often the order at `url` was taken up again."""
+    noted_at_ms: _builtins.int
+    """What the leader's clock said when it set the pauses."""
     @_builtins.property
     def validations_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """When it was last let to validate the host."""
@@ -3843,10 +3846,11 @@ class CertificateOrder(_message.Message):
         answer: _builtins.str = ...,
         refusals: _builtins.int = ...,
         resumptions: _builtins.int = ...,
+        noted_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "attempts", b"attempts", "directory", b"directory", "error", b"error", "next_try_ms", b"next_try_ms", "refusals", b"refusals", "resumptions", b"resumptions", "retry_after_ms", b"retry_after_ms", "token", b"token", "url", b"url", "validations_ms", b"validations_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "attempts", b"attempts", "directory", b"directory", "error", b"error", "next_try_ms", b"next_try_ms", "noted_at_ms", b"noted_at_ms", "refusals", b"refusals", "resumptions", b"resumptions", "retry_after_ms", b"retry_after_ms", "token", b"token", "url", b"url", "validations_ms", b"validations_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -23,7 +23,7 @@ from cloudless.core.network.certificates.orders import (
     open_order,
     resume_order,
 )
-from cloudless.core.network.certificates.records import INTERNAL, account_id
+from cloudless.core.network.certificates.records import INTERNAL, account_id, find_issued
 from cloudless.core.network.certificates.requests import format_time
 from cloudless.core.network.certificates.sources import TlsHost
 from cloudless.core.network.settings import network_of
@@ -68,7 +68,9 @@ class Issuing:
     async def _sign(self, host: str) -> None:
         root_pem, root_key_pem = await self._ledger.require_issuer(INTERNAL)
         key_pem, now_ms = new_key_pem(), self._now_ms()
-        chain = sign_host(host, key_pem, root_pem, root_key_pem, now_ms)
+        before = find_issued(self._view, host)
+        replaced = before.chain if before is not None and before.issuer == INTERNAL else None
+        chain = sign_host(host, key_pem, root_pem, root_key_pem, now_ms, replaced)
         key = self._ledger.seal(key_pem, keys.issued_certificate(host))
         await self._ledger.store(
             host, lambda held: complete_order(replace(held, next_key=key), INTERNAL, chain, now_ms), _issued(chain)

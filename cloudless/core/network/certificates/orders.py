@@ -13,6 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from cloudless.core.model import CertificateChain, CertificateOrder, IssuedCertificate, SecretVersion
+from cloudless.core.network.certificates.records import INTERNAL
 from cloudless.core.network.certificates.sources import LETS_ENCRYPT
 
 MINUTE_MS = 60_000
@@ -20,6 +21,7 @@ HOUR_MS = 60 * MINUTE_MS
 DAY_MS = 24 * HOUR_MS
 WEEK_MS = 7 * DAY_MS
 
+INTERNAL_LIFETIME_MS = 90 * DAY_MS
 PAUSES_MS = (MINUTE_MS, 5 * MINUTE_MS, 15 * MINUTE_MS, 45 * MINUTE_MS, 2 * HOUR_MS, 6 * HOUR_MS)
 """After each attempt that the authority refuses; the last one is repeated."""
 OUTAGE_PAUSES_MS = (10_000, 30_000, 2 * MINUTE_MS, 10 * MINUTE_MS)
@@ -70,7 +72,8 @@ def begin_attempt(record: IssuedCertificate, directory: str, key: SecretVersion,
     """Count an attempt. `key` is that of the certificate to come, unless an order for another one is open."""
     order = order_at(record, directory)
     attempts = order.attempts + 1
-    begun = replace(order, attempts=attempts, next_try_ms=now_ms + _pause_ms(OUTAGE_PAUSES_MS, attempts))
+    pause_ms = _pause_ms(OUTAGE_PAUSES_MS, attempts)
+    begun = replace(order, attempts=attempts, noted_at_ms=now_ms, next_try_ms=now_ms + pause_ms)
     return replace(record, order=begun, next_key=record.next_key if order.url else key)
 
 
@@ -102,6 +105,7 @@ def fail_attempt(record: IssuedCertificate, failure: Failure, now_ms: int) -> Is
     failed = replace(
         order,
         error=failure.error,
+        noted_at_ms=now_ms,
         next_try_ms=now_ms + pause_ms,
         retry_after_ms=min(failure.retry_after_ms, now_ms + WEEK_MS),
         token="",
@@ -114,19 +118,25 @@ def complete_order(record: IssuedCertificate, issuer: str, chain: CertificateCha
     """Put the certificate for `next_key` in the old one's place, to be renewed after two thirds of its lifetime."""
     if record.next_key is None:  # done already, by a write whose answer was lost
         return record
-    start_ms = max(chain.not_before_ms, now_ms)  # authorities date back: a short-lived one would be due at once
     duplicates_ms = (*record.duplicates_ms, now_ms) if issuer == LETS_ENCRYPT else record.duplicates_ms
     return replace(
         record,
         issuer=issuer,
         chain=chain,
         key=record.next_key,
-        renew_at_ms=start_ms + (chain.not_after_ms - start_ms) * 2 // 3,
+        renew_at_ms=renewal_ms(issuer, chain, now_ms),
         order=None,
         next_key=None,
         waiting_since_ms=0,
         duplicates_ms=duplicates_ms[-DUPLICATES_A_WEEK_MAX:],
     )
+
+
+def renewal_ms(issuer: str, chain: CertificateChain, now_ms: int) -> int:
+    """Return when to renew a certificate that is got now."""
+    start_ms = max(chain.not_before_ms, now_ms)  # authorities date back: a short-lived one would be due at once
+    left_ms = chain.not_after_ms - start_ms
+    return start_ms + (min(left_ms, INTERNAL_LIFETIME_MS) if issuer == INTERNAL else left_ms) * 2 // 3
 
 
 def ask_renewal(record: IssuedCertificate) -> IssuedCertificate:

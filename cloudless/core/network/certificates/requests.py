@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 from cloudless.core import keys
 from cloudless.core.model import CertificateChain, IssuedCertificate, OwnCertificate
+from cloudless.core.network.certificates.clocks import is_premature
 from cloudless.core.network.certificates.orders import MINUTE_MS, allowed_from_ms, ask_renewal
 from cloudless.core.network.certificates.records import find_issued, list_own, plan_put, unchanged
 from cloudless.core.network.certificates.sources import TlsHost, map_tls_hosts
@@ -16,7 +17,6 @@ from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
 
 OWN_MAX = 200
 """In a namespace."""
-CLOCK_SKEW_MS = 5 * MINUTE_MS
 _LIST = "see `cloudless certificate list`"
 
 
@@ -28,7 +28,7 @@ def require_current(chain: CertificateChain, now_ms: int) -> None:
     """Raise InvalidSpec for a certificate that clients would not take now."""
     if chain.not_after_ms <= now_ms:
         words = f"expired at {format_time(chain.not_after_ms)}: get a new one"
-    elif chain.not_before_ms > now_ms + CLOCK_SKEW_MS:
+    elif is_premature(chain, now_ms):
         words = f"is not valid before {format_time(chain.not_before_ms)}: store it then"
     else:
         return

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from cloudless.core import keys
 from cloudless.core.model import IssuedCertificate
+from cloudless.core.network.certificates.clocks import is_premature
 from cloudless.core.network.certificates.orders import DAY_MS, MINUTE_MS, next_try_ms, order_at
 from cloudless.core.network.certificates.records import INTERNAL, account_id, find_issued
 from cloudless.core.network.certificates.sources import CertificateSource, TlsHost, find_served, map_tls_hosts
@@ -26,7 +27,7 @@ class CertificateState(Enum):
     VALID     it is served, and nothing is to be done
     RENEWING  it is served, and the next one is on its way
     PENDING   the first one is on its way
-    FAILING   the last attempt to get one failed; an earlier one may still be served
+    FAILING   the last attempt to get one failed, or a clock is wrong; an earlier one may still be served
     EXPIRING  an own one that a person has to replace soon
     EXPIRED   what is served has run out
     MISSING   there is none, and none comes until a person acts
@@ -160,6 +161,10 @@ def _judge_issued(view: View, wanted: TlsHost, status: CertificateStatus, now_ms
     due_ms = next_try_ms(record, wanted.issuer)
     status = replace(status, next_try_ms=due_ms if due_ms > now_ms else 0)
     if record.issuer == wanted.issuer and now_ms < record.renew_at_ms:
+        if record.chain is not None and is_premature(record.chain, now_ms):
+            problem = "the certificate is not valid yet by this coordinator's clock, so it may be renewed too late"
+            hint = "set the clocks of the coordinators and of the authority right"
+            return replace(status, state=CertificateState.FAILING, problem=problem, hint=hint)
         return status
     state = CertificateState.RENEWING if status.usable else CertificateState.PENDING
     if (obstacle := find_obstacle(view, wanted, now_ms)) is not None:

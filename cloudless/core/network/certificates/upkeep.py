@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
 from cloudless.core.model import IssuedCertificate
+from cloudless.core.network.certificates.clocks import follow_clock
 from cloudless.core.network.certificates.orders import DAY_MS, next_try_ms, order_at
 from cloudless.core.network.certificates.records import INTERNAL, find_issued, key_of, list_issued, plan_put, unchanged
 from cloudless.core.network.certificates.sources import TlsHost
@@ -52,13 +53,14 @@ def plan_upkeep(view: View, hosts: Mapping[str, TlsHost], busy: Collection[str],
 
 
 def _plan_tidying(view: View, record: IssuedCertificate, issuer: str, now_ms: int) -> Change | None:
-    tidy = replace(record, unused_since_ms=0 if issuer else record.unused_since_ms or now_ms)
+    tidy = follow_clock(record, now_ms)
+    tidy = replace(tidy, unused_since_ms=0 if issuer else tidy.unused_since_ms or now_ms)
     if not issuer:
         tidy = replace(tidy, waiting_since_ms=0)
-    if record.order is not None and record.order.directory != issuer:
-        tidy = replace(tidy, order=replace(record.order, token="", answer=""))
+    if tidy.order is not None and tidy.order.directory != issuer:
+        tidy = replace(tidy, order=replace(tidy.order, token="", answer=""))
     kept_ms = KEPT_OTHERS_MS if record.issuer in ("", INTERNAL) and not record.duplicates_ms else KEPT_MS
     if not issuer and now_ms - tidy.unused_since_ms >= kept_ms:
         key, reason = key_of(record), f"delete the unused certificate of {record.host}"
         return Change(deletes=(key,), preconditions=(unchanged(view, key),), reason=reason)
-    return plan_put(view, tidy, f"the routes of {record.host} have changed") if tidy != record else None
+    return plan_put(view, tidy, f"tidy the record of {record.host}") if tidy != record else None

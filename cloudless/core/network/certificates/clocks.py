@@ -1,0 +1,88 @@
+"""Keep certificates good over leaders whose clocks are wrong.
+
+A leader that finds times of the future cannot tell whether its clock is behind or the last one was ahead. So it does
+what is right in both cases: it signs for a span that covers both clocks, and keeps the length of pauses, not their end.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import NamedTuple
+
+from cloudless.core.model import CertificateChain, CertificateOrder, IssuedCertificate
+from cloudless.core.network.certificates.orders import DAY_MS, INTERNAL_LIFETIME_MS, MINUTE_MS, renewal_ms
+from cloudless.core.network.certificates.records import INTERNAL
+
+CLOCK_SKEW_MS = 5 * MINUTE_MS
+"""By which clocks may differ without one being wrong."""
+DATED_BACK_MS = DAY_MS
+"""For clients whose clock is behind, and for a leader that takes its local time for UTC."""
+REACH_BACK_MAX_MS = 365 * DAY_MS
+"""Apple's clients refuse a certificate that spans more than 825 days."""
+ROOT_START_MS = 946_684_800_000
+"""The beginning of 2000."""
+ROOT_LIFETIME_MS = 30 * 365 * DAY_MS
+SURELY_PAST_MS = 1_735_689_600_000
+"""The beginning of 2025."""
+
+
+class Span(NamedTuple):
+    not_before_ms: int
+    not_after_ms: int
+
+
+def plan_root_span(now_ms: int) -> Span:
+    """Return one that holds whatever the clock says: clients trust the root, so it is never replaced."""
+    return Span(ROOT_START_MS, max(now_ms, SURELY_PAST_MS) + ROOT_LIFETIME_MS)
+
+
+def plan_host_span(now_ms: int, replaced: CertificateChain | None) -> Span:
+    """Return that of an internal certificate, which also holds by the clock that signed the one it replaces."""
+    start_ms, end_ms = now_ms, now_ms + INTERNAL_LIFETIME_MS
+    if replaced is not None and is_premature(replaced, now_ms):
+        end_ms = max(end_ms, replaced.not_after_ms)
+    elif replaced is not None:
+        signed_ms = replaced.not_after_ms - INTERNAL_LIFETIME_MS
+        start_ms = max(min(now_ms, signed_ms), now_ms - REACH_BACK_MAX_MS)
+    return Span(start_ms - DATED_BACK_MS, end_ms)
+
+
+def is_premature(chain: CertificateChain, now_ms: int) -> bool:
+    """Return whether it is not valid yet, by more than clocks usually differ."""
+    return chain.not_before_ms > now_ms + CLOCK_SKEW_MS
+
+
+def follow_clock(record: IssuedCertificate, now_ms: int) -> IssuedCertificate:
+    """Return it with what a later clock has noted as if that had been noted now."""
+    return replace(
+        record,
+        renew_at_ms=_follow_renewal(record, now_ms),
+        order=record.order and _follow_order(record.order, now_ms),
+        duplicates_ms=tuple(_past(at_ms, now_ms) for at_ms in record.duplicates_ms),
+        unused_since_ms=_past(record.unused_since_ms, now_ms),
+        waiting_since_ms=_past(record.waiting_since_ms, now_ms),
+    )
+
+
+def _follow_renewal(record: IssuedCertificate, now_ms: int) -> int:
+    if record.chain is None:
+        return record.renew_at_ms
+    if record.issuer == INTERNAL and is_premature(record.chain, now_ms):
+        return 0
+    too_late = record.renew_at_ms > renewal_ms(record.issuer, record.chain, now_ms + CLOCK_SKEW_MS)
+    return renewal_ms(record.issuer, record.chain, now_ms) if too_late else record.renew_at_ms
+
+
+def _follow_order(order: CertificateOrder, now_ms: int) -> CertificateOrder:
+    ahead_ms = order.noted_at_ms - _past(order.noted_at_ms, now_ms)
+    return replace(
+        order,
+        noted_at_ms=order.noted_at_ms - ahead_ms,
+        next_try_ms=max(0, order.next_try_ms - ahead_ms),
+        retry_after_ms=max(0, order.retry_after_ms - ahead_ms),
+        validations_ms=tuple(_past(at_ms, now_ms) for at_ms in order.validations_ms),
+    )
+
+
+def _past(at_ms: int, now_ms: int) -> int:
+    return now_ms if at_ms > now_ms + CLOCK_SKEW_MS else at_ms
