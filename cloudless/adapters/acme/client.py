@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 import ssl
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from email.utils import parsedate_to_datetime
@@ -103,6 +103,7 @@ class AcmeClient:
             raise AcmeFailed(f"{directory} cannot be reached: {_first_cause(error)}") from error
 
     def _read_order(self, url: str, body: dict[str, Any]) -> Order:
+        pause_s = self._retry_after_s  # the order's own, before its authorization is fetched
         challenge = self._find_challenge(body) if body["status"] in ("pending", "invalid") else None
         if body["status"] == "invalid":
             raise AcmeFailed(_describe(body.get("error") or {"detail": "the order is invalid"}), refused=True)
@@ -111,7 +112,7 @@ class AcmeClient:
             status=OrderStatus(body["status"]),
             finalize_url=body["finalize"],
             certificate_url=body.get("certificate", ""),
-            pause_s=self._retry_after_s,
+            pause_s=max(pause_s, self._retry_after_s),
         )
         if challenge is None:
             return order
@@ -148,7 +149,7 @@ class AcmeClient:
     def _on_response(self, response: requests.Response, **_: Any) -> None:
         """Keep what the library's errors leave out, and read no more than an authority has to say."""
         self._status = response.status_code
-        self._retry_after_s = _read_retry_after_s(response.headers.get("Retry-After", ""))
+        self._retry_after_s = _read_retry_after_s(response.headers)
         content = bytearray()
         for piece in response.iter_content(16 * 1024):
             content += piece
@@ -158,7 +159,8 @@ class AcmeClient:
         response._content = bytes(content)
 
     def _retry_after_ms(self, code: str | None) -> int:
-        limited = self._status == 429 or code == "rateLimited"
+        # Let's Encrypt sheds load with 503 and rateLimited: that is an outage, and no reason to rest for an hour.
+        limited = self._status == 429 or (code == "rateLimited" and self._status < 500)
         pause_s = self._retry_after_s or (RATE_LIMIT_PAUSE_S if limited else 0)
         return int((time.time() + pause_s) * 1000) if pause_s else 0
 
@@ -179,9 +181,14 @@ class _Trusting(HTTPAdapter):
         return host, {**pool, "ssl_context": self._context}
 
 
-def _read_retry_after_s(text: str) -> float:
+def _read_retry_after_s(headers: Mapping[str, str]) -> float:
+    """A date is read by the authority's own clock, where it tells that."""
+    text = headers.get("Retry-After", "")
     try:
-        return max(0.0, int(text[:9]) if text.isdecimal() else parsedate_to_datetime(text).timestamp() - time.time())
+        if text.isdecimal():
+            return int(text[:9])
+        now_s = parsedate_to_datetime(headers["Date"]).timestamp() if "Date" in headers else time.time()
+        return max(0.0, parsedate_to_datetime(text).timestamp() - now_s)
     except (ValueError, OverflowError):
         return 0.0
 

@@ -18,6 +18,8 @@ PATIENCE_S = 120.0
 """For the authority to validate, and as long again to sign."""
 FIRST_PAUSE_S = 0.25
 PAUSE_MAX_S = 5.0
+ASKED_PAUSE_MAX_S = PATIENCE_S / 2 - 5.0
+"""However long a pause the authority asks for, it is asked again before the order is taken for stuck."""
 
 T = TypeVar("T")
 
@@ -51,7 +53,7 @@ class AcmeSession:
         try:
             async with asyncio.timeout(PATIENCE_S):
                 while (order := await self._call(lambda client: client.fetch_order(url))).status in waiting:
-                    await asyncio.sleep(max(pause_s, order.pause_s))
+                    await asyncio.sleep(max(pause_s, min(order.pause_s, ASKED_PAUSE_MAX_S)))
                     pause_s = min(2 * pause_s, PAUSE_MAX_S)
         except TimeoutError as error:
             words = f"the order is still {waiting[-1].value} at the authority after {PATIENCE_S:g} s"

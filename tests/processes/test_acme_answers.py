@@ -1,0 +1,68 @@
+"""What the ACME client makes of answers that real authorities give and those of `test_acme.py` do not."""
+
+import time
+
+import pytest
+from aiohttp import web
+
+from cloudless.adapters.acme import session
+from cloudless.adapters.acme.session import AcmeSession
+from cloudless.adapters.acme.values import Account, Order, OrderStatus
+from cloudless.adapters.pki.server_certificates import build_signing_request, new_key_pem
+from tests.processes.test_acme import answering, failure_at
+
+pytestmark = pytest.mark.integration
+
+LIMITED = {"type": "urn:ietf:params:acme:error:rateLimited", "detail": "Service busy; retry later."}
+
+
+def scripted(orders, retry_after):
+    """An authority whose order has one status after the other. Only a new order and the account have a Location."""
+
+    def respond(request):
+        at, headers = f"http://{request.host}", {"Replay-Nonce": "bm9uY2U"}
+        body = {"newNonce": f"{at}/nonce", "newAccount": f"{at}/account", "newOrder": f"{at}/new"}
+        if request.path in ("/new", "/order", "/finalize"):
+            body = {"status": orders.pop(0), "finalize": f"{at}/finalize", "certificate": f"{at}/chain"}
+            body["authorizations"] = [f"{at}/authorization"]
+            headers["Retry-After"] = retry_after
+        if request.path in ("/new", "/account"):
+            headers["Location"] = f"{at}/order" if request.path == "/new" else f"{at}/account"
+        if request.path == "/authorization":
+            body = {"status": "valid"}
+        return web.json_response("chain" if request.path == "/chain" else body, headers=headers)
+
+    return answering(respond)
+
+
+async def opened(port) -> tuple[AcmeSession, Order]:
+    talk = AcmeSession(Account(f"http://127.0.0.1:{port}/", new_key_pem()))
+    await talk.sign_in()
+    return talk, await talk.open_order("app.test", "")
+
+
+async def test_the_pause_that_a_pending_order_asks_for_is_kept():
+    async with scripted(["pending"], "7") as port:
+        _, order = await opened(port)
+    assert (order.status, order.token, order.pause_s) == (OrderStatus.PENDING, "", 7)
+
+
+async def test_an_order_that_is_processing_is_looked_at_again_however_long_a_pause_it_asks_for(monkeypatch):
+    monkeypatch.setattr(session, "ASKED_PAUSE_MAX_S", 0.0)
+    async with scripted(["ready", "ready", "processing", "processing", "valid"], "86400") as port:
+        talk, order = await opened(port)
+        assert await talk.finish_order(order, build_signing_request("app.test", new_key_pem())) == b'"chain"'
+
+
+async def test_an_authority_that_sheds_load_is_away_and_sets_no_limit():
+    async with answering(lambda _: web.json_response(LIMITED, status=503)) as port:
+        failure = await failure_at(f"http://127.0.0.1:{port}/")
+    assert (failure.refused, failure.retry_after_ms) == (False, 0)
+
+
+async def test_a_date_to_retry_at_is_read_by_the_clock_of_the_authority():
+    headers = {"Date": "Wed, 01 Jan 2020 00:00:00 GMT", "Retry-After": "Wed, 01 Jan 2020 05:00:00 GMT"}
+    began_s = int(time.time())
+    async with answering(lambda _: web.json_response(LIMITED, status=429, headers=headers)) as port:
+        failure = await failure_at(f"http://127.0.0.1:{port}/")
+    assert began_s <= failure.retry_after_ms / 1000 - 5 * 3600 <= time.time()
