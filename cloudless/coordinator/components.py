@@ -40,6 +40,7 @@ from cloudless.coordinator.api.names import Names
 from cloudless.coordinator.api.namespaces import NamespaceCalls
 from cloudless.coordinator.api.network.ingress import IngressCalls
 from cloudless.coordinator.api.network.settings import NetworkSettingsCalls
+from cloudless.coordinator.api.network.task_ports import ask_agent
 from cloudless.coordinator.api.nodes import Nodes
 from cloudless.coordinator.api.rollouts import Rollouts
 from cloudless.coordinator.api.scheduler import SchedulerCalls
@@ -439,7 +440,10 @@ class Components:
                 UpgradeCalls(access, self.members),
             ),
             "names": (Names(access),),
-            "network": (NetworkSettingsCalls(access), IngressCalls(access, self._open_sealed)),
+            "network": (
+                NetworkSettingsCalls(access),
+                IngressCalls(access, partial(ask_agent, dialler), self._open_sealed),
+            ),
             "nodes": (Nodes(access, self.heartbeats.find_silence_s),),
             "workloads": (
                 Workloads(access, self._read_manifests, make_plan, self.settings.dns_domain),

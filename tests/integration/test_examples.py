@@ -171,7 +171,7 @@ def test_the_ingress_example_answers_at_the_url_that_apply_prints(
         assert url in must(run_cli(cluster, "workload", "apply", "-f", "example:ingress", "--wait"))
         trust = ssl.create_default_context(cadata=must(run_cli(cluster, "certificate", "root")))
         cluster.until(lambda: _greets(agent.host, https_port, trust), "the proxy answers", RUNS_S)
-        must(run_cli(cluster, "ingress", "explain", url))
+        assert "takes connections" in must(run_cli(cluster, "ingress", "explain", url))
         must(run_cli(cluster, "workload", "scale", "ingress", "0", "--wait"))
         said = run_cli(cluster, "ingress", "explain", url)
         assert (said.code, "no task is ready" in said.text) == (1, True)

@@ -91,7 +91,7 @@ RPCS = tuple(
     for module in MODULES
     for service in module.DESCRIPTOR.services_by_name.values()
     # These are served by agents, to coordinators.
-    if service.name not in ("AgentLogService", "AgentExecService", "AgentVolumeService")
+    if service.name not in ("AgentLogService", "AgentExecService", "AgentPortService", "AgentVolumeService")
     for method in service.methods
 )
 

@@ -14,17 +14,18 @@ _WAITING = {"tcp": "0A", "udp": "07"}
 """The state of a socket that takes calls from anybody."""
 
 
-def find_listeners() -> tuple[frozenset[HostPort], frozenset[HostPort]]:
-    """Return the ports that are in use for other hosts, and those in use on the loopback."""
-    found = [one for protocol in _WAITING for table in (protocol, f"{protocol}6") for one in _read(protocol, table)]
+def find_listeners(pid: int = 0) -> tuple[frozenset[HostPort], frozenset[HostPort]]:
+    """Return the ports in use for other hosts, and those in use on the loopback: here, or in the network of `pid`."""
+    tables = Path("/proc", str(pid or "thread-self"), "net")
+    found = [one for kind in _WAITING for table in (kind, f"{kind}6") for one in _read(kind, tables / table)]
     return (
         frozenset(port for port, address in found if not address.is_loopback),
         frozenset(port for port, address in found if address.is_loopback),
     )
 
 
-def _read(protocol: str, table: str) -> Iterator[tuple[HostPort, IPv4Address | IPv6Address]]:
-    with suppress(FileNotFoundError), Path("/proc/thread-self/net", table).open(encoding="ascii") as lines:
+def _read(protocol: str, table: Path) -> Iterator[tuple[HostPort, IPv4Address | IPv6Address]]:
+    with suppress(FileNotFoundError), table.open(encoding="ascii") as lines:
         next(lines)
         for _, local, _, state, *_ in map(str.split, lines):
             if state == _WAITING[protocol]:

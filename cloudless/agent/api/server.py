@@ -12,6 +12,8 @@ from cloudless.adapters.system import SystemClock
 from cloudless.agent.api.door import CoordinatorsOnly
 from cloudless.agent.api.exec import SERVICE as EXEC_SERVICE
 from cloudless.agent.api.exec import AgentExec, explain_absence
+from cloudless.agent.api.ports import SERVICE as PORT_SERVICE
+from cloudless.agent.api.ports import AgentPorts
 from cloudless.agent.api.volumes import SERVICE as VOLUME_SERVICE
 from cloudless.agent.api.volumes import AgentVolumes
 from cloudless.agent.config import AgentLimits
@@ -85,6 +87,7 @@ async def start_server(
     )
     server.add(SERVICE, functools.partial(getattr, AgentLogs(runner, limits.log_streams_max)))
     server.add(EXEC_SERVICE, functools.partial(getattr, AgentExec(node_id, runner)))
+    server.add(PORT_SERVICE, functools.partial(getattr, AgentPorts(runner)))
     if volumes is not None:
         server.add(VOLUME_SERVICE, functools.partial(getattr, volumes))
     port = await server.start()

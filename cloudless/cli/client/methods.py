@@ -148,7 +148,7 @@ GET_NETWORK = _method("NetworkService/GetNetwork", network_pb2.GetNetworkRequest
 SET_NETWORK = _method("NetworkService/SetNetwork", network_pb2.SetNetworkRequest, network_pb2.SetNetworkResponse)
 LIST_ROUTES = _method("NetworkService/ListRoutes", network_pb2.ListRoutesRequest, network_pb2.ListRoutesResponse)
 EXPLAIN_ROUTE = _method(
-    "NetworkService/ExplainRoute", network_pb2.ExplainRouteRequest, network_pb2.ExplainRouteResponse
+    "NetworkService/ExplainRoute", network_pb2.ExplainRouteRequest, network_pb2.ExplainRouteResponse, attempt_s=10.0
 )
 SET_CONFIG = _method("ConfigService/SetConfig", _s.SetConfigRequest, _s.SetConfigResponse, attempt_s=10.0)
 LIST_CONFIGS = _method("ConfigService/ListConfigs", _s.ListConfigsRequest, _s.ListConfigsResponse)

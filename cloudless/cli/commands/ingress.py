@@ -37,6 +37,8 @@ def list_routes() -> None:
 def explain(url: str, no_probe: bool) -> None:
     """Check the way of a request: DNS and ports from this machine, then proxies, certificate and tasks.
 
+    The ports of a few ready tasks are tried by their own nodes.
+
     Exits with 1 if it finds a problem.
     """
     from cloudless.cli.client.methods import EXPLAIN_ROUTE

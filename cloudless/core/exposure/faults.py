@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from cloudless.core.exposure.entries import list_published, number_of
 from cloudless.core.exposure.nodes import NetworkNode, tell_by_fault, tell_firewalls
-from cloudless.core.exposure.route_checks import Verdict, check_proxies
+from cloudless.core.exposure.route_checks import Verdict, check_firewalls, check_proxies
 from cloudless.core.model import ExecutorKind, RouteTls, ServiceSpec, WorkloadRecord, WorkloadSpec
 from cloudless.core.network.certificates.status import CertificateState, CertificateStatus
 from cloudless.core.network.settings import LEVEL
@@ -64,7 +64,7 @@ def _tell_kernels(without_rules: str, nodes: Sequence[NetworkNode]) -> Iterator[
 
 
 def _tell_proxies(nodes: Sequence[NetworkNode]) -> Iterator[str]:
-    for check in check_proxies(nodes):
+    for check in (*check_proxies(nodes), *check_firewalls(nodes, frozenset())):
         if check.verdict is not Verdict.OK and check.subject != "start":
             yield _with_hint(check.text, check.hint)
     if not any(node.listens for node in nodes) and any(one.starts_proxy and one.network.plain for one in nodes):

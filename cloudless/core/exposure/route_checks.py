@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass
 from enum import Enum
 
@@ -33,6 +33,16 @@ class Check:
     hint: str = ""
 
 
+@dataclass(frozen=True, slots=True)
+class PortTrial:
+    """What came of trying a task's port. `fault` "": it took the connection. Not `made`: its agent did not say."""
+
+    task_id: str
+    fault: str = ""
+    hint: str = ""
+    made: bool = True
+
+
 def check_proxies(nodes: Sequence[NetworkNode]) -> Iterator[Check]:
     """Yield where proxies listen, and why others do not."""
     chosen = [node for node in nodes if node.proxy]
@@ -50,7 +60,6 @@ def check_proxies(nodes: Sequence[NetworkNode]) -> Iterator[Check]:
         yield Check("proxy", verdict, f"proxy nodes are offline: {name_few(silent)}", "see `cloudless node list`")
     if starting := [node.id for node in chosen if node.starts_proxy]:
         yield Check("start", verdict, f"the proxy is still starting on {name_few(starting)}")
-    yield from (Check("firewall", Verdict.WARNING, text) for text in tell_firewalls(chosen))
 
 
 def check_certificate(status: CertificateStatus, now_ms: int) -> Check:
@@ -76,11 +85,30 @@ def check_target(view: View, one: HostPath) -> Check:
         return Check("route", Verdict.OK, f"{where} is redirected to {one.route.redirect} by {name}")
     goes = f"{where} goes to port {one.route.port} of {name}"
     if ready := count_ready(view, one.workload, one.route.port):
-        unchecked = "nothing checks that they listen there: if requests hang, compare the port and add a readinessProbe"
-        return Check(
-            "route", Verdict.OK, f"{goes}: {ready} ready", "" if one.workload.spec.readiness_probe else unchecked
-        )
+        return Check("route", Verdict.OK, f"{goes}: {ready} ready")
     return Check("route", Verdict.PROBLEM, f"{goes}: no task is ready", f"see `cloudless workload explain {name}`")
+
+
+def check_trials(port: str, trials: Sequence[PortTrial]) -> Iterator[Check]:
+    """Yield which tasks take connections at a port, and why others do not. The proxy passes those over."""
+    alike: dict[tuple[str, str, bool], list[str]] = {}
+    for one in trials:
+        alike.setdefault((one.fault, one.hint, one.made), []).append(one.task_id)
+    all_deaf = all(one.made and one.fault for one in trials)
+    for (fault, hint, made), tasks in alike.items():
+        which = f"port {port} of {name_few(tasks)}"
+        if not made:
+            yield Check("task", Verdict.WARNING, f"{which} was not tried: {fault}", hint)
+        elif fault:
+            yield Check("task", Verdict.PROBLEM if all_deaf else Verdict.WARNING, f"{which}: {fault}", hint)
+        else:
+            yield Check("task", Verdict.OK, f"{which} takes connections")
+
+
+def check_firewalls(nodes: Sequence[NetworkNode], serving: Set[str]) -> Iterator[Check]:
+    """Yield what firewalls block on proxy nodes, and on those that are `serving` the route's tasks."""
+    on_the_way = (node for node in nodes if node.proxy or node.id in serving)
+    return (Check("firewall", Verdict.WARNING, text) for text in tell_firewalls(on_the_way))
 
 
 def _ports_of(node: NetworkNode) -> str:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from cloudless.core.exposure.nodes import NetworkNode
 from cloudless.core.model import Route, RouteTls, WorkloadRecord
-from cloudless.core.naming import Asker, find_endpoints
+from cloudless.core.naming import Asker, Endpoint, find_endpoints
 from cloudless.core.state.view import View
 from cloudless.core.tasks.renamed_ports import match_ports
 from cloudless.core.text.urls import Url, is_below, wildcard_of
@@ -55,8 +55,14 @@ def build_url(one: HostPath, nodes: Iterable[NetworkNode]) -> str:
 
 def count_ready(view: View, record: WorkloadRecord, port: str) -> int:
     """Return how many ready tasks on reachable nodes have the port."""
-    return sum(
-        match_ports(record.spec.ports, view.tasks[one.task_id].desired.spec.ports).get(port) == one.port_name
+    return len(list_ready(view, record, port))
+
+
+def list_ready(view: View, record: WorkloadRecord, port: str) -> list[Endpoint]:
+    """Return the port's endpoints on reachable nodes."""
+    return [
+        one
         for one in find_endpoints(view, record.namespace, record.name, Asker())
         if not one.doubtful
-    )
+        and match_ports(record.spec.ports, view.tasks[one.task_id].desired.spec.ports).get(port) == one.port_name
+    ]

@@ -151,6 +151,7 @@ _OWN_RULES: dict[str, Rule] = {
     "AgentService/Session": Rule(machines=(_A,), own=True),
     "AgentLogService/ReadTaskLogs": _COORDINATORS,
     "AgentExecService/ExecTask": _COORDINATORS,
+    "AgentPortService/TryTaskPort": _COORDINATORS,
     "AgentVolumeService/MeasureVolumes": _COORDINATORS,
     "AgentVolumeService/SendVolume": _COORDINATORS,
     "AgentVolumeService/ReceiveVolume": _COORDINATORS,

@@ -40,6 +40,52 @@ SESSION_ROLE_WARM: SessionRole.ValueType  # 2
 Global___SessionRole: _TypeAlias = SessionRole  # noqa: Y015
 
 @_typing.final
+class TryTaskPortRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    PORT_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    port: _builtins.str
+    """The name of one of its TCP ports."""
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+        port: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["port", b"port", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TryTaskPortRequest: _TypeAlias = TryTaskPortRequest  # noqa: Y015
+
+@_typing.final
+class TryTaskPortResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FAULT_FIELD_NUMBER: _builtins.int
+    HINT_FIELD_NUMBER: _builtins.int
+    fault: _builtins.str
+    """Why the task takes no connection there; empty: it does."""
+    hint: _builtins.str
+    def __init__(
+        self,
+        *,
+        fault: _builtins.str = ...,
+        hint: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fault", b"fault", "hint", b"hint"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TryTaskPortResponse: _TypeAlias = TryTaskPortResponse  # noqa: Y015
+
+@_typing.final
 class AgentMessage(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -834,6 +880,7 @@ class JournaledTask(_message.Message):
     BACKOFF_UNTIL_S_FIELD_NUMBER: _builtins.int
     AILING_FIELD_NUMBER: _builtins.int
     UNREADY_FIELD_NUMBER: _builtins.int
+    HELD_UP_FIELD_NUMBER: _builtins.int
     format: _builtins.int
     retries: _builtins.int
     """Restarts in a row without a stable minute between them."""
@@ -845,6 +892,8 @@ class JournaledTask(_message.Message):
     """Why the living attempt is being ended although it is wanted; empty: it is not."""
     unready: _builtins.str
     """Why the living attempt is not ready, as far as known."""
+    held_up: _builtins.bool
+    """The agent could not even try the last attempt: the next one is no further restart."""
     @_builtins.property
     def desired(self) -> _objects_pb2.TaskDesired: ...
     @_builtins.property
@@ -860,10 +909,11 @@ class JournaledTask(_message.Message):
         backoff_until_s: _builtins.float = ...,
         ailing: _builtins.str = ...,
         unready: _builtins.str = ...,
+        held_up: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["desired", b"desired", "observed", b"observed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ailing", b"ailing", "backoff_until_s", b"backoff_until_s", "desired", b"desired", "format", b"format", "listed", b"listed", "observed", b"observed", "retries", b"retries", "unready", b"unready"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ailing", b"ailing", "backoff_until_s", b"backoff_until_s", "desired", b"desired", "format", b"format", "held_up", b"held_up", "listed", b"listed", "observed", b"observed", "retries", b"retries", "unready", b"unready"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -415,3 +415,79 @@ class AgentVolumeService:
             timeout,
             metadata,
             _registered_method=True)
+
+
+class AgentPortServiceStub:
+    """Served by agents since 0.3. A task's own node always reaches its ports, whoever else they are closed to.
+    """
+
+    def __init__(self, channel):
+        """Constructor.
+
+        Args:
+            channel: A grpc.Channel.
+        """
+        self.TryTaskPort = channel.unary_unary(
+                '/cloudless.rpc.v1.AgentPortService/TryTaskPort',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.TryTaskPortRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.TryTaskPortResponse.FromString,
+                _registered_method=True)
+
+
+class AgentPortServiceServicer:
+    """Served by agents since 0.3. A task's own node always reaches its ports, whoever else they are closed to.
+    """
+
+    def TryTaskPort(self, request, context):
+        """Opens a connection and closes it; nothing is sent.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+
+def add_AgentPortServiceServicer_to_server(servicer, server):
+    rpc_method_handlers = {
+            'TryTaskPort': grpc.unary_unary_rpc_method_handler(
+                    servicer.TryTaskPort,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.TryTaskPortRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.TryTaskPortResponse.SerializeToString,
+            ),
+    }
+    generic_handler = grpc.method_handlers_generic_handler(
+            'cloudless.rpc.v1.AgentPortService', rpc_method_handlers)
+    server.add_generic_rpc_handlers((generic_handler,))
+    server.add_registered_method_handlers('cloudless.rpc.v1.AgentPortService', rpc_method_handlers)
+
+
+ # This class is part of an EXPERIMENTAL API.
+class AgentPortService:
+    """Served by agents since 0.3. A task's own node always reaches its ports, whoever else they are closed to.
+    """
+
+    @staticmethod
+    def TryTaskPort(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.AgentPortService/TryTaskPort',
+            cloudless_dot_rpc_dot_v1_dot_agent__pb2.TryTaskPortRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_agent__pb2.TryTaskPortResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)

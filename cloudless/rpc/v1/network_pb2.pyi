@@ -414,7 +414,7 @@ class RouteCheck(_message.Message):
     TEXT_FIELD_NUMBER: _builtins.int
     HINT_FIELD_NUMBER: _builtins.int
     subject: _builtins.str
-    """"proxy", "start", "firewall", "certificate", "login" or "route"; the command line adds "dns" and "port"."""
+    """"proxy", "start", "firewall", "certificate", "login", "route" or "task"; the command line adds "dns" and "port"."""
     verdict: _builtins.str
     """"ok", "warning" or "problem"."""
     text: _builtins.str

@@ -42,6 +42,7 @@ def test_a_shut_http_port_is_a_problem_where_the_authority_needs_it(explain, sou
     result = explain(["127.0.0.1"], source, "-o", "json")
     assert [one["verdict"] for one in json.loads(result.stdout)["checks"]] == ["ok", verdict, "ok"]
     assert result.exit_code == code
+    assert "open it in the firewalls of the node" in json.loads(result.stdout)["checks"][1]["hint"]
 
 
 @pytest.mark.parametrize(

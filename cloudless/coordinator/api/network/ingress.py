@@ -10,10 +10,26 @@ from urllib.parse import unquote
 from cloudless.coordinator.agents.proxy_secrets import find_login_problems
 from cloudless.coordinator.agents.secrets import OpenSealed
 from cloudless.coordinator.api.access import Access, paginate
+from cloudless.coordinator.api.network.task_ports import TryPort, check_task_ports
 from cloudless.coordinator.identity.caller import may_see
 from cloudless.core.exposure.nodes import NetworkNode, list_nodes
-from cloudless.core.exposure.route_checks import Check, Verdict, check_certificate, check_proxies, check_target
-from cloudless.core.exposure.routes import HostPath, build_url, count_ready, list_routes, match_host, match_path
+from cloudless.core.exposure.route_checks import (
+    Check,
+    Verdict,
+    check_certificate,
+    check_firewalls,
+    check_proxies,
+    check_target,
+)
+from cloudless.core.exposure.routes import (
+    HostPath,
+    build_url,
+    count_ready,
+    list_ready,
+    list_routes,
+    match_host,
+    match_path,
+)
 from cloudless.core.network.certificates.status import (
     CertificateStatus,
     find_certificate_status,
@@ -29,8 +45,9 @@ from cloudless.rpc.v1 import network_pb2 as pb
 class IngressCalls:
     """ListRoutes and ExplainRoute. `open_sealed` None: the cluster has no TLS, and so no secrets."""
 
-    def __init__(self, access: Access, open_sealed: OpenSealed | None = None) -> None:
+    def __init__(self, access: Access, try_port: TryPort, open_sealed: OpenSealed | None = None) -> None:
         self._access = access
+        self._try_port = try_port
         self._open_sealed = open_sealed
 
     async def ListRoutes(self, request: pb.ListRoutesRequest, context: Any) -> pb.ListRoutesResponse:
@@ -49,11 +66,14 @@ class IngressCalls:
         view = await self._access.settle(request.read, context)
         routes, nodes, now_ms = _get_routes(view, host, path), list_nodes(view), self._access.clock.wall_ms()
         certificate = find_certificate_status(view, routes[0].host, now_ms)
+        serving = {at.node_id for one in routes for at in list_ready(view, one.workload, one.route.port)}
         checks = [
             *check_proxies(nodes),
+            *check_firewalls(nodes, serving),
             *([check_certificate(certificate, now_ms)] if certificate else []),
             *self._check_logins(view, routes),
             *(check_target(view, one) for one in routes),
+            *await check_task_ports(view, routes, self._try_port),
         ]
         return pb.ExplainRouteResponse(
             header=self._access.header(),

@@ -5,8 +5,9 @@ import pytest
 from cloudless.coordinator.api.network.ingress import IngressCalls
 from cloudless.coordinator.api.network.settings import NetworkSettingsCalls
 from cloudless.core import keys
-from cloudless.core.exposure.route_checks import Verdict, check_certificate
-from cloudless.core.model import NodeNetwork, NodeStatus, Reachability
+from cloudless.core.exposure.nodes import NetworkNode
+from cloudless.core.exposure.route_checks import PortTrial, Verdict, check_certificate, check_firewalls
+from cloudless.core.model import NodeNetwork, NodeStatus, Reachability, TaskDesired, TaskObserved, TaskSpec, TaskState
 from cloudless.core.network.certificates.sources import CertificateSource
 from cloudless.core.network.certificates.status import CertificateState, CertificateStatus
 from cloudless.errors import Conflict, InvalidSpec, NotFound
@@ -28,6 +29,20 @@ async def add_node(made, number, network):
     info = build_node(name, address=f"10.0.0.{number}:8090", network=network, capabilities=())
     await made.cluster.put(keys.node_info(name), info)
     await made.cluster.put(keys.node_status(name), NodeStatus(reachability=Reachability.REACHABLE))
+    await made.cluster.replica.linearize(timeout_s=1)
+
+
+async def add_ready_task(made, task_id, node_id):
+    record = made.cluster.replica.machine.workloads["default", "web"].record
+    desired = TaskDesired(
+        id=task_id, namespace="default", workload="web", workload_uid=record.uid, task_generation=1, slot=0,
+        node_id=node_id, spec=TaskSpec(command=("run",), ports=record.spec.ports),
+    )  # fmt: skip
+    seen = TaskObserved(
+        task_id=task_id, node_id=node_id, sequence=1, state=TaskState.RUNNING, host="10.0.0.1", ports={"http": 20001}
+    )
+    await made.cluster.put(keys.task_desired(task_id), desired)
+    await made.cluster.put(keys.task_observed(task_id), seen)
     await made.cluster.replica.linearize(timeout_s=1)
 
 
@@ -126,7 +141,7 @@ async def test_a_renamed_port_is_warned_of_only_where_old_tasks_cannot_serve_it(
 @virtually
 async def test_a_url_is_explained_by_the_route_that_it_takes():
     async with serving("0.3") as made:
-        calls = IngressCalls(build_access(made.cluster))
+        calls = IngressCalls(build_access(made.cluster), try_port=None)
 
         async def explain(url):
             return await calls.ExplainRoute(pb.ExplainRouteRequest(url=url), CONTEXT)
@@ -149,6 +164,42 @@ async def test_a_url_is_explained_by_the_route_that_it_takes():
         with pytest.raises(NotFound) as hidden:
             await explain("x.shop.test")
         assert "shop" not in hidden.value.hint
+
+
+@pytest.mark.parametrize(
+    ("second", "verdicts"),
+    [
+        (PortTrial("t2", "nothing listens", "listen"), ["problem"]),
+        (PortTrial("t2"), ["warning", "ok"]),
+        (PortTrial("t2", "its agent is older", made=False), ["warning", "warning"]),
+    ],
+)
+@virtually
+async def test_ready_tasks_are_tried_and_the_firewalls_of_their_nodes_are_told(second, verdicts):
+    async def try_port(view, endpoint):
+        return second if endpoint.task_id == "t2" else PortTrial("t1", "nothing listens", "listen")
+
+    async with serving("0.3") as made:
+        await setter(made)(options={"request_id": "no-proxies"}, proxy_labels={"edge": "true"})
+        await apply(made.workloads, write("web", ingress=[{"host": "app.test", "paths": ["/a", "/b"], "tls": "none"}]))
+        for number in (1, 2, 3):
+            await add_node(made, number, NodeNetwork(firewall_cures=(f"ufw allow {number}",)))
+        for number in (1, 2):
+            await add_ready_task(made, f"t{number}", f"n{number}")
+        calls = IngressCalls(build_access(made.cluster), try_port)
+        checks = (await calls.ExplainRoute(pb.ExplainRouteRequest(url="app.test"), CONTEXT)).checks
+    tasks = sorted((one for one in checks if one.subject == "task"), key=lambda one: "t1" not in one.text)
+    assert [one.verdict for one in tasks] == verdicts
+    assert tasks[0].hint == "listen"
+    assert [one.text for one in checks if one.subject == "firewall"] == [
+        f"a firewall blocks ports; to open them, run on n{number}: ufw allow {number}" for number in (1, 2)
+    ]
+
+
+def test_the_firewall_of_a_proxy_node_is_told_though_it_has_no_task():
+    node = NetworkNode("n1", "10.0.0.1", True, True, NodeNetwork(firewall_cures=("ufw allow 80/tcp",)))
+    (check,) = check_firewalls([node], frozenset())
+    assert (check.verdict, check.text.endswith("run on n1: ufw allow 80/tcp")) == (Verdict.WARNING, True)
 
 
 def test_a_failing_certificate_is_told_in_the_words_of_the_authority():

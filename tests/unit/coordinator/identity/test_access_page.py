@@ -48,7 +48,7 @@ ROW = re.compile(r"\| `([^`]+)` \| (\w+) \| (\w+) \| (\w+) \| (\w+) \|")
 ROLES = ["viewer", "operator", "admin"]
 OF_AGENTS = [
     agent_pb2.DESCRIPTOR.services_by_name[f"Agent{name}Service"]  # beside the one that coordinators serve to agents
-    for name in ("Log", "Exec", "Volume")
+    for name in ("Log", "Exec", "Port", "Volume")
 ]
 OF_ALL = [*health_pb2.DESCRIPTOR.services_by_name.values(), *reflection_pb2.DESCRIPTOR.services_by_name.values()]
 BY_ID = {
