@@ -191,6 +191,7 @@ def _to_entry(task: LocalTask) -> agent_pb2.JournaledTask:
         backoff_until_s=task.backoff_until_s,
         ailing=task.unhealthy,
         unready=task.unready,
+        held_up=task.held_up,
     )
 
 
@@ -219,6 +220,8 @@ def _from_entry(name: str, entry: agent_pb2.JournaledTask) -> LocalTask:
         probe_failures=observed.probe_failures,
         unhealthy=entry.ailing,
         unready=entry.unready,
+        held_up=entry.held_up,
+        repeated=max(0, observed.attempt - 1 - observed.restarts),
     )
 
 

@@ -31,6 +31,8 @@ class LocalTask:
     `backoff_until_s` means something in BACKOFF only. `exit_code` and `signal` are the last ended attempt's.
     `begun_s` is when the attempt started, in monotonic seconds. Of the living attempt `unhealthy` says why this node
     ends it ("": it does not), `unready` why it is not ready, as far as known, and `note` what its executor has to say.
+    `held_up`: the agent could not even try the last attempt. The next one takes its place, and is no further restart:
+    `repeated` counts those.
     """
 
     desired: TaskDesired
@@ -54,6 +56,8 @@ class LocalTask:
     unready: str = ""
     note: str = ""
     begun_s: float = 0.0
+    held_up: bool = False
+    repeated: int = 0
 
     @property
     def id(self) -> str:
@@ -61,7 +65,7 @@ class LocalTask:
 
     @property
     def restarts(self) -> int:
-        return max(0, self.attempt - 1)
+        return max(0, self.attempt - 1 - self.repeated)
 
     @property
     def wanted(self) -> bool:

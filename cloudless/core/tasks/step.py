@@ -182,7 +182,7 @@ def _begin(task: LocalTask, now: Moment) -> Outcome:
     begun = replace(
         _as_new(task), state=_S.STARTING, attempt=attempt, pid=0, message="", started_at_ms=0, finished_at_ms=0
     )
-    return begun, (Start(attempt),)
+    return replace(begun, held_up=False, repeated=task.repeated + task.held_up), (Start(attempt),)
 
 
 def _as_new(task: LocalTask) -> LocalTask:
@@ -230,7 +230,7 @@ def _start_failed(task: LocalTask, event: StartFailed, now: Moment) -> Outcome:
     if event.fault is StartFault.PERMANENT:
         return replace(task, state=_S.FAILED, message=event.message), ()
     if event.fault is StartFault.AGENT:
-        return _wait(task, backoff_s(task, task.retries), event.message, now)
+        return _wait(replace(task, held_up=True), backoff_s(task, task.retries), event.message, now)
     if event.fault is StartFault.PORT_TAKEN and task.retries >= PORT_TRIES and _may_move(task):
         return replace(task, state=_S.FAILED, message=f"{event.message}; gave up here after {task.retries} tries"), ()
     return _retry(task, task.retries, event.message, now)

@@ -341,3 +341,15 @@ def test_what_an_executor_has_to_say_is_told_once_and_taken_back() -> None:
     stopping, _ = step(build_task(S.STOPPING, message="stopping"), Noted(1, "state unknown"), NOW)
     assert stopping.message == "stopping; state unknown"
     assert step(stopping, Noted(1, ""), NOW)[0].message == "stopping"
+
+
+def test_a_reboot_is_one_restart_however_long_the_start_is_held_up() -> None:
+    task, counted = build_task(S.RUNNING), []
+    held = [(BackoffOver(number), StartFailed(number + 1, StartFault.AGENT, "no word yet")) for number in (1, 2)]
+    for event in (Adopted(killed(9)), *held[0], *held[1], BackoffOver(3), Started(living(4))):
+        task, _ = step(task, event, NOW)
+        counted.append(task.restarts)
+    assert (task.state, counted) == (S.RUNNING, [0, 1, 1, 1, 1, 1, 1])
+    for event in (Exited(ended(1, 4)), BackoffOver(4)):
+        task, _ = step(task, event, NOW)
+    assert task.restarts == 2
