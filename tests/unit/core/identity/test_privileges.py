@@ -16,9 +16,12 @@ from cloudless.core.model import (
     Device,
     ExecutorKind,
     NamespaceRecord,
+    Port,
     Rlimit,
     Role,
     SecurityContext,
+    ServicePort,
+    ServiceSpec,
     TaskDesired,
     Volume,
     WorkloadRecord,
@@ -32,6 +35,7 @@ from tests.architecture.tree import ROOT
 PROCESS = WorkloadSpec(command=("run",), security_context=SecurityContext(run_as_non_root=True))
 CONTAINER = WorkloadSpec(executor=ExecutorKind.DOCKER, image="web")
 ORDINARY_RLIMITS = tuple(Rlimit(name=name, soft=0, hard=hard) for name, hard in (("nice", 20), ("nofile", 10**6)))
+PUBLISHED = ServiceSpec(ports=(ServicePort(name="http", published=8000),))
 HOST_PATH = (Volume(name="v", mount_path="/v", host_path="/etc"),)
 
 
@@ -84,6 +88,14 @@ LINES: dict[str, tuple[WorkloadSpec, ...]] = {
         mounted(type="nfs", device="/etc"),
         mounted(driver="rexray/ebs"),
         mounted(driver="", volume_name="portainer_data"),
+    ),
+    "both: `hostPort`, `publish`": tuple(
+        opened
+        for spec in (PROCESS, CONTAINER)
+        for opened in (
+            replace(spec, ports=(Port(name="http", host_port=8000),)),
+            replace(spec, ports=(Port(name="http"),), service=PUBLISHED),
+        )
     ),
     "both: `hostPath`": (replace(PROCESS, volumes=HOST_PATH), replace(CONTAINER, volumes=HOST_PATH)),
     "both: `rlimits.rtprio` above 0, `rlimits.nice` above 20": (
