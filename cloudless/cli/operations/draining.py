@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+import re
+import time
+
+import click
+
 from cloudless.cli.client.methods import EXPLAIN_WORKLOAD, GET_NODE, LIST_TASKS
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.operations.waiting import wait_for
@@ -11,13 +16,20 @@ from cloudless.rpc.v1.node_pb2 import GetNodeRequest
 from cloudless.rpc.v1.workload_pb2 import ExplainWorkloadRequest, ListTasksRequest, Task
 
 SHOWN_MAX = 3
+EXPLAIN_PERIOD_S = 2.0
 
 
 def wait_drained(client: Client, node_id: str, timeout_s: float) -> None:
     """Return when a node has no tasks. Raises StoreTimeout with the tasks that are left and what they wait for."""
+    told: set[str] = set()
+    due_s = 0.0
 
     def look() -> tuple[bool, None, str]:
+        nonlocal due_s
         live = client.call(GET_NODE, GetNodeRequest(node_id=node_id)).node.tasks_live
+        if live and time.monotonic() >= due_s:
+            _tell_new(_explain(client, node_id), told)
+            due_s = time.monotonic() + EXPLAIN_PERIOD_S
         return not live, None, f"{node_id} still has {_name_tasks(client, node_id, live)}" if live else ""
 
     try:
@@ -26,8 +38,19 @@ def wait_drained(client: Client, node_id: str, timeout_s: float) -> None:
         reasons = _explain(client, node_id)
         raise StoreTimeout(
             "; ".join([timeout.message, *reasons]),
-            hint="the node goes on emptying; `--deadline DURATION` stops what is left after that time",
+            hint=f"the node goes on emptying; `cloudless node drain {node_id} --deadline DURATION` stops what is left "
+            "after that time",
         ) from None
+
+
+def _tell_new(reasons: list[str], told: set[str]) -> None:
+    """Print the reasons that are not among those `told`. One that differs only in a count or a time is not new."""
+    for reason in reasons:
+        name, _, why = reason.partition(": ")
+        gist = f"{name}: {re.sub(r'[0-9.]+', '', why)}"
+        if gist not in told:
+            told.add(gist)
+            click.echo(f"waiting for {reason}", err=True)
 
 
 def _list_tasks(client: Client, node_id: str) -> list[Task]:

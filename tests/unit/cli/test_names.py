@@ -167,6 +167,11 @@ def test_a_drain_that_does_not_end_says_which_tasks_are_left_and_why(coordinator
     assert late.exit_code == 3
     assert "web-0-a1b2 (RUNNING)" in late.stderr
     assert "web: 1 task has no node: memory; a replacement" in late.stderr
+    left = iter([1, 1, 0])
+    coordinator.answer(methods.GET_NODE, lambda _: node_pb2.GetNodeResponse(node={"tasks_live": next(left)}))
+    in_time = run("node", "drain", "node-1", "--wait")
+    assert in_time.exit_code == 0
+    assert in_time.stderr.count("web: 1 task has no node: memory; a replacement") == 1
 
 
 def test_status_counts_what_was_asked_for(coordinator):
