@@ -45,7 +45,7 @@ def look_at_machine() -> Machine:
         memory_limit_bytes=_memory_limit(),
         swap_used_bytes=swap,
         cpus=float(len(os.sched_getaffinity(0))),
-        open_files_max=open_files_max(),
+        open_files_max=open_files_allowed(),
         clock_synchronised=_clock_synchronised(),
     )
 
@@ -56,13 +56,19 @@ def open_files_max() -> int:
     return -1 if soft == resource.RLIM_INFINITY else soft
 
 
+def open_files_allowed() -> int:
+    """Return how many files a coordinator or agent that is started from here would let itself open."""
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return OPEN_FILES if hard == resource.RLIM_INFINITY else min(OPEN_FILES, hard)
+
+
 def allow_open_files() -> int:
     """Let this process open as many files as its system lets it, up to `OPEN_FILES`; return how many it was before.
 
     The usual limit is there for programs that use select(): a few hundred agents would be too many for it.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = OPEN_FILES if hard == resource.RLIM_INFINITY else min(OPEN_FILES, hard)
+    wanted = open_files_allowed()
     if soft != resource.RLIM_INFINITY and soft < wanted:
         resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
     return soft

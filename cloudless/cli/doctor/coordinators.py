@@ -44,6 +44,7 @@ EVENTS_WITHIN_S = 600.0
 EVENTS_MAX = 1_000
 ELECTED = "LeaderElected"
 NODE_TAKEN = "NodeTaken"
+AWAY = ("OFFLINE", "ENROLLING")
 
 
 def gather_cluster(
@@ -76,6 +77,7 @@ def gather_cluster(
         namesakes=_find_namesakes(events or ()),
         nodes_unlimited=tuple((node_id, reason) for node_id, reason in short if reason),
         agents=tuple((node.id, node.info.version) for node in nodes),
+        nodes_away=tuple((node.id, node.phase) for node in nodes if node.phase in AWAY),
         networks=read_networks(nodes, ClusterFacts(coordinators=coordinators).feature_level),
         workload_ports=list_workload_ports(serving, ask_s, credentials),
     )

@@ -50,7 +50,8 @@ def gather_host(role: str, environ: Mapping[str, str]) -> HostFacts:
         memory_limit_bytes=machine.memory_limit_bytes,
         cpus=machine.cpus,
         swap_used_bytes=machine.swap_used_bytes,
-        open_files_max=machine.open_files_max,
+        # Coordinators that run tell their own limit; that of this shell matters only to what it is to start.
+        open_files_max=machine.open_files_max if role else -1,
         clock_synchronised=machine.clock_synchronised,
         settings_problems=tuple(map(str, find_unknown_settings(environ))),
     )

@@ -169,13 +169,19 @@ def judge_nodes(cluster: ClusterFacts) -> Iterator[Finding]:
         yield find("node-unreached", node_id, reason)
     total, ready = freshest.nodes_total, freshest.nodes_ready
     if ready == 0 and (total or freshest.workloads_total):
-        yield find("no-ready-node", "", f"{freshest.workloads_total} workloads", total=total)
+        yield find("no-ready-node", "", f"{freshest.workloads_total} workloads", *_name_away(cluster), total=total)
         return
     away = total - ready - freshest.nodes_cordoned
     if away > 0:
-        yield find("nodes-offline", "", away=away, total=total)
+        yield find("nodes-offline", "", *_name_away(cluster), away=away, total=total)
     if freshest.nodes_cordoned:
         yield find("nodes-cordoned", "", cordoned=freshest.nodes_cordoned, total=total)
+
+
+def _name_away(cluster: ClusterFacts) -> Iterator[str]:
+    yield from (f"{node_id}: {phase}" for node_id, phase in cluster.nodes_away[:EVIDENCE_MAX])
+    if len(cluster.nodes_away) > EVIDENCE_MAX:
+        yield f"and {len(cluster.nodes_away) - EVIDENCE_MAX} more: see `cloudless node list`"
 
 
 def judge_unlimited(cluster: ClusterFacts) -> Iterator[Finding]:

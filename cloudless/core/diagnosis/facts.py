@@ -162,7 +162,7 @@ class ClusterFacts:
 
     `namesakes`: nodes under whose id a second agent has lately asked to be let in, each with what was told of it.
     `nodes_unlimited`: nodes that cannot limit the memory of tasks, each with the reason. `agents`: the version of each
-    node's agent.
+    node's agent. `nodes_away`: those that are offline or still enrolling, each with its phase.
     """
 
     coordinators: tuple[CoordinatorFacts, ...] = ()
@@ -172,6 +172,7 @@ class ClusterFacts:
     namesakes: tuple[tuple[str, str], ...] = ()
     nodes_unlimited: tuple[tuple[str, str], ...] = ()
     agents: tuple[tuple[str, str], ...] = ()
+    nodes_away: tuple[tuple[str, str], ...] = ()
     networks: tuple[NodeNetworkFacts, ...] = ()
     workload_ports: tuple[WorkloadPortFacts, ...] = ()
 

@@ -148,7 +148,7 @@ _STATE = (
     Kind("no-ready-node", _T, "no node is READY ({total} known), so no task can be placed",
         "`cloudless node list` says why; start agents, or `cloudless node uncordon NODE`", ""),
     Kind("nodes-offline", _W, "{away} of {total} nodes are not READY",
-        "find them with `cloudless node list`; start their agents, or remove them", ""),
+        "start their agents, or `cloudless node remove NODE`", ""),
     Kind("node-unreached", _W, "coordinators cannot connect to node {subject}",
         "open the port of its agent, or set its CLOUDLESS_ADVERTISE_ADDR to an address that they reach",
         "no logs, commands or usage of its tasks; names of workloads may lead nowhere"),

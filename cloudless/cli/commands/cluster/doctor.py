@@ -57,9 +57,17 @@ def doctor(data_dir: Path | None, preflight: str | None, env_files: tuple[Path, 
     findings = diagnose(examined.facts)
     if installed and preflight and _runs(preflight):  # what the service has itself, nobody else has taken
         findings = tuple(finding for finding in findings if finding.code not in ("port-taken", "id-taken"))
+    if installed and preflight and _has_unit(preflight):  # which sets a limit of its own
+        findings = tuple(one for one in findings if (one.code, one.subject) != ("open-files", "this host"))
     show_findings(options, findings, (*examined.looked_at, *map(str, installed)))
     if is_sick(findings) or (strict and any(finding.severity is Severity.WARNING for finding in findings)):
         click.get_current_context().exit(SICK)
+
+
+def _has_unit(role: str) -> bool:
+    from cloudless.cli.install.layout import Layout
+
+    return Layout().unit_file(role).exists()
 
 
 def _runs(role: str) -> bool:

@@ -14,6 +14,7 @@ from click.testing import CliRunner, Result
 
 from cloudless.cli.client import methods
 from cloudless.cli.doctor import host
+from cloudless.cli.install.layout import Layout
 from cloudless.cli.main import cli
 from cloudless.errors import Unavailable
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, maintenance_pb2, node_pb2, objects_pb2
@@ -322,3 +323,31 @@ def test_a_dry_run_writes_nothing(cluster: Cluster, tmp_path: Path) -> None:
     result = cluster.run("debug", "--dry-run", "--to", str(target))
     assert (result.exit_code, result.stdout) == (0, "")
     assert not target.exists()
+
+
+@pytest.mark.parametrize("ready", [0, 1])
+def test_offline_nodes_are_named(cluster: Cluster, ready: int) -> None:
+    nodes = [node_pb2.Node(id="n1", phase="READY" if ready else "CORDONED"), node_pb2.Node(id="n2", phase="OFFLINE")]
+    for id, fake in cluster.fakes.items():
+        cluster.statuses[id].MergeFrom(cluster_pb2.GetStatusResponse(nodes_total=2, nodes_ready=ready))
+        fake.answer(methods.LIST_NODES, node_pb2.ListNodesResponse(nodes=nodes))
+    said = cluster.run("doctor").stdout
+    assert "n2: OFFLINE" in said
+    assert "n1: " not in said
+
+
+def test_the_limit_of_open_files_is_judged_only_where_a_node_would_have_it(
+    cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def warns(hard: int, *words: str) -> bool:
+        monkeypatch.setattr("resource.getrlimit", lambda _: (1024, hard))
+        return "open-files" in cluster.run("doctor", "-o", "json", *words).stdout
+
+    layout = Layout(tmp_path, tmp_path, tmp_path, tmp_path / "not-booted")
+    monkeypatch.setattr("cloudless.cli.install.layout.Layout", lambda: layout)
+    layout.settings_file("agent").write_text("CLOUDLESS_NODE_ID=n1\nCLOUDLESS_AGENT_ADDR=nonsense\n")
+    assert not warns(1024)
+    assert not warns(524288, "--preflight", "agent")
+    assert warns(1024, "--preflight", "agent")
+    layout.unit_file("agent").write_text("[Service]\n")
+    assert not warns(1024, "--preflight", "agent")
