@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from cloudless.cli.doctor.coordinators import gather_cluster
+from cloudless.cli.doctor.firewall import find_coordinator_cures
 from cloudless.cli.doctor.host import find_addresses_to_join, gather_datadir, gather_host
-from cloudless.cli.doctor.network import find_coordinator_cures
 from cloudless.core.diagnosis import Facts
 from cloudless.ports import Credentials
 
@@ -46,7 +46,7 @@ def examine(
     datadir = gather_datadir(data_dir, environ) if data_dir else None
     host = gather_host(preflight, environ) if preflight or not data_dir else None
     if host and coordinator_settings and not preflight:
-        host = replace(host, firewall_cures=find_coordinator_cures(coordinator_settings))
+        host = replace(host, firewall_cures=find_coordinator_cures(coordinator_settings, cluster))
     looked_at = []
     if cluster:
         looked_at.append(f"{len(cluster.answering)} of {len(cluster.coordinators)} coordinators")

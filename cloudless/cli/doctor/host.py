@@ -20,7 +20,7 @@ from cloudless.adapters.host.disk import FsyncTimes, measure_fsync, measure_spac
 from cloudless.adapters.host.machine import look_at_machine
 from cloudless.adapters.pki.etcd_files import EtcdFiles
 from cloudless.cli.client.addresses import find_addresses
-from cloudless.cli.doctor.network import find_firewall_cures
+from cloudless.cli.doctor.firewall import find_firewall_cures
 from cloudless.cli.doctor.new_node import find_identity_fault, find_unlimited_memory
 from cloudless.core.diagnosis import DataDirFacts, DiskFacts, HostFacts, PortFacts, StoreFacts
 from cloudless.errors import BadSettings, CloudlessError, PortInUse, StartupError

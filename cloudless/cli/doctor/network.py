@@ -1,26 +1,23 @@
-"""Gather what there is to know of the service network, and of this host's firewall."""
+"""Gather what there is to know of the service network."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 
-from cloudless.adapters.nftables.firewalls import find_firewall
 from cloudless.cli.client.methods import LIST_WORKLOADS
 from cloudless.cli.client.paging import pages
 from cloudless.cli.client.sync_client import Client
 from cloudless.core.diagnosis.facts import NodeNetworkFacts, WorkloadPortFacts
 from cloudless.core.model import NodeNetwork, WorkloadRecord
-from cloudless.core.network.kernel.firewall import Opening, list_cures
 from cloudless.core.network.kernel.host import is_loopback
 from cloudless.core.network.settings import LEVEL
 from cloudless.core.versions import has_reached, level_of
-from cloudless.errors import BadSettings, CloudlessError
+from cloudless.errors import CloudlessError
 from cloudless.ports import Credentials
 from cloudless.rpc.codec import from_message
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE, ReadOptions
 from cloudless.rpc.v1.node_pb2 import Node
 from cloudless.rpc.v1.workload_pb2 import ListWorkloadsRequest
-from cloudless.settings import AgentSettings, CoordinatorSettings, read_coordinator_settings
 
 _OLD_AGENT = NodeNetwork(plain=True, kernel_fault="its agent is older than 0.3; upgrade it")
 
@@ -52,24 +49,6 @@ def list_workload_ports(
                 port for one in records if one.spec.ports for port in _read_ports(from_message(one, WorkloadRecord))
             )
     except CloudlessError:
-        return ()
-
-
-def find_firewall_cures(settings: CoordinatorSettings | AgentSettings) -> tuple[str, ...]:
-    """Return the commands after which this host's firewall lets the cluster reach a coordinator or an agent."""
-    if isinstance(settings, AgentSettings):
-        addresses = [settings.listen_address]
-    else:
-        addresses = [settings.bind_address, settings.raft_bind_address, settings.enrol_address if settings.tls else ""]
-    ports = [int(address.rpartition(":")[2]) for address in addresses if address and not is_loopback(address)]
-    return list_cures(find_firewall(), (Opening("tcp", port, port) for port in ports if port)) if ports else ()
-
-
-def find_coordinator_cures(installed: Mapping[str, str]) -> tuple[str, ...]:
-    """Return these for the coordinator that is installed here with such settings. Agents tell their own."""
-    try:
-        return find_firewall_cures(read_coordinator_settings(installed))
-    except BadSettings:
         return ()
 
 

@@ -11,9 +11,9 @@ from pathlib import Path
 import click
 
 from cloudless.adapters.host import procfs
-from cloudless.adapters.nftables.footprint import has_footprint, remove_rules
+from cloudless.adapters.nftables.footprint import has_footprint, keep_only_guard, remove_rules
 from cloudless.adapters.nftables.programs import find_program
-from cloudless.cli.doctor.network import find_firewall_cures
+from cloudless.cli.doctor.firewall import find_firewall_cures, find_inner_port
 from cloudless.cli.output.progress import Progress
 from cloudless.core.network.kernel.host import is_loopback
 from cloudless.settings import AgentSettings, CoordinatorSettings
@@ -57,10 +57,16 @@ def warn_of_firewall(settings: CoordinatorSettings | AgentSettings) -> None:
             "`cloudless cluster doctor` names what tasks, routes and published ports need once there are some",
             err=True,
         )
+        if port := find_inner_port(settings):
+            click.echo(
+                f"port {port} is for coordinators only. Before you add one whose address the firewall does not let in, "
+                f"open it to that address here, as in `ufw allow proto tcp from ADDRESS to any port {port}`",
+                err=True,
+            )
 
 
-def take_rules_away(data_dir: Path) -> None:
-    """Remove the rules of an agent that has ended for good."""
+def take_rules_away(data_dir: Path, *, tasks_run: bool = False) -> None:
+    """Remove the rules of an agent that has ended for good; while `tasks_run`, not those that close their ports."""
     if not has_footprint(data_dir):
         return
     try:

@@ -27,6 +27,7 @@ from cloudless.core.model import ExecutorKind, Instance, NodeNetwork, TaskDesire
 from cloudless.core.network.kernel.faults import find_port_faults, list_faults, list_openings
 from cloudless.core.network.kernel.firewall import Opening, list_cures
 from cloudless.core.network.kernel.host import list_host_names, read_network
+from cloudless.core.network.kernel.inner_ports import list_inner_openings
 from cloudless.core.network.kernel.own_tasks import LIVING, TaskPort, attempt_key, list_closed, list_task_ports
 from cloudless.core.network.service_map import ProxySecrets, ServiceMap
 from cloudless.core.tasks.local_task import LocalTask
@@ -127,8 +128,9 @@ class KernelRules:
     def describe(self, told: NodeNetwork) -> NodeNetwork:
         """`told` has the proxy's ports already, which a firewall has to let in too."""
         agent_port = int(self._settings.listen_address.rpartition(":")[2])
-        ports = filter(None, (agent_port, told.http_port, told.https_port))
-        served = [Opening("tcp", port, port, public=port != agent_port) for port in ports]
+        callers = self._services.trusted if self._services else ()
+        served = list(list_inner_openings(agent_port, self._writer.host, callers)) if agent_port else []
+        served += [Opening("tcp", port, port, public=True) for port in (told.http_port, told.https_port) if port]
         return replace(
             told,
             kernel_fault=self._told.kernel_fault,

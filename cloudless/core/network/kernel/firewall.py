@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import IPv4Network
 
 UFW = "ufw"
@@ -41,6 +41,7 @@ class Opening:
     """Ports that `source` has to reach. None: whoever the host's owner has chosen, as long as there is somebody.
 
     `public`: they are meant for outsiders, so a rule that lets some hosts reach every port is no such choice.
+    `advised`: whom a cure lets in, in place of `source`.
     """
 
     protocol: str
@@ -48,6 +49,7 @@ class Opening:
     highest: int
     source: IPv4Network | None = None
     public: bool = False
+    advised: tuple[IPv4Network, ...] = ()
 
 
 def list_cures(firewall: Firewall | None, needed: Iterable[Opening]) -> tuple[str, ...]:
@@ -55,7 +57,9 @@ def list_cures(firewall: Firewall | None, needed: Iterable[Opening]) -> tuple[st
     if firewall is None:
         return ()
     write = _write_for_ufw if firewall.name == UFW else _write_for_firewalld
-    cures = tuple(dict.fromkeys(write(firewall, one) for one in needed if not _is_open(firewall, one)))
+    shut = (one for one in needed if not _is_open(firewall, one))
+    wanted = (replace(one, source=source) for one in shut for source in one.advised or (one.source,))
+    cures = tuple(dict.fromkeys(write(firewall, one) for one in wanted))
     return (*cures, "firewall-cmd --reload") if cures and firewall.name == FIREWALLD else cures
 
 
