@@ -138,15 +138,16 @@ def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> Non
 def uninstall_coordinator(ctx: click.Context, force: bool) -> None:
     """Let this host's coordinator leave the cluster, then stop and remove its service. Its data and settings stay.
 
-    Refused if the remaining coordinators would have no healthy majority.
+    Refused if it is the only one, or if the remaining coordinators would have no healthy majority.
     """
     from cloudless.cli.install.layout import COORDINATOR, Layout
-    from cloudless.cli.install.taking_down import InstalledService
+    from cloudless.cli.install.taking_down import InstalledService, require_others
 
     _require_root()
     service = InstalledService(COORDINATOR, Layout())
     settings = service.read_settings()
     try:
+        require_others(settings)
         with _cluster_of(settings):
             _leave(ctx, settings.node_id, force=force)
     except CloudlessError as error:
@@ -196,6 +197,7 @@ def _leave(ctx: click.Context, coordinator_id: str, *, force: bool) -> None:
     """Have a coordinator leave, if it is still a member. Raises Conflict for the last one."""
     from cloudless.cli.client.methods import LIST_MEMBERS
     from cloudless.cli.commands.cluster.members import leave, remove
+    from cloudless.cli.install.taking_down import refuse_last
     from cloudless.rpc.v1.cluster_pb2 import ListMembersRequest
 
     with current().client() as client:
@@ -203,10 +205,7 @@ def _leave(ctx: click.Context, coordinator_id: str, *, force: bool) -> None:
     if coordinator_id not in members:
         return
     if len(members) == 1:
-        raise Conflict(
-            f"{coordinator_id} is the only coordinator: without it there is no cluster",
-            hint="tasks run on, but nobody looks after them. To uninstall it all the same: --force",
-        )
+        raise refuse_last(coordinator_id)
     command = remove if members[coordinator_id].learner else leave
     ctx.invoke(command, coordinator_id=coordinator_id, yes=True, force=force)
 

@@ -14,15 +14,17 @@ import click
 
 from cloudless.adapters.host.durable import remove_durably
 from cloudless.adapters.pki.identity_dir import IdentityDir
-from cloudless.cli.client.methods import REVOKE_IDENTITY
+from cloudless.cli.client.methods import LIST_MEMBERS, REVOKE_IDENTITY
 from cloudless.cli.identity.contexts import Context, ContextFile
 from cloudless.cli.install.first_admin import find_own_name, sign_in_here
+from cloudless.cli.install.joining import open_client
 from cloudless.cli.install.layout import COORDINATOR, Layout, unit_name
 from cloudless.cli.install.settings_file import SettingsFile
 from cloudless.cli.install.systemd import Systemd
 from cloudless.cli.options.global_options import Options
 from cloudless.core.identity.names import IdentityKind
-from cloudless.errors import CloudlessError, Denied, NotFound
+from cloudless.errors import CloudlessError, Conflict, Denied, NotFound
+from cloudless.rpc.v1.cluster_pb2 import ListMembersRequest
 from cloudless.rpc.v1.identity_pb2 import RevokeIdentityRequest
 from cloudless.settings import (
     AgentSettings,
@@ -54,6 +56,28 @@ class InstalledService:
         remove_durably(self.layout.unit_file(self.role))
         if systemd.is_here:
             systemd.forget(unit)
+
+
+def require_others(settings: CoordinatorSettings | AgentSettings) -> None:
+    """Raise Conflict if this host's coordinator says that it is the only one.
+
+    It is asked under its own identity, so that no admin is made for a command that is then refused.
+    """
+    assert isinstance(settings, CoordinatorSettings)
+    try:
+        with open_client(settings, alone=True) as client:
+            members = client.call(LIST_MEMBERS, ListMembersRequest()).members
+    except CloudlessError:
+        return  # others may answer for it
+    if [member.name for member in members] == [settings.node_id]:
+        raise refuse_last(settings.node_id)
+
+
+def refuse_last(coordinator_id: str) -> Conflict:
+    return Conflict(
+        f"{coordinator_id} is the only coordinator: without it there is no cluster",
+        hint="tasks run on, but nobody looks after them. To uninstall it all the same: --force",
+    )
 
 
 @contextmanager

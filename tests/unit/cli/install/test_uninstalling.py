@@ -6,7 +6,9 @@ import pytest
 from click.testing import CliRunner
 
 from cloudless.adapters.pki.identity_dir import IdentityDir
+from cloudless.agent.state.journal import Journal
 from cloudless.cli.client import methods
+from cloudless.cli.client.sync_client import Client
 from cloudless.cli.identity.contexts import Book, Context, ContextFile
 from cloudless.cli.install.layout import Layout
 from cloudless.cli.main import cli
@@ -115,6 +117,7 @@ def signed_in_meanwhile(systemd, coordinator, tmp_path, monkeypatch):
         file.save(file.load().with_context(made, current=True))
 
     monkeypatch.setattr("cloudless.cli.install.taking_down.sign_in_here", sign_in)
+    monkeypatch.setattr("cloudless.cli.install.taking_down.open_client", lambda *_, **__: Client([coordinator.address]))
     monkeypatch.setattr("cloudless.cli.install.taking_down.find_own_name", lambda: "root")
     only = cluster_pb2.ListMembersResponse(members=[cluster_pb2.Member(name="n2", started=True)])
     coordinator.answer(methods.LIST_MEMBERS, only)
