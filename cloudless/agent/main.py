@@ -6,13 +6,17 @@ import asyncio
 import os
 import sys
 from collections.abc import Coroutine
+from typing import TYPE_CHECKING
 
 from cloudless.errors import StartupError, exit_code_of
 from cloudless.observability.logs import tell_end
 from cloudless.observability.start import start_observability
 from cloudless.observability.tracing import stop_tracing
 from cloudless.observability.uncaught import watch_loop
-from cloudless.settings import read_agent_settings
+from cloudless.settings import AgentSettings, read_agent_settings
+
+if TYPE_CHECKING:
+    from cloudless.agent.leftovers import Leftovers
 
 
 def main(*, supervised: bool = False) -> int:
@@ -34,6 +38,13 @@ def main(*, supervised: bool = False) -> int:
     finally:
         stop_tracing()
     return 0
+
+
+def clear_host(settings: AgentSettings) -> Leftovers:
+    """Clear away what the agent with these settings has left, once it has ended for good."""
+    from cloudless.agent.leftovers import clear_leftovers
+
+    return asyncio.run(clear_leftovers(settings))
 
 
 async def _run(agent: Coroutine[None, None, None]) -> None:

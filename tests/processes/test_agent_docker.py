@@ -12,8 +12,10 @@ from typing import Any
 import psutil
 import pytest
 
+from cloudless.agent.leftovers import Leftovers, clear_leftovers
 from cloudless.core.model import ExecutorKind, Probe, ProbeKind, RestartCondition, RestartPolicy, TaskDesired
 from cloudless.rpc.v1.objects_pb2 import TaskObserved, TaskState
+from cloudless.settings import read_agent_settings
 from tests.docker_engine import IMAGE, DockerDaemon, image_layer
 from tests.processes.agent_process import AgentProcess, Pair, assign_all, both_open, primary_of
 from tests.processes.image_registry import ImageRegistry
@@ -293,3 +295,18 @@ def _words(process: psutil.Process) -> list[str]:
         return process.cmdline()
     except psutil.Error:
         return []
+
+
+async def test_an_uninstall_removes_ended_containers_and_leaves_running_ones(
+    agent: AgentProcess, pair: Pair, docker_daemon: DockerDaemon
+) -> None:
+    once = RestartPolicy(condition=RestartCondition.NEVER)
+    assign_all(pair, build_container("t1"), build_container("t2", "sh", "-c", ":", restart_policy=once))
+    start(agent, pair, docker_daemon)
+    await until(lambda: (state(pair, "t1"), state(pair, "t2")) == ("RUNNING", "COMPLETED"))
+    await agent.end(signal.SIGKILL)
+    told = {"NODE_ID": "n1", "DATA_DIR": str(agent.data_dir), "DOCKER_HOST": docker_daemon.host}
+    told |= {"COORDINATOR_ADDR": pair[0].address, "AGENT_ADDR": "127.0.0.1:0"}
+    left = await clear_leftovers(read_agent_settings({f"CLOUDLESS_{name}": value for name, value in told.items()}))
+    assert left == Leftovers(running=("t1",))
+    assert [row["Names"] for row in docker_daemon.containers()] == [["/cloudless-t1-1"]]

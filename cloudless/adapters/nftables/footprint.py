@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from cloudless.adapters.host.durable import write_durably
 from cloudless.adapters.nftables import iptables, links
-from cloudless.adapters.nftables.nft import remove_table
+from cloudless.adapters.nftables.nft import empty_chains, has_table, remove_table
+from cloudless.core.model import NetworkRecord
+from cloudless.core.network.kernel.host import Host
+from cloudless.core.network.kernel.ruleset import build_table
+from cloudless.core.network.service_map import ServiceMap
 
 _FILE = "kernel-rules.json"
+_GUARD = "guard"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -56,9 +61,26 @@ def write_footprint(data_dir: Path, footprint: Footprint) -> None:
 
 def remove_rules(data_dir: Path, boot_id: str) -> None:
     """Undo all that the agent of `data_dir` has done to the host's network."""
-    if not links.is_forwarding("all"):
-        links.set_forwarding(read_footprint(data_dir, boot_id).forwarding, on=False)
-    iptables.remove_passes()
-    links.put_routes(links.list_routes()[1], {})
+    _restore_host(read_footprint(data_dir, boot_id))
     remove_table()
     (data_dir / _FILE).unlink(missing_ok=True)
+
+
+def keep_only_guard(data_dir: Path, boot_id: str) -> bool:
+    """Undo all but what keeps the ports of tasks closed; return whether the kernel has such rules."""
+    if not has_table():
+        remove_rules(data_dir, boot_id)
+        return False
+    footprint = read_footprint(data_dir, boot_id)
+    _restore_host(footprint)
+    bare = build_table(ServiceMap(service_range=NetworkRecord().service_range), Host(node_id=""), (), ())
+    empty_chains(name for name, chain in bare.chains.items() if chain.hook and name != _GUARD)
+    write_footprint(data_dir, replace(footprint, forwarding=()))
+    return True
+
+
+def _restore_host(footprint: Footprint) -> None:
+    if not links.is_forwarding("all"):
+        links.set_forwarding(footprint.forwarding, on=False)
+    iptables.remove_passes()
+    links.put_routes(links.list_routes()[1], {})

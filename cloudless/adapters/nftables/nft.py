@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from collections.abc import Iterable
 from contextlib import closing, suppress
 
 from cloudless.adapters.nftables.netlink import ask, connect, read_attributes, write_attribute
@@ -86,6 +87,11 @@ def accepts_table(table: Table) -> bool:
         check_table(table)
         return True
     return False
+
+
+def empty_chains(names: Iterable[str]) -> None:
+    """Take the rules out of these chains, and the stamp: the next agent then writes the whole table anew."""
+    run_program("nft", "-f", "-", given="".join(f"flush chain inet {NAME} {name}\n" for name in (*names, STAMP_CHAIN)))
 
 
 def remove_table() -> None:

@@ -99,29 +99,30 @@ def install_agent(join: tuple[str, ...], token: str | None, name: str, address: 
 
 
 @click.command("uninstall", cls=Command)
-@click.option("--force", is_flag=True, help="Do not drain the node first: tasks run on, with their ports open.")
+@click.option("--force", is_flag=True, help="Do not drain the node first: tasks run on, and closed ports stay closed.")
 @click.option("--wait-timeout", default=300.0, show_default=True, metavar="SECONDS", help="Time limit for draining.")
 @accepts_yes
 @click.pass_context
 def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> None:
-    """Drain this host's node, then stop and remove its agent's service. Its data and settings stay."""
-    from cloudless.adapters.caddy.process import end_proxy
+    """Drain this host's node, then stop and remove its agent's service.
+
+    Its settings, identity and volumes stay. The keys of routes and the containers of ended tasks are deleted, and
+    secrets too unless tasks run on.
+    """
     from cloudless.cli.commands.node import drain, remove
-    from cloudless.cli.install.host_names import take_names_away
-    from cloudless.cli.install.host_network import take_rules_away
     from cloudless.cli.install.layout import AGENT, Layout
     from cloudless.cli.install.taking_down import InstalledService
+    from cloudless.settings import AgentSettings
 
     _require_root()
     service = InstalledService(AGENT, Layout())
     settings = service.read_settings()
+    assert isinstance(settings, AgentSettings)
     with nullcontext() if force else _cluster_of(settings):
         if not force:
             ctx.invoke(drain, node_ids=(settings.node_id,), wait=True, wait_timeout=wait_timeout)
         service.take_down()
-        end_proxy(settings.data_dir)
-        take_names_away(settings)
-        take_rules_away(settings.data_dir)
+        _clear_host(settings)
         click.echo(f"agent/{settings.node_id} is uninstalled; its data stay in {settings.data_dir}")
         if not force:
             _remove_node(ctx, remove, settings.node_id)
@@ -158,6 +159,24 @@ def uninstall_coordinator(ctx: click.Context, force: bool) -> None:
     click.echo(f"coordinator/{settings.node_id} is uninstalled; its data stay in {settings.data_dir}")
     if settings.tls:
         _tell_of_rights(settings)
+
+
+def _clear_host(settings: AgentSettings) -> None:
+    """Remove what an agent that has ended leaves on its host. Containers go before their networks."""
+    from cloudless.adapters.caddy.process import end_proxy
+    from cloudless.agent.main import clear_host
+    from cloudless.cli.install.host_names import take_names_away
+    from cloudless.cli.install.host_network import take_rules_away
+    from cloudless.core.exposure.nodes import name_few
+
+    end_proxy(settings.data_dir)
+    left = clear_host(settings)
+    for fault in left.faults:
+        click.echo(f"warning: {fault}", err=True)
+    if left.running:
+        click.echo(f"tasks run on, without names and service addresses: {name_few(left.running)}", err=True)
+    take_names_away(settings)
+    take_rules_away(settings.data_dir, tasks_run=bool(left.running))
 
 
 def _tell_of_rights(settings: CoordinatorSettings | AgentSettings) -> None:

@@ -70,11 +70,15 @@ def take_rules_away(data_dir: Path, *, tasks_run: bool = False) -> None:
     if not has_footprint(data_dir):
         return
     try:
-        remove_rules(data_dir, procfs.boot_id())
+        if not tasks_run:
+            remove_rules(data_dir, procfs.boot_id())
+        elif keep_only_guard(data_dir, procfs.boot_id()):
+            click.echo(
+                "their closed ports stay closed; when they have ended, run `nft delete table inet cloudless` or reboot",
+                err=True,
+            )
     except OSError as error:
         click.echo(f"warning: the agent's rules stay in the kernel until the next boot: {error}", err=True)
-    else:
-        click.echo("the agent's rules are removed: if tasks still run here, their ports are open now", err=True)
 
 
 def _has_tools() -> bool:

@@ -128,3 +128,19 @@ def test_nothing_is_left_behind(lan, uninstalled):
     lan.a.do(partial(take_rules_away, lan.a.data_dir) if uninstalled else lan.a.rules.take_down)
     assert lan.a.run(look) == before
     assert not list(lan.a.data_dir.iterdir())
+
+
+def test_tasks_that_outlive_their_agent_keep_their_ports_closed_and_nothing_else(lan):
+    a, look = lan.a, "iptables -S; ip route; cat /proc/sys/net/ipv4/conf/*/forwarding"
+    before = a.run(f"iptables -P FORWARD DROP; {look}")
+    service = web(a.start_task("one", 20001), published=8080)
+    lan.apply(service)
+    a.stop_agent()
+    a.do(partial(take_rules_away, a.data_dir, tasks_run=True))
+    assert lan.outsider.is_ignored(a.address, 20001)
+    assert lan.b.ask(a.address, 20001).startswith("one")
+    assert lan.outsider.ask(a.address, 8080) == "refused"
+    assert a.run(look) == before
+    a.start_agent()
+    lan.apply(service)
+    assert lan.outsider.ask(a.address, 8080).startswith("one")

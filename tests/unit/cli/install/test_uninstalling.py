@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import closing
+from dataclasses import replace
+
 import pytest
 from click.testing import CliRunner
 
@@ -13,9 +17,11 @@ from cloudless.cli.identity.contexts import Book, Context, ContextFile
 from cloudless.cli.install.layout import Layout
 from cloudless.cli.main import cli
 from cloudless.core.identity.names import IdentityKind
+from cloudless.core.model import TaskState
 from cloudless.errors import Conflict, Denied
 from cloudless.rpc.v1 import cluster_pb2, identity_pb2, node_pb2
 from tests.systemd_stand_in import SystemdStandIn
+from tests.unit.agent.test_journal import build_local
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 from tests.unit.coordinator.identity.test_guard import build
 
@@ -151,3 +157,27 @@ def test_who_was_signed_in_before_stays_so(signed_in_meanwhile, coordinator):
     assert "ann stays signed in here" in done.stderr
     assert set(signed_in_meanwhile.load().contexts) == {"mine", "other"}
     assert not any(hasattr(request, "reason") for request in coordinator.requests)
+
+
+def test_no_admin_is_made_for_a_command_that_is_refused(signed_in_meanwhile, coordinator):
+    coordinator.answer(methods.LIST_MEMBERS, cluster_pb2.ListMembersResponse(members=[{"name": "n1"}]))
+    assert uninstall("coordinator", "uninstall").exit_code == 5
+    assert [type(request) for request in coordinator.requests] == [cluster_pb2.ListMembersRequest]
+    assert list(signed_in_meanwhile.load().contexts) == ["other"]
+
+
+@pytest.mark.parametrize(("state", "kept"), [(TaskState.RUNNING, True), (TaskState.STOPPED, False)])
+def test_rules_and_secrets_stay_only_for_tasks_that_run_on(systemd, tmp_path, monkeypatch, state, kept):
+    data, asked = tmp_path / "data", []
+    for name in ("journal", "secrets", "registry-logins", "proxy-secrets"):
+        (data / name).mkdir(parents=True)
+    with closing(Journal(data, threads_max=1)) as journal:
+        asyncio.run(journal.save(replace(build_local(), state=state)))
+    monkeypatch.setattr(
+        "cloudless.cli.install.host_network.take_rules_away", lambda _, tasks_run: asked.append(tasks_run)
+    )
+    done = uninstall("agent", "uninstall", "--force")
+    assert done.exit_code == 0, done.output
+    assert asked == [kept]
+    assert ("tasks run on, without names and service addresses: t1" in done.stderr) == kept
+    assert {path.name for path in data.iterdir()} == {"journal", *(("secrets", "registry-logins") if kept else ())}
