@@ -1,6 +1,7 @@
 """When a node's Caddy runs, as whom and where."""
 
 import asyncio
+import json
 import os
 import shutil
 import signal
@@ -15,6 +16,7 @@ from cloudless.adapters.caddy.home import Home
 from cloudless.adapters.caddy.listeners import steer
 from cloudless.adapters.caddy.process import end_proxy
 from cloudless.adapters.host import procfs
+from cloudless.agent.network.proxy import checking
 from cloudless.agent.network.proxy.address import ProxyAddress
 from tests.free_ports import free_ports
 from tests.processes.proxy.rig import HOST, route, service
@@ -99,6 +101,35 @@ async def test_a_port_in_use_is_not_shared_but_told_and_tried_again(node, web):
     assert node.told.proxy_fault == ""
     with pytest.raises(OSError, match="in use"):
         socket.create_server((HOST, node.https), reuse_port=os.geteuid() == 0)
+
+
+@pytest.fixture
+def failing(monkeypatch):
+    """The hosts for which Caddy's check fails, as it would on a machine in trouble."""
+    hosts, real = set(), checking.find_objection
+
+    def find_objection(binary, home, apps):
+        return "no space left on device" if any(map(json.dumps(apps).count, hosts)) else real(binary, home, apps)
+
+    monkeypatch.setattr(checking, "find_objection", find_objection)
+    return hosts
+
+
+async def test_a_route_whose_check_has_failed_is_checked_again(node, failing):
+    failing.add("more.test")
+    await node.apply(service("more", [await node.start_task()], route("more.test", allow_http=True)))
+    await until(lambda: "no space left" in node.told.proxy_fault)
+    assert (await node.ask("http://more.test/")).status == 503
+    failing.clear()
+    await node.until_served("http://more.test/")
+    await until(lambda: not node.told.proxy_fault)
+
+
+async def test_a_failed_check_takes_nothing_away_that_is_served(node, web, pid, failing):
+    failing.add("app.test")
+    await node.apply(web, service("more", list(node.tasks), route("more.test", allow_http=True)))
+    await node.until_served("http://more.test/")
+    assert (await node.ask("https://app.test/")).status == 200
 
 
 async def test_a_missing_program_is_told_with_its_cure(node, web, monkeypatch):

@@ -1,9 +1,14 @@
-"""Have Caddy check a plan before it is loaded: it refuses a whole configuration for one bad route or certificate."""
+"""Have Caddy check a plan before it is loaded: it refuses a whole configuration for one bad route or certificate.
+
+A check can also fail for want of memory or disk, which looks the same. So no refusal is final: it is checked again
+after growing pauses. And what the running Caddy serves is never set aside.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from pathlib import Path
@@ -21,6 +26,8 @@ from cloudless.errors import HostNotReady
 T = TypeVar("T")
 _ANY_PORTS = ProxyPorts(http=80, https=443, names=53)
 _TOLD_MAX = 3
+_AGAIN_FIRST_S = 2.0
+_AGAIN_MAX_S = 120.0
 
 
 class Checker:
@@ -30,20 +37,31 @@ class Checker:
         self._home = home
         self._binary: Path | None = None
         self._refused: list[tuple[Item, str]] = []
+        self._pause_s = _AGAIN_FIRST_S
+        self._again_at_s = 0.0
 
     async def get_binary(self) -> Path:
         if self._binary is None or not self._binary.exists():
             self._binary = await _in_background(_find_binary)
         return self._binary
 
-    async def check(self, plan: tuple[Item, ...]) -> tuple[Item, ...]:
-        """Return what can be served of the plan."""
-        self._refused = [(item, why) for item, why in self._refused if item in plan]
-        known = [item for item, _ in self._refused]
+    def is_due(self, plan: tuple[Item, ...]) -> bool:
+        """Return whether it is time to check again what of the plan was refused."""
+        return time.monotonic() >= self._again_at_s and any(item in plan for item, _ in self._refused)
+
+    async def check(self, plan: tuple[Item, ...], loaded: tuple[Item, ...] = ()) -> tuple[Item, ...]:
+        """Return what can be served of the plan. `loaded` is what the running Caddy has taken."""
+        before = [item for item, _ in self._refused]
+        standing = [] if self.is_due(plan) else [(item, why) for item, why in self._refused if item in plan]
+        known = [item for item, _ in standing]
         found = await self._find_refused([item for item in plan if item not in known])
         if found and (objection := await self._ask([])):
             raise HostNotReady(f"{self._binary} takes no configuration: {objection}", hint="set CLOUDLESS_CADDY_BIN")
-        self._refused += found
+        if found := [(item, why) for item, why in found if item not in loaded]:
+            is_news = any(item not in before for item, _ in found)
+            self._pause_s = _AGAIN_FIRST_S if is_news else min(2 * self._pause_s, _AGAIN_MAX_S)
+            self._again_at_s = time.monotonic() + self._pause_s
+        self._refused = standing + found
         return set_aside(plan, [item for item, _ in self._refused])
 
     def describe(self, plan: tuple[Item, ...]) -> str:

@@ -29,6 +29,7 @@ class Supervisor:
         self._checker = Checker(home)
         self._caddy: Caddy | None = None
         self._served: tuple[tuple[Item, ...], int] | None = None
+        self._loaded: tuple[Item, ...] = ()
 
     @property
     def ports(self) -> tuple[int, int]:
@@ -39,7 +40,7 @@ class Supervisor:
         await self._observe()
         if self._caddy is None:
             await self._start(plan, names_port)
-        elif self._served != (plan, names_port):
+        elif self._served != (plan, names_port) or self._checker.is_due(plan):
             await self._reload(self._caddy, plan, names_port)
         self._served = (plan, names_port)
         return self._checker.describe(plan)
@@ -52,7 +53,7 @@ class Supervisor:
 
     async def _observe(self) -> None:
         if self._caddy is None:
-            self._served = None
+            self._served, self._loaded = None, ()
             self._caddy = await Caddy.adopt(self._home, self._patience_s)
         elif not await self._caddy.answers(self._patience_s):
             logger.warning("the proxy {}", "hangs" if self._caddy.process.lives() else "has ended")
@@ -65,20 +66,24 @@ class Supervisor:
         self._home.prepare()
         with ExitStack() as sockets:
             note = self._address.listen(self._home, sockets)
-            apps = _build(await self._checker.check(plan), note, names_port)
-            self._caddy = await Caddy.start(binary, self._home, apps, note)
+            checked = await self._checker.check(plan)
+            self._caddy = await Caddy.start(binary, self._home, _build(checked, note, names_port), note)
+        self._loaded = checked
         logger.info("the proxy listens on ports {} and {}", *self.ports)
 
     async def _reload(self, caddy: Caddy, plan: tuple[Item, ...], names_port: int) -> None:
         if caddy.serves(_build(plan, caddy.note, names_port)):
+            self._loaded = plan
             return
-        apps = _build(await self._checker.check(plan), caddy.note, names_port)
+        checked = await self._checker.check(plan, self._loaded)
+        apps = _build(checked, caddy.note, names_port)
         try:
             if not caddy.serves(apps):
                 await caddy.reload(apps)
         except HostNotReady:
             await self.stop()  # the configuration is sound, so the process is not; and new connections wait for it
             raise
+        self._loaded = checked
 
 
 def _build(plan: tuple[Item, ...], note: Note, names_port: int) -> Json:
