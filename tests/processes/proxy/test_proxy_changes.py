@@ -21,6 +21,8 @@ pytestmark = pytest.mark.integration
 APP = route("app.test", allow_http=True)
 STARVED = 4
 """With a smaller share of a processor, a client may stand still for the whole time of a handover."""
+TRIES = 4
+"""A loss on a starved machine is tried again. Any other fails at once, and so does that of the last try."""
 
 
 @asynccontextmanager
@@ -71,28 +73,36 @@ async def test_new_tasks_routes_and_certificates_lose_nothing(node, reloads):
     ports = [await node.start_task(), await node.start_task()]
     await node.apply(chat, service("web", ports[:1], APP))
     await node.until_served()
+    for first in range(0, TRIES * reloads, reloads):
+        with Stopwatch() as watch:
+            ends = await change_under_load(node, chat, ports, range(first, first + reloads))
+        print(dict(ends))  # for who measures, with -s
+        if {end for _, end in ends} == {200} or watch.slowness <= STARVED:
+            break
+    assert {end for _, end in ends} == {200}, f"{ends}, {watch.slowness:.1f} times as slow as on an idle machine"
+
+
+async def change_under_load(node, chat, ports, turns):
+    """Return how the requests ended. What does not depend on the machine's speed is asserted here."""
+    node.bodies.clear()
     async with aiohttp.ClientSession() as client:
         sockets = [await client.ws_connect(**node.aim("https://app.test/ws"))]
-        with Stopwatch() as watch:
-            async with load(node) as ends:
-                for turn in range(reloads):
-                    ports.reverse()
-                    renewed = certificate("app.test", f"new{turn}.test")
-                    web = service(f"web{turn % 2 or ''}", ports[:1], APP, route(f"new{turn}.test"))  # moves too
-                    await node.apply(chat, web, certificates=(renewed,))
-                    await node.until_served(f"https://new{turn}.test/")
-                    sockets.append(await client.ws_connect(**node.aim("https://app.test/ws")))
-                await read_note(node.home, 200)  # the last handover has ended
+        async with load(node) as ends:
+            for turn in turns:
+                ports.reverse()
+                renewed = certificate("app.test", f"new{turn}.test")
+                web = service(f"web{turn % 2 or ''}", ports[:1], APP, route(f"new{turn}.test"))  # moves too
+                await node.apply(chat, web, certificates=(renewed,))
+                await node.until_served(f"https://new{turn}.test/")
+                sockets.append(await client.ws_connect(**node.aim("https://app.test/ws")))
+            await read_note(node.home, 200)  # the last handover has ended
         for opened in sockets:
             await opened.send_str("still there")
             assert await opened.receive_str() == "still there"
         trust = ssl.create_default_context(cadata=renewed.chain)
         assert (await client.get(**node.aim("https://app.test/") | {"ssl": trust})).status == 200
-    print(dict(ends))  # for who measures, with -s
     assert {count for body, count in node.bodies.items() if body.isdigit()} == {1}
-    if {end for _, end in ends} != {200} and watch.slowness > STARVED:
-        pytest.skip(f"the machine is too busy to tell: {ends}")
-    assert {end for _, end in ends} == {200}, ends
+    return ends
 
 
 async def test_tasks_and_challenges_have_changed_when_apply_returns_without_a_reload(node):
