@@ -24,7 +24,8 @@ class Footprint:
     """What the rules rest on beside map and journal, so that the next agent makes the same ones without asking anybody.
 
     `forwarding`: links for which we have turned that on. `bridges`: those of Docker. `chosen` has the ports, and
-    `containers` the addresses, of attempts. `resolved`: the addresses of host names.
+    `containers` the addresses, of attempts. `resolved`: the addresses of host names. `admitted` and `left_open` are
+    what of the map keeps ports closed, should that be lost.
     """
 
     boot_id: str = ""
@@ -34,6 +35,8 @@ class Footprint:
     chosen: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     containers: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     resolved: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    admitted: tuple[str, ...] = ()
+    left_open: tuple[str, ...] = ()
 
 
 def has_footprint(data_dir: Path) -> bool:
@@ -46,6 +49,8 @@ def read_footprint(data_dir: Path, boot_id: str) -> Footprint:
         kept = json.loads((data_dir / _FILE).read_bytes())
         found = Footprint(boot_id=boot_id, names_port=int(kept["names_port"]), bridges=tuple(kept["bridges"]))
         found.resolved = {name: tuple(addresses) for name, addresses in kept["resolved"].items()}
+        found.admitted = tuple(map(str, kept.get("admitted", ())))
+        found.left_open = tuple(map(str, kept.get("left_open", ())))
         if kept["boot_id"] == boot_id:
             found.forwarding = tuple(kept["forwarding"])
             found.chosen = dict(kept["chosen"])

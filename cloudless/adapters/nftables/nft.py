@@ -82,13 +82,6 @@ def check_table(table: Table) -> None:
     run_program("nft", "--check", "-f", "-", given=write_transaction(None, table))
 
 
-def accepts_table(table: Table) -> bool:
-    with suppress(OSError):
-        check_table(table)
-        return True
-    return False
-
-
 def empty_chains(names: Iterable[str]) -> None:
     """Take the rules out of these chains, and the stamp: the next agent then writes the whole table anew."""
     run_program("nft", "-f", "-", given="".join(f"flush chain inet {NAME} {name}\n" for name in (*names, STAMP_CHAIN)))

@@ -14,13 +14,17 @@ RUN_S = 20.0
 _WORDS_MAX = 300
 
 
+class Refusal(OSError):
+    """A tool has run to its end, and failed."""
+
+
 def find_program(name: str) -> str | None:
     """Return the path of a tool, also where PATH lacks the directories of root's."""
     return shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin")
 
 
 def run_program(name: str, *arguments: str, given: str = "") -> str:
-    """Return what a tool prints. Raises OSError with the first line of its complaint."""
+    """Return what a tool prints. Raises Refusal with the first line of its complaint, OSError if it has no say."""
     path = find_program(name)
     if path is None:
         raise OSError(f"{name} is not installed")
@@ -38,9 +42,11 @@ def run_program(name: str, *arguments: str, given: str = "") -> str:
             )
     except subprocess.TimeoutExpired as error:
         raise OSError(f"{name} did not end within {RUN_S:g} s") from error
+    if done.returncode < 0:
+        raise OSError(f"{name} was ended by signal {-done.returncode}")
     if done.returncode:
         complaint = done.stderr.strip().partition("\n")[0].rpartition("Error: ")[2][:_WORDS_MAX]
-        raise OSError(f"{name}: {complaint or f'exit code {done.returncode}'}")
+        raise Refusal(f"{name}: {complaint or f'exit code {done.returncode}'}")
     return done.stdout
 
 

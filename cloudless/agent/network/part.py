@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -32,12 +33,16 @@ class NetworkPart(Protocol):
 
 @dataclass(slots=True)
 class NetworkParts:
-    """The parts that a node has. `start_hooks` are called in their order."""
+    """The parts that a node has. `start_hooks` are called in their order.
+
+    `begin_without_map` is called at a start with no kept map, and told whether there was a damaged one.
+    """
 
     kernel: NetworkPart | None = None
     names: NetworkPart | None = None
     proxy: NetworkPart | None = None
     start_hooks: list[StartHook] = field(default_factory=list)
+    begin_without_map: Callable[[bool], None] = lambda was_damaged: None
 
     def by_name(self) -> dict[str, NetworkPart]:
         """Return them in the order in which they get a map: a name leads to an address, the proxy asks for names."""

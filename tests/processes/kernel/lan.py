@@ -153,7 +153,8 @@ class Node(Machine):
         self.tasks = {}
         self._running = None
 
-    def start_agent(self, check_s=0.1):
+    def start_agent(self, check_s=0.1, without_map=None):
+        """`without_map`: it finds no kept map (False), or a damaged one (True)."""
         self.stop_agent()
         told = {"NODE_ID": self.name, "DATA_DIR": self.data_dir, "AGENT_ADDR": f"{self.address}:8090"}
         told |= {"COORDINATOR_ADDR": f"{self.address}:1"}
@@ -161,6 +162,8 @@ class Node(Machine):
         self.settings = replace(settings, docker_host=self.docker_host)
         periods = Periods(check_s=check_s, survey_s=10 * check_s)
         self.rules = self.do(KernelRules, self.settings, "agent", self.tasks, lambda: None, periods)
+        if without_map is not None:
+            self.rules.begin_without_map(without_map)
         self._running = self.do(lambda: asyncio.create_task(self.rules.run()))
 
     def stop_agent(self):

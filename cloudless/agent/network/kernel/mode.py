@@ -1,19 +1,24 @@
-"""Decide, once at an agent's start, whether it makes rules in the kernel (kernel mode) or none (plain mode)."""
+"""Decide, once at an agent's start, whether it makes rules in the kernel (kernel mode) or none (plain mode).
+
+Plain mode closes no port, so it takes a lasting reason. In doubt, and wherever rules have worked before, it is kernel
+mode: that tries again and again, and meanwhile starts no task whose ports would stand open.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import fcntl
 import os
+import time
+from contextlib import suppress
 from dataclasses import replace
-from functools import cache
 from pathlib import Path
 
 from loguru import logger
 
 from cloudless.adapters.nftables.footprint import has_footprint, remove_rules
 from cloudless.adapters.nftables.nft import check_table, has_table
-from cloudless.adapters.nftables.programs import find_program
+from cloudless.adapters.nftables.programs import Refusal, find_program
 from cloudless.agent.config import read_boot_id
 from cloudless.core.model import NetworkRecord, NodeNetwork
 from cloudless.core.network.kernel.host import Host, is_loopback
@@ -22,6 +27,7 @@ from cloudless.core.network.service_map import ProxySecrets, ServiceMap
 from cloudless.settings import AgentSettings
 
 _CLAIMS = Path("/run/cloudless-network.lock")
+_TRIAL_PAUSES_S = (0.0, 0.2, 1.0)
 
 
 async def find_kernel_fault(settings: AgentSettings) -> str:
@@ -32,7 +38,7 @@ async def find_kernel_fault(settings: AgentSettings) -> str:
         return "the agent advertises a loopback address; set CLOUDLESS_ADVERTISE_ADDR to one that other hosts reach"
     if os.geteuid() != 0:
         return "the agent is not root; run it as root, as `cloudless agent install` does"
-    return await asyncio.to_thread(_find_host_fault)
+    return await asyncio.to_thread(_find_host_fault, settings.data_dir)
 
 
 def advertised_host(settings: AgentSettings) -> str:
@@ -64,20 +70,34 @@ class NoRules:
         """Nothing was made."""
 
 
-@cache
-def _find_host_fault() -> str:
+def _find_host_fault(data_dir: Path) -> str:
+    has_worked = has_footprint(data_dir)
     for program, package in (("nft", "nftables"), ("ip", "iproute2")):
-        if find_program(program) is None:
+        if not has_worked and find_program(program) is None:
             return f"{program} is not installed; install the package {package} and restart the agent"
-    try:
+    with suppress(OSError):  # no lock can be made: that tells of no other agent
         if not _claim_namespace():
             return "another agent makes the rules of this host; run one agent on a host"
-        if has_table():  # a trial may fail by chance, and plain mode would take the rules from running tasks
-            return ""
-        check_table(build_table(ServiceMap(service_range=NetworkRecord().service_range), Host(node_id=""), (), ()))
-    except OSError as error:
-        return f"nftables cannot be used ({error}); the agent needs CAP_NET_ADMIN and a kernel with nftables NAT"
+    if not has_worked and not has_table() and (refusal := _find_refusal()):
+        return f"nftables cannot be used ({refusal}); the agent needs CAP_NET_ADMIN and a kernel with nftables NAT"
     return ""
+
+
+def _find_refusal() -> Refusal | None:
+    """Return what nft says against our rules at every trial. If it hangs or is killed, it has said nothing."""
+    table = build_table(ServiceMap(service_range=NetworkRecord().service_range), Host(node_id=""), (), ())
+    refusal = None
+    for pause_s in _TRIAL_PAUSES_S:
+        time.sleep(pause_s)
+        try:
+            check_table(table)
+        except Refusal as error:
+            refusal = error
+            continue
+        except OSError as error:
+            logger.warning("nftables cannot be tried ({}), and is taken to work", error)
+        return None
+    return refusal
 
 
 def _claim_namespace() -> bool:

@@ -29,6 +29,7 @@ from cloudless.core.network.kernel.firewall import Opening, list_cures
 from cloudless.core.network.kernel.host import list_host_names, read_network
 from cloudless.core.network.kernel.inner_ports import list_inner_openings
 from cloudless.core.network.kernel.own_tasks import LIVING, TaskPort, attempt_key, list_closed, list_task_ports
+from cloudless.core.network.kernel.stand_in import build_stand_in, list_admitted, list_left_open
 from cloudless.core.network.service_map import ProxySecrets, ServiceMap
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.errors import ExecutorAway
@@ -74,16 +75,23 @@ class KernelRules:
         # One thread keeps the writer's calls in order, also when whoever waited for one was cancelled.
         self._thread = ThreadPoolExecutor(1, "kernel-rules")
         self._services: ServiceMap | None = None
+        self._stand_in: ServiceMap | None = None
         self._stale = asyncio.Event()
         self._fault = ""
         self._told = NodeNetwork()
         self._firewall = self._inquiries.firewalld
         self._openings: list[Opening] = []
 
+    def begin_without_map(self, was_damaged: bool) -> None:
+        """Close ports all the same, unless this node has never had a map: its cluster may be one that closes none."""
+        if was_damaged or self._has_rules:
+            self._services = self._stand_in = build_stand_in(self._footprint.admitted, self._footprint.left_open)
+
     async def apply(self, services: ServiceMap, secrets: ProxySecrets) -> None:
         if read_network(services.service_range) is None:
             return
         self._services = services
+        self._footprint.admitted, self._footprint.left_open = list_admitted(services), list_left_open(services)
         if lookups := self._inquiries.look_up(list_host_names(services), again=False):
             await asyncio.wait(lookups, timeout=self._periods.lookup_s)
         await self._write()
@@ -188,7 +196,8 @@ class KernelRules:
         if not self._has_rules:
             return
         try:
-            await self._call(partial(self._writer.write, services, own, replace(self._footprint), look=look))
+            write = self._writer.write_stand_in if services is self._stand_in else self._writer.write
+            await self._call(partial(write, services, own, replace(self._footprint), look=look))
             self._fault = ""
         except OSError as error:
             self._fault = f"the kernel's rules cannot be brought up to date ({error}); the agent keeps trying"

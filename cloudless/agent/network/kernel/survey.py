@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache
 
@@ -10,7 +11,7 @@ from cloudless.adapters.nftables import iptables, links
 from cloudless.adapters.nftables.firewalls import read_ufw
 from cloudless.adapters.nftables.footprint import Footprint
 from cloudless.adapters.nftables.listeners import find_listeners
-from cloudless.adapters.nftables.nft import accepts_table
+from cloudless.adapters.nftables.nft import check_table
 from cloudless.core.network.kernel.forwards import list_published
 from cloudless.core.network.kernel.host import Host, Link, addresses_of, find_ipv4
 from cloudless.core.network.kernel.ruleset import LISTENER_RULE
@@ -77,6 +78,13 @@ def _find_sources(services: ServiceMap, host: Host) -> dict[str, str]:
     return {address: source for address in others if (source := links.find_source(address))}
 
 
-@cache
 def _sees_sockets() -> bool:
-    return accepts_table(Table({"trial": Chain((LISTENER_RULE,), "type nat hook prerouting priority 0")}))
+    with suppress(OSError):
+        _try_listener_rule()
+        return True
+    return False
+
+
+@cache  # only a success is remembered: a trial may fail by chance
+def _try_listener_rule() -> None:
+    check_table(Table({"trial": Chain((LISTENER_RULE,), "type nat hook prerouting priority 0")}))

@@ -50,6 +50,8 @@ class RuleWriter:
 
     def write(self, services: ServiceMap, own: Sequence[TaskPort], footprint: Footprint, *, look: bool) -> None:
         """Put the rules in place. The host is looked at anew with `look`, or if more than endpoints have changed."""
+        if not self.table.is_intact():
+            self.own = ()  # should this write fail, no port counts as closed
         footprint = replace(footprint, forwarding=self._forwarding)
         grounds = (replace(services, revision=0, services=()), list(list_published(services)), footprint)
         if look := look or grounds != self._surveyed_for:
@@ -67,6 +69,14 @@ class RuleWriter:
         if look:
             iptables.add_passes(self._survey.iptables)  # last: another's table may refuse it for good
             self._surveyed_for = grounds
+
+    def write_stand_in(
+        self, services: ServiceMap, own: Sequence[TaskPort], footprint: Footprint, *, look: bool
+    ) -> None:
+        """Write, but not over an earlier agent's table, which still leads to services."""
+        if self.table.exists() and not self.table.is_intact():
+            raise OSError("the service map is lost, and no coordinator has sent it yet")
+        self.write(services, own, footprint, look=look)
 
     def move_connections(self) -> None:
         """Forget connections that a removed task has not answered since the last call.
