@@ -21,6 +21,7 @@ from cloudless.adapters.discovery.resolver import SeedResolver
 from cloudless.adapters.grpc.channel import Dialler
 from cloudless.adapters.host import archive
 from cloudless.adapters.host.machine import allow_open_files
+from cloudless.adapters.host.memory_files import find_memory_dir
 from cloudless.adapters.process import ProcessExecutor
 from cloudless.adapters.system import SystemClock
 from cloudless.adapters.watchdog import Watchdog
@@ -188,7 +189,9 @@ class Components:
         parts = await build_parts(
             self._settings, head.agent_id, self.runner.tasks, self._on_changed, lambda: self._gate.head.cluster_id
         )
-        await self.network.load(parts, MapFiles(self._settings.data_dir, head.agent_id, self.network.held, self._clock))
+        data_dir = self._settings.data_dir
+        files = MapFiles(data_dir, find_memory_dir(data_dir), head.agent_id, self.network.held, self._clock)
+        await self.network.load(parts, files)
         return head, tasks
 
     async def _recover(self, head: Head, tasks: Sequence[LocalTask]) -> None:

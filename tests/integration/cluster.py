@@ -38,6 +38,7 @@ from cloudless.adapters.etcd_process.marker import DataState, judge_data
 from cloudless.adapters.etcd_process.pidfile import ProcessIdentity, find_orphan
 from cloudless.adapters.grpc.channel import Dialler
 from cloudless.adapters.host import procfs
+from cloudless.adapters.host.memory_files import find_memory_dir, remove_files
 from cloudless.adapters.process.attempt import Attempt, State, end_leftovers
 from cloudless.adapters.watchdog.feed import MARK
 from cloudless.cli.client.methods import (
@@ -316,6 +317,12 @@ class LocalCluster:
                 send(etcd, signal.SIGKILL)
         for process in self.agents:
             self.kill_tasks(process.name)
+            self.clear_memory(process.name)
+
+    def clear_memory(self, agent: str) -> None:
+        """Remove what an agent keeps in a file system in memory, as a reboot does."""
+        if (memory_dir := find_memory_dir(self.processes[agent].data_dir)) is not None:
+            remove_files(memory_dir)
 
     def kill_tasks(self, agent: str) -> None:
         """Kill the supervisors of an agent's tasks and all that they had started."""

@@ -4,6 +4,7 @@
 
     /run/cloudless/KEY/process-secrets/TASK/NAME      owner: the task's user; nobody else reads it
     /run/cloudless/KEY/container-secrets/TASK/NAME    only root gets so far; the container sees the rest
+    /run/cloudless/KEY/network/                       the agent's newest service map
 
 KEY stands for the agent's data directory, and not for its path alone: agents in containers have that in common. An
 agent that is not root has its directory in /dev/shm.
@@ -59,7 +60,7 @@ def write_files(directory: Path, files: Mapping[str, bytes], user: int | None, g
 
     They are `user`'s (None: this process's), and nobody writes to them. `mode` is theirs; who may read may list them.
     """
-    _make_way(directory.parent)
+    make_way(directory.parent)
     remove_files(directory)
     directory.mkdir(mode=0o700)
     for name, content in files.items():
@@ -79,7 +80,7 @@ def remove_files(directory: Path) -> None:
     shutil.rmtree(directory, ignore_errors=True)
 
 
-def _make_way(directory: Path) -> None:
+def make_way(directory: Path) -> None:
     """Make the directories above the tasks' own, through which others pass and which they cannot list.
 
     Raises PermissionError for one that somebody else has made: /dev/shm is open to all.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from loguru import logger
 
@@ -25,10 +25,14 @@ WAITING_KEPT = 1_024
 
 
 class MapApplier:
-    """`version` counts the changes of the held map. `faults` has what parts raised, by their names."""
+    """`version` counts the changes of the held map. `faults` has what parts raised, by their names.
+
+    `before_apply` is called before a part is given the held map.
+    """
 
     def __init__(self, held: HeldMap, changes: Changes, clock: Clock) -> None:
         self.parts: Mapping[str, NetworkPart] = {}
+        self.before_apply: Callable[[], None] = lambda: None
         self.version = 0
         self.faults: dict[str, str] = {}
         self._held = held
@@ -93,6 +97,7 @@ class MapApplier:
         version = self.version
         wanted = (self._held.assembly.build(self._held.revision), self._held.secrets)
         if version and wanted != self._given.get(name):
+            self.before_apply()
             await self.wait_for(earlier, ORDER_WAIT_S)
             await self.parts[name].apply(*wanted)
             self._given[name] = wanted

@@ -2,6 +2,7 @@
 
 A change is written at once while changes are few. A cluster that never rests would wear an SD card out, so writes have
 a budget. That does not count when the disk is about to be needed: the coordinator is lost, or the agent stops.
+For an agent that crashes meanwhile there is `map_in_memory`; where that cannot be written, there is no budget.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from loguru import logger
 
 from cloudless.adapters.host.durable import write_durably
 from cloudless.agent.network.held_map import Arrived, HeldMap, decode_secrets
+from cloudless.agent.network.map_in_memory import MapInMemory
 from cloudless.agent.state.sealed_files import SealedFiles
 from cloudless.core.network.service_map import ProxySecrets
 from cloudless.errors import BadCredentials
@@ -39,10 +41,16 @@ WAIT_MAX_S = 600.0
 
 
 class MapFiles:
-    """The files of the agent `agent_id`. `fault` says why they are out of date, "" if that is by no fault."""
+    """The files of the agent `agent_id`. `fault` says why they are out of date, "" if that is by no fault.
 
-    def __init__(self, data_dir: Path, agent_id: str, held: HeldMap, clock: Clock) -> None:
+    `was_damaged`: `load` has found a map on disk that cannot be read.
+    """
+
+    def __init__(self, data_dir: Path, memory_dir: Path | None, agent_id: str, held: HeldMap, clock: Clock) -> None:
         self.fault = ""
+        self.was_damaged = False
+        self._memory = MapInMemory(memory_dir) if memory_dir is not None else None
+        self._in_memory: object = None
         self._path = data_dir / MAP_FILE
         self._sealed = SealedFiles(data_dir / SECRETS_DIRECTORY)
         self._agent_id = agent_id
@@ -61,16 +69,32 @@ class MapFiles:
             sealed = await asyncio.to_thread(self._sealed.read)
             self._held.secrets = self._secrets = decode_secrets(sealed.get(SECRETS_FILE, b""))
         try:
-            kept = await asyncio.to_thread(self._read_map)
-            if kept.agent_id == self._agent_id:
-                arrived = Arrived()
-                arrived.add_entries(kept.entries)
-                self._held.take(arrived, pb.MapUpdate(revision=kept.revision))
-                self._digest = self._held.entries.digest
+            self._take(await asyncio.to_thread(self._read_map), [])
+            self._digest = self._held.entries.digest
         except FileNotFoundError:
             pass
         except (OSError, zlib.error, DecodeError, Malformed) as error:
-            logger.warning("the kept service map cannot be read, and waits for a coordinator: {}", error)
+            self.was_damaged = True
+            logger.warning("the service map on disk cannot be read: {}", error)
+        if self._memory is not None and (found := self._memory.read()):
+            with suppress(DecodeError, Malformed):
+                self._take(pb.KeptMap.FromString(found[0]), [found[1]])
+                self.note_change()
+
+    def keep_for_crash(self) -> None:
+        """Put the held map where the next agent finds it, before a part goes by it."""
+        now = (self._held.revision, self._held.entries.digest, self._held.secrets)
+        if not self._held.revision or now == self._in_memory:
+            return
+        self._in_memory = now
+        if self._memory is None or not self._memory.write(self._build_kept(), self._held.secrets):
+            self.note_change(urgent=True)
+
+    async def leave(self) -> None:
+        """Save, and free the memory if the disk has it all."""
+        await self.save()
+        if self._memory is not None and not self.fault:
+            self._memory.remove()
 
     def note_change(self, *, urgent: bool = False) -> None:
         self._changed.set()
@@ -94,6 +118,16 @@ class MapFiles:
             await asyncio.shield(self._writing)
         self._writing = asyncio.create_task(self._save(), name="service-map-save")
         await asyncio.shield(self._writing)
+
+    def _take(self, kept: pb.KeptMap, secrets: list[bytes]) -> None:
+        if kept.agent_id == self._agent_id:
+            arrived = Arrived(secrets=secrets)
+            arrived.add_entries(kept.entries)
+            self._held.take(arrived, pb.MapUpdate(revision=kept.revision, complete=True))
+
+    def _build_kept(self) -> pb.KeptMap:
+        entries = self._held.entries.by_key.values()
+        return pb.KeptMap(agent_id=self._agent_id, revision=self._held.revision, entries=entries)
 
     async def _save(self) -> None:
         fault = ""
@@ -122,10 +156,10 @@ class MapFiles:
         self._secrets = secrets
 
     async def _save_map(self) -> None:
-        entries, digest = self._held.entries.by_key.values(), self._held.entries.digest
+        digest = self._held.entries.digest
         if digest == self._digest:
             return
-        kept = pb.KeptMap(agent_id=self._agent_id, revision=self._held.revision, entries=entries)
+        kept = self._build_kept()
         cost_s = max(WRITE_BYTES_LEAST, await asyncio.to_thread(self._write_map, kept)) / BYTES_A_SECOND
         self._digest = digest
         now_s = self._clock.monotonic_s()

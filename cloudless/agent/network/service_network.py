@@ -60,6 +60,9 @@ class ServiceNetwork(TaskHooks):
         self.files = files
         if files is not None:
             await files.load()
+            self.applier.before_apply = files.keep_for_crash
+            if not self.held.revision:
+                parts.begin_without_map(files.was_damaged)
         self.applier.note_change()
 
     async def run(self) -> None:
@@ -99,7 +102,7 @@ class ServiceNetwork(TaskHooks):
         for part in reversed(self._parts.by_name().values()) if take_down else ():
             await part.take_down()
         if self.files is not None:
-            await self.files.save()
+            await self.files.leave()
 
     async def _tell_faults(self) -> None:
         told: dict[str, str] = {}

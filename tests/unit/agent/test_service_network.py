@@ -1,6 +1,8 @@
 """An agent's service map: kept on disk, overlaid with its own tasks, and applied to parts that may fail."""
 
 import asyncio
+import errno
+import shutil
 
 import pytest
 
@@ -46,7 +48,9 @@ def no_threads(monkeypatch):
 
 async def start(directory, agent_id="a1", **parts):
     network, kernel = ServiceNetwork(HOST, CLOCK, lambda: None), FakeNetworkPart(takes_s=0.05)
-    await network.load(NetworkParts(kernel=kernel, **parts), MapFiles(directory, agent_id, network.held, CLOCK))
+    files = MapFiles(directory, directory / "run/cloudless/key", agent_id, network.held, CLOCK)
+    (directory / "run").mkdir(exist_ok=True)
+    await network.load(NetworkParts(kernel=kernel, **parts), files)
     return network, kernel
 
 
@@ -90,7 +94,9 @@ async def test_secrets_are_sealed_and_deleted_when_withdrawn(tmp_path):
 async def test_a_damaged_or_foreign_map_is_not_taken_for_an_empty_one(tmp_path, length, agent_id):
     await keep(tmp_path, "t1")
     (tmp_path / MAP_FILE).write_bytes((tmp_path / MAP_FILE).read_bytes()[:length])
-    network, kernel = await start(tmp_path, agent_id)
+    told = []
+    network, kernel = await start(tmp_path, agent_id, begin_without_map=told.append)
+    assert told == [length is not None]
     async with running(network.run()):
         network.after_step(local("t1"))
         await CLOCK.sleep(5)
@@ -121,6 +127,54 @@ async def test_endless_changes_are_written_seldom_and_at_once_when_the_coordinat
         writes.clear()
         network.files.note_change(urgent=True)
         await eventually(lambda: writes, within_s=1)
+
+
+async def crash_after_endless_changes(directory):
+    network, kernel = await start(directory)
+    async with running(network.run()):
+        for number in range(200):
+            await CLOCK.sleep(1)
+            tell(network, f"t{number}")
+        await CLOCK.sleep(1)
+        tell(network, "last", revision=11, secrets=SECRETS if network.files.fault else None)
+        await eventually(lambda: kernel.task_ids == ["last"])
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+@virtually
+async def test_after_a_crash_no_part_is_taken_back_to_an_older_map(tmp_path, monkeypatch, is_full):
+    def refuse(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    await keep(tmp_path, "first")
+    if is_full:
+        monkeypatch.setattr(map_files, "write_durably", refuse)
+        (tmp_path / map_files.SECRETS_DIRECTORY).touch()
+    await crash_after_endless_changes(tmp_path)
+    network, kernel = await start(tmp_path)
+    async with running(network.run()):
+        await eventually(lambda: kernel.applied_total)
+    assert (kernel.task_ids, network.held.revision) == (["last"], 11)
+    assert bool(kernel.secrets.certificates) == is_full
+    assert not any(b"very private" in path.read_bytes() for path in tmp_path.rglob("*") if path.is_file())
+
+
+@virtually
+async def test_without_room_in_memory_the_disk_keeps_up(tmp_path):
+    (tmp_path / "run").mkdir()
+    (tmp_path / "run/cloudless").touch()
+    await crash_after_endless_changes(tmp_path)
+    assert (await start(tmp_path))[0].held.assembly.has_task("last")
+
+
+@virtually
+async def test_the_map_in_memory_is_only_its_agents_reaches_the_disk_and_ends_with_a_clean_stop(tmp_path):
+    await crash_after_endless_changes(tmp_path)
+    assert not (await start(tmp_path, "another"))[0].held.revision
+    await (await start(tmp_path))[0].leave(take_down=False)
+    assert not list((tmp_path / "run/cloudless").iterdir())
+    shutil.rmtree(tmp_path / "run")
+    assert (await start(tmp_path))[0].held.assembly.has_task("last")
 
 
 @pytest.mark.parametrize("fields", [{"revision": 9}, {"sequence": 2}, {"entries": [b"\xff"]}, {"secrets": b"\xff"}])
