@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -17,6 +18,7 @@ from cloudless.cli.drill.writer import ANNOTATION, NAMESPACE
 from cloudless.core.model import NodeStatus, Reachability, Record, WorkloadRecord
 from cloudless.testing.builders import build_workload
 from tests.faults.rig import oracles
+from tests.faults.rig.processes import strangers
 from tests.faults.rig.proxy import Mode, Proxy
 from tests.faults.rig.record import Change, StoreRecord
 from tests.faults.rig.releases import build_release
@@ -74,6 +76,31 @@ def test_a_term_with_two_leaders_or_that_goes_back_is_found(
     seen = [Sighting(0.0, coordinator, term, leader) for coordinator, term, leader in sightings]
     evidence = SimpleNamespace(record=record_of(), load=SimpleNamespace(sightings=seen))
     assert len(oracles.one_effective_leader(cast("Any", evidence))) == findings
+
+
+def test_a_second_proxy_and_a_watcher_without_its_proxy_are_leaks(tmp_path: Path) -> None:
+    (home := tmp_path / "proxy").mkdir()
+    (home / "run").write_text("echo; read line")
+    agent = SimpleNamespace(name="agent", data_dir=tmp_path, lives=False)
+    nobody = {"processes": {}, "coordinators": [], "task_pids": lambda _: [], "tasks": lambda _: []}
+    cluster = cast("Any", SimpleNamespace(root=tmp_path, agents=[agent], **nobody))
+    with ExitStack() as stack:
+
+        def start(name: str, *words: object) -> int:
+            pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+            argv = [name, "run", *map(str, words)]
+            child = stack.enter_context(subprocess.Popen(argv, executable="/bin/sh", cwd=home, env={}, **pipes))
+            child.stdout.readline()
+            return child.pid
+
+        start("sh", "watch-caddy", home, caddy := start("cloudless-caddy-1"))
+        assert strangers(cluster) == []
+        leaked = start("sh", "watch-caddy", home, 0)
+        assert [words.partition(":")[0] for words in strangers(cluster)] == [str(leaked)]
+        start("sh", "watch-caddy", home, caddy)
+        assert len(strangers(cluster)) == 2
+        start("cloudless-caddy-1")
+        assert len(strangers(cluster)) >= 3
 
 
 def test_a_round_in_which_nothing_was_settled_fails(tmp_path: Path) -> None:

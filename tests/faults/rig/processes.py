@@ -9,12 +9,14 @@ from pathlib import Path
 
 import psutil
 
+from cloudless.adapters.caddy.home import FOLDER
 from cloudless.adapters.host import procfs
 from cloudless.core.tasks.environment import TASK_ID_VARIABLE
 from tests.integration.cluster import LocalCluster
 
 RUN_VARIABLE = "FAULTS_RUN"
 """In the environment of every task of a trial, with a value of its own: what has it belongs to this trial."""
+_CADDY = "cloudless-caddy-"
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,10 +73,12 @@ def strangers(cluster: LocalCluster) -> list[str]:
     known |= {pid for agent in cluster.agents if agent.lives for pid in cluster.watchdogs(agent.name)}
     tasks = {task.desired.id for task in cluster.tasks("")}  # those in containers are children of the engine's
     root, found = str(cluster.root), []
+    proxies = {pid for agent in cluster.agents for pid in _find_proxy(agent.data_dir / FOLDER)}
     for pid in psutil.pids():
         words, environment = " ".join(procfs.argv_of(pid)), _environment(pid)
         ours = root in words or any(root in value for value in environment.values())
-        if environment.get(TASK_ID_VARIABLE) in tasks or "watch-caddy" in words:  # that one ends with its proxy
+        ours = ours or (words.startswith(_CADDY) and _directory_of(pid).is_relative_to(root))
+        if environment.get(TASK_ID_VARIABLE) in tasks or pid in proxies:
             continue
         if ours and procfs.start_ticks(pid) and not {pid, _group_of(pid)} & known and pid != os.getpid():
             found.append(f"{pid}: {words[:200]}")
@@ -87,6 +91,23 @@ def command_lines(cluster: LocalCluster) -> list[tuple[int, str]]:
     pids |= {etcd.pid for process in cluster.coordinators if (etcd := cluster.etcd_of(process.name))}
     pids |= {pid for agent in cluster.agents for pid in cluster.task_pids(agent.name)}
     return [(pid, " ".join(procfs.argv_of(pid))) for pid in sorted(pids)]
+
+
+def _find_proxy(home: Path) -> list[int]:
+    """Return the Caddy that serves in an agent's directory, and the shell that watches it: one of each at most."""
+    argvs = {pid: procfs.argv_of(pid) for pid in psutil.pids()}
+    for caddy, argv in argvs.items():
+        if argv[1:2] == ["run"] and argv[0].startswith(_CADDY) and _directory_of(caddy) == home:
+            watchers = [pid for pid, words in argvs.items() if words[-3:] == ["watch-caddy", str(home), str(caddy)]]
+            return [caddy, *watchers[:1]]
+    return []
+
+
+def _directory_of(pid: int) -> Path:
+    try:
+        return Path(f"/proc/{pid}/cwd").readlink()
+    except OSError:
+        return Path("/")
 
 
 def _group_of(pid: int) -> int:
