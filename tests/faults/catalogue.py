@@ -138,6 +138,13 @@ _ROWS: tuple[tuple[str, tuple[tuple[int, str, str], ...]], ...] = (
             ),
             (65, "node dies under load", "only requests that it was answering are lost"),
             (66, "all coordinators dead, and a node reboots", "names, service addresses and HTTPS go on"),
+            (67, "network cut between two living nodes", "each node's proxy answers from the tasks that it reaches"),
+            (
+                68,
+                "a node's disk is full, tasks move, and its agent crashes without coordinators",
+                "its routes follow the tasks; no request is lost",
+            ),
+            (69, "node reboots with a damaged service map and no coordinator", "its tasks' ports stay closed"),
         ),
     ),
 )

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import socket
+import subprocess
 from functools import partial
 
 import pytest
 
-from cloudless.cli.client.methods import UPDATE_NODE
-from cloudless.rpc.v1.node_pb2 import UpdateNodeRequest
+from cloudless.agent.network.map_files import MAP_FILE
+from cloudless.cli.client.methods import GET_NODE, UPDATE_NODE
+from cloudless.rpc.v1.node_pb2 import GetNodeRequest, UpdateNodeRequest
+from tests.faults.rig.disk import Disk
 from tests.faults.rig.net import CLIENT
 from tests.faults.rig.scenario import Need, scenario
 from tests.faults.rig.tasks import running, wait_running
@@ -18,6 +21,8 @@ from tests.faults.site.visitors import Visitors
 
 NEEDS = (Need.ROOT, Need.NETNS)
 REPLICAS = {"api": 2, "web": 3}
+OUTSIDE_BUDGET_S = 600
+"""It is in the default run too, where it shares the processors."""
 
 
 @pytest.fixture
@@ -28,7 +33,7 @@ def site(trial, caddy_binary):
         yield made
 
 
-@scenario(63, needs=NEEDS, budget_s=300)
+@scenario(63, needs=NEEDS, budget_s=OUTSIDE_BUDGET_S)
 def test_a_host_outside_reaches_routes_and_published_ports_and_nothing_else(trial, site):
     for _ in trial.rounds():
         for node, seen in browse(site).items():
@@ -134,6 +139,97 @@ def test_services_go_on_without_coordinators_also_on_a_node_that_reboots(trial, 
         assert visitors.lost == []
 
 
+@scenario(67, needs=NEEDS, budget_s=300)
+def test_routes_answer_through_every_node_while_two_cannot_reach_each_other(trial, site):
+    """Coordinators hear both, so the map keeps all tasks. `one` has none of `front`, which it would prefer."""
+    one, other = NODES[1:]
+    site.run("front", 2, ingress=[{"host": "front.test"}], placement={"zones": ["zone-0", "zone-2"]})
+    wait_running(site.cluster, "front", 2, READY_S)
+    site.wait_answers("front.test", "/", "front")
+
+    def list_answering(node):
+        return {site.post(node, "front.test", "/")["node_id"] for _ in range(40)}
+
+    for _ in trial.rounds():
+        assert list_answering(one) == {NODES[0], other}
+        site.net.part([one], [other])
+        trial.note(f"{one} and {other} are cut off each other")
+        answering = {node: list_answering(node) for node in NODES}
+        assert answering[one] == {NODES[0]}
+        site.net.heal()
+        site.wait_answers()
+        trial.settle()
+
+
+@scenario(68, needs=(*NEEDS, Need.LOOP), budget_s=400)
+def test_a_node_with_a_full_disk_follows_the_tasks_also_after_a_crash(trial, caddy_binary):
+    victim, disks = NODES[2], []
+
+    def prepare(cluster):
+        give_caddy(cluster, caddy_binary)
+        disks.append(Disk(cluster.processes[victim].data_dir, 200))
+        trial.close_last(disks[0].close)
+        trial.closing(lambda: trial.net.power_off(victim))  # its proxy and name server keep the disk busy
+
+    cluster = trial.start(agents=len(NODES), tasks=0, loaded=False, prepare=prepare)
+    coordinators = [one.name for one in cluster.coordinators]
+    with hosting(cluster, trial.net, caddy_binary) as site:
+        site.open()
+        for number in trial.rounds():
+            with Visitors(site) as visitors, disks[0].full():
+                trial.note(f"the disk of {victim} is full")
+                cluster.until(lambda: has_no_room(cluster, victim), "the node says so")
+                old = {task for name in REPLICAS for task in running(cluster, name)}
+                site.run_version(f"{number + 1}")
+                wait_replaced(cluster, lambda task, seen, old=old: task in old)
+                trial.note(f"kill all coordinators and {victim}, and start that again")
+                cluster.kill(*coordinators, victim, etcd=True)
+                cluster.start(victim)
+                cluster.until(lambda: cluster.metrics_text(victim), "it is back")
+                visitors.wait_answers(100)
+                assert site.post(victim)["version"] == f"{number + 1}"
+            assert visitors.lost == []
+            trial.figure("requests", visitors.answered.total())
+            cluster.start(*coordinators)
+            trial.settle(60.0)
+
+
+@scenario(69, needs=NEEDS, budget_s=300)
+def test_a_node_that_reboots_with_a_damaged_map_keeps_its_tasks_ports_closed(trial, site):
+    cluster, net = site.cluster, site.net
+    coordinators = [one.name for one in cluster.coordinators]
+    for _ in trial.rounds():
+        victim = find_victim(cluster)
+        cluster.kill(*coordinators, etcd=True)
+        net.power_off(victim)
+        cluster.exit_of(victim)
+        cluster.clear_memory(victim)
+        (cluster.processes[victim].data_dir / MAP_FILE).write_bytes(b"damaged")
+        net.power_on(victim)
+        trial.note(f"{victim} boots")
+        cluster.start(victim)
+        ports = cluster.until(partial(list_chosen_ports, net, victim), "a task listens", READY_S)
+        endpoint = net.host_of(victim), ports[0]
+        assert net.call_at(NODES[0], partial(post_plain, *endpoint, "/"))["node_id"] == victim
+        with pytest.raises(TimeoutError):
+            socket.create_connection(endpoint, 1.0).close()
+        cluster.start(*coordinators)
+        trial.settle(60.0)
+        site.run_version(f"{trial.rounds_done + 2}")  # tasks that started without a map have no names
+        site.wait_answers()
+
+
+def list_chosen_ports(net, node):
+    """Return those on which the node's tasks listen."""
+    lines = subprocess.check_output(net.command_at(node, ["ss", "-Hltnp"]), text=True).splitlines()
+    ports = (int(line.split()[3].rpartition(":")[2]) for line in lines if '"python3"' in line)
+    return [port for port in ports if 20000 <= port <= 32000]
+
+
+def has_no_room(cluster, node):
+    return "start-tasks" in cluster.call(GET_NODE, GetNodeRequest(node_id=node)).node.info.unable
+
+
 def find_victim(cluster):
     """Return a node with a task of `web`, and if possible of `api`; not that of `chat`."""
     web, api = ({seen.node_id for seen in running(cluster, name).values()} - {NODES[0]} for name in ("web", "api"))
@@ -155,6 +251,7 @@ def wait_replaced(cluster, is_old, *, ended=True):
 
 def boot(site, node):
     site.cluster.exit_of(node)
+    site.cluster.clear_memory(node)
     site.net.power_on(node)
     site.cluster.start(node)
     site.wait_answers()
