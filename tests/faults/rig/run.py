@@ -66,19 +66,24 @@ def _run_one(proof: Proof, work: Path, asked: argparse.Namespace, number: int, c
     numbers = ",".join(map(str, proof.scenario.numbers))
     print(f"[{number}/{count}] {numbers}: {proof.test} ", end="", flush=True)
     home = work / proof.test
-    home.mkdir(parents=True)
     began_s = time.monotonic()
-    _run_pytest(proof, home, asked.rounds)
-    told = home / f"{proof.test}.json"
-    if told.exists():
-        result: Result = json.loads(told.read_text())
-    else:
-        result = failed_result(proof, f"no result after {time.monotonic() - began_s:.0f} s, see {home}")
+    result = run_proof(proof, home, asked.rounds)
     if result["outcome"] != "failed" and not asked.keep:
         shutil.rmtree(home)
     kept = f", see {home}" if home.exists() else ""
     print(f"{result['outcome']} in {time.monotonic() - began_s:.0f} s{kept}  {result['reason'].partition(chr(10))[0]}")
     return result
+
+
+def run_proof(proof: Proof, home: Path, rounds: int = 0) -> Result:
+    """Run one scenario in the new directory `home`, which then has its `pytest.log`."""
+    home.mkdir(parents=True)
+    began_s = time.monotonic()
+    _run_pytest(proof, home, rounds)
+    told = home / f"{proof.test}.json"
+    if told.exists():
+        return json.loads(told.read_text())
+    return failed_result(proof, f"no result after {time.monotonic() - began_s:.0f} s, see {home}")
 
 
 def _run_pytest(proof: Proof, home: Path, rounds: int) -> None:
