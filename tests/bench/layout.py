@@ -151,7 +151,7 @@ LAYOUTS = (
     )),
     Layout(("services",), "Service addresses and HTTPS",
         "200 services with a route each and 1,000 tasks on three nodes. *Plain* is one nftables rule, or Caddy with "
-        "one site. Other tests ran beside this measurement, so trust its ratios, not its rates.", (
+        "one site.", (
         Table(("from `apply` until", "in every kernel, s", "slowest", "in every proxy, s", "slowest"), (
             ("an endpoint is gone", "gone_kernel", "gone_kernel_max", "gone_proxy", "gone_proxy_max"),
             ("a new task answers", "new_kernel", "new_kernel_max", "new_proxy", "new_proxy_max"),
