@@ -39,7 +39,8 @@ class ContainerSettings(Evolving):
 
     `extra_hosts`: addresses by name, or HOST_GATEWAY. `shm_mb`: size of /dev/shm. `tty`: its first
     process has a terminal; `stdin`: its input stays open, with nothing in it. `host_network`: it has the node's
-    network instead of one of its own.
+    network instead of one of its own; `host_pid` and `host_ipc` likewise. `tmpfs`: mount options by path.
+    `discover_ports`: every port that it listens on answers at the workload's name, declared or not.
     """
 
     hostname: str = ""
@@ -52,3 +53,7 @@ class ContainerSettings(Evolving):
     devices: tuple[Device, ...] = ()
     tty: bool = False
     stdin: bool = False
+    tmpfs: Mapping[str, str] = field(default_factory=dict)
+    host_pid: bool = False
+    host_ipc: bool = False
+    discover_ports: bool = False

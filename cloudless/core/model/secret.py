@@ -41,7 +41,7 @@ class ConfigRecord(SecretRecord):
 class SecretUse(Evolving):
     """A secret that a task gets: as the variable `env`, or as `file` in the directory of the task's secrets.
 
-    `driver_option`: its volume gets it, VOLUME.OPTION, and the task does not.
+    `driver_option`: its volume gets it, VOLUME.OPTION, and the task does not. `path`: where a container finds it.
 
     `version`, and its id, are not for manifests to say: see `core.secrets`.
     """
@@ -52,3 +52,4 @@ class SecretUse(Evolving):
     env: str = ""
     version_id: str = ""
     driver_option: str = ""
+    path: str = ""

@@ -42,6 +42,7 @@ class SecurityContext(Evolving):
     None, as in every record of before 0.2, is as False: the agent's user, or the image's.
     Of `CAPABILITIES`, those dropped go first, then those added come. `private_tmp`: the task has a /tmp of its
     own. `rlimits` are sorted by name. `privileged`: a container may do on its node whatever root may.
+    Only containers have `run_as_group_name`, `supplemental_groups` (names or numbers) and Docker's security `options`.
     """
 
     run_as_user: int | None = None
@@ -54,6 +55,9 @@ class SecurityContext(Evolving):
     run_as_non_root: bool | None = None
     privileged: bool = False
     run_as_user_name: str = ""
+    run_as_group_name: str = ""
+    supplemental_groups: tuple[str, ...] = ()
+    options: tuple[str, ...] = ()
 
     @property
     def names_user(self) -> bool:

@@ -67,20 +67,28 @@ class Route(Evolving):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServicePort(Evolving):
-    """More numbers of the port called `name`: `port` at the service's address, `published` on every node (0: none)."""
+    """More numbers of the port called `name`: `port` at the service's address, `published` on every node (0: none).
+
+    With a `published_address` it is published only there: at the loopback of every node, or on the node that has it.
+    """
 
     name: str
     port: int = 0
     published: int = 0
+    published_address: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServiceSpec(Evolving):
-    """What a manifest says of how its workload is reached. `aliases` are more names within the namespace."""
+    """What a manifest says of how its workload is reached. `aliases` are more names within the namespace.
+
+    With `networks` it is found only by the workloads of its namespace that share one of them.
+    """
 
     aliases: tuple[str, ...] = ()
     ports: tuple[ServicePort, ...] = ()
     routes: tuple[Route, ...] = ()
+    networks: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -84,6 +84,7 @@ class TaskSpec(Evolving):
     log_size_mb: int = 0
     container: ContainerSettings = field(default_factory=ContainerSettings)
     gives_gpus: bool = False
+    image_digest: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -21,6 +21,11 @@ class Volume(Evolving):
     On a network drive it is not bound to a node (`core.volumes.drives`): `host_path` below `network_drive`, where the
     nodes mount it, or a volume that the Docker engine's `driver` mounts, with `driver_options`. `volume_name` is what
     the engine calls it; without a driver it has to be there.
+
+    `claim`: a persistent volume is not the workload's but the namespace's of that name, and any workload there may
+    mount it. `sub_path`: the task sees only that file or directory. `no_copy`: a new one does not begin with the files
+    of the image. `folder` was pushed to the cluster: the task reads it, or a persistent volume is filled from it.
+    `folder_digest` is not for manifests to say. `propagation` of a `host_path` is written as Docker does ("": private).
     """
 
     name: str
@@ -34,6 +39,12 @@ class Volume(Evolving):
     driver: str = ""
     driver_options: Mapping[str, str] = field(default_factory=dict)
     volume_name: str = ""
+    claim: str = ""
+    sub_path: str = ""
+    no_copy: bool = False
+    folder: str = ""
+    folder_digest: str = ""
+    propagation: str = ""
 
     @property
     def on_drive(self) -> bool:

@@ -103,6 +103,7 @@ class WorkloadSpec(Evolving):
     `init`: a container's first process is the engine's init, which reaps what others leave; not if its image has one.
     `working_dir` and `stop_signal` (one of SIGNALS): "" is what the executor or the image says.
     `gives_gpus`: a task is handed the GPUs that it requests, which no manifest says; otherwise they only count.
+    `image_digest`: which content `image` has if it was pushed to the cluster, which no manifest says either.
     `after`: what has to come before the first tasks, and before the new ones of a rollout.
     `log_size_mb`: how much output of each attempt is kept (0: 20 MiB); of a process, of each of its two streams.
 
@@ -144,6 +145,7 @@ class WorkloadSpec(Evolving):
     gives_gpus: bool = False
     after: tuple[StartAfter, ...] = ()
     service: ServiceSpec = field(default_factory=ServiceSpec)
+    image_digest: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -48,6 +48,7 @@ def build_task_spec(spec: WorkloadSpec) -> TaskSpec:
         log_size_mb=spec.log_size_mb,
         container=spec.container,
         gives_gpus=spec.gives_gpus,
+        image_digest=spec.image_digest,
     )
 
 

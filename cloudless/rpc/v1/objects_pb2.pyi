@@ -1330,6 +1330,12 @@ class Volume(_message.Message):
     DRIVER_FIELD_NUMBER: _builtins.int
     DRIVER_OPTIONS_FIELD_NUMBER: _builtins.int
     VOLUME_NAME_FIELD_NUMBER: _builtins.int
+    CLAIM_FIELD_NUMBER: _builtins.int
+    SUB_PATH_FIELD_NUMBER: _builtins.int
+    NO_COPY_FIELD_NUMBER: _builtins.int
+    FOLDER_FIELD_NUMBER: _builtins.int
+    FOLDER_DIGEST_FIELD_NUMBER: _builtins.int
+    PROPAGATION_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     mount_path: _builtins.str
     host_path: _builtins.str
@@ -1346,6 +1352,18 @@ class Volume(_message.Message):
     """Of the Docker engine: it mounts the volume wherever the task is."""
     volume_name: _builtins.str
     """The engine's own name of the volume. Empty (default): one made from the workload's."""
+    claim: _builtins.str
+    """With `persistent`: it is the namespace's volume of this name, which any workload there may mount."""
+    sub_path: _builtins.str
+    """The task sees only this file or directory of it."""
+    no_copy: _builtins.bool
+    """A new one begins empty, not with the files of the image."""
+    folder: _builtins.str
+    """A folder that was pushed to the cluster: the task reads it, or a persistent volume is filled from it."""
+    folder_digest: _builtins.str
+    """Which content of that folder; no manifest says it."""
+    propagation: _builtins.str
+    """Of `host_path`, as Docker writes it, such as rslave. Empty (default): rprivate."""
     @_builtins.property
     def driver_options(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
@@ -1362,10 +1380,16 @@ class Volume(_message.Message):
         driver: _builtins.str = ...,
         driver_options: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         volume_name: _builtins.str = ...,
+        claim: _builtins.str = ...,
+        sub_path: _builtins.str = ...,
+        no_copy: _builtins.bool = ...,
+        folder: _builtins.str = ...,
+        folder_digest: _builtins.str = ...,
+        propagation: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["driver", b"driver", "driver_options", b"driver_options", "host_path", b"host_path", "mount_path", b"mount_path", "name", b"name", "network_drive", b"network_drive", "persistent", b"persistent", "read_only", b"read_only", "shared", b"shared", "size_mb", b"size_mb", "volume_name", b"volume_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claim", b"claim", "driver", b"driver", "driver_options", b"driver_options", "folder", b"folder", "folder_digest", b"folder_digest", "host_path", b"host_path", "mount_path", b"mount_path", "name", b"name", "network_drive", b"network_drive", "no_copy", b"no_copy", "persistent", b"persistent", "propagation", b"propagation", "read_only", b"read_only", "shared", b"shared", "size_mb", b"size_mb", "sub_path", b"sub_path", "volume_name", b"volume_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1560,6 +1584,9 @@ class SecurityContext(_message.Message):
     RUN_AS_NON_ROOT_FIELD_NUMBER: _builtins.int
     PRIVILEGED_FIELD_NUMBER: _builtins.int
     RUN_AS_USER_NAME_FIELD_NUMBER: _builtins.int
+    RUN_AS_GROUP_NAME_FIELD_NUMBER: _builtins.int
+    SUPPLEMENTAL_GROUPS_FIELD_NUMBER: _builtins.int
+    OPTIONS_FIELD_NUMBER: _builtins.int
     run_as_user: _builtins.int
     """Absent (default): as the executor or the image says. 0 is root."""
     run_as_group: _builtins.int
@@ -1573,12 +1600,22 @@ class SecurityContext(_message.Message):
     """Containers only: it may do on its node whatever root may."""
     run_as_user_name: _builtins.str
     """Instead of run_as_user: a user that the image, or for a process the node, knows by name."""
+    run_as_group_name: _builtins.str
+    """Containers only. Instead of run_as_group: a group that the image knows by name."""
     @_builtins.property
     def add_capabilities(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def drop_capabilities(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def rlimits(self) -> _containers.RepeatedCompositeFieldContainer[Global___Rlimit]: ...
+    @_builtins.property
+    def supplemental_groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Containers only: further groups, by name or number."""
+
+    @_builtins.property
+    def options(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Containers only: as Docker's --security-opt."""
+
     def __init__(
         self,
         *,
@@ -1592,10 +1629,13 @@ class SecurityContext(_message.Message):
         run_as_non_root: _builtins.bool | None = ...,
         privileged: _builtins.bool = ...,
         run_as_user_name: _builtins.str = ...,
+        run_as_group_name: _builtins.str = ...,
+        supplemental_groups: _abc.Iterable[_builtins.str] | None = ...,
+        options: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group", "_run_as_non_root", b"_run_as_non_root", "_run_as_user", b"_run_as_user", "run_as_group", b"run_as_group", "run_as_non_root", b"run_as_non_root", "run_as_user", b"run_as_user"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group", "_run_as_non_root", b"_run_as_non_root", "_run_as_user", b"_run_as_user", "add_capabilities", b"add_capabilities", "drop_capabilities", b"drop_capabilities", "private_tmp", b"private_tmp", "privileged", b"privileged", "read_only_root", b"read_only_root", "rlimits", b"rlimits", "run_as_group", b"run_as_group", "run_as_non_root", b"run_as_non_root", "run_as_user", b"run_as_user", "run_as_user_name", b"run_as_user_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group", "_run_as_non_root", b"_run_as_non_root", "_run_as_user", b"_run_as_user", "add_capabilities", b"add_capabilities", "drop_capabilities", b"drop_capabilities", "options", b"options", "private_tmp", b"private_tmp", "privileged", b"privileged", "read_only_root", b"read_only_root", "rlimits", b"rlimits", "run_as_group", b"run_as_group", "run_as_group_name", b"run_as_group_name", "run_as_non_root", b"run_as_non_root", "run_as_user", b"run_as_user", "run_as_user_name", b"run_as_user_name", "supplemental_groups", b"supplemental_groups"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__run_as_group: _TypeAlias = _typing.Literal["run_as_group"]  # noqa: Y015
     _WhichOneofArgType__run_as_group: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group"]  # noqa: Y015
@@ -2044,6 +2084,26 @@ class ContainerSettings(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class TmpfsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     HOSTNAME_FIELD_NUMBER: _builtins.int
     EXTRA_HOSTS_FIELD_NUMBER: _builtins.int
     DNS_FIELD_NUMBER: _builtins.int
@@ -2054,6 +2114,10 @@ class ContainerSettings(_message.Message):
     DEVICES_FIELD_NUMBER: _builtins.int
     TTY_FIELD_NUMBER: _builtins.int
     STDIN_FIELD_NUMBER: _builtins.int
+    TMPFS_FIELD_NUMBER: _builtins.int
+    HOST_PID_FIELD_NUMBER: _builtins.int
+    HOST_IPC_FIELD_NUMBER: _builtins.int
+    DISCOVER_PORTS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     shm_mb: _builtins.int
     """Size of /dev/shm; 0 (default): the engine's."""
@@ -2062,6 +2126,12 @@ class ContainerSettings(_message.Message):
     tty: _builtins.bool
     stdin: _builtins.bool
     """Its input stays open, with nothing in it."""
+    host_pid: _builtins.bool
+    """It sees the node's processes."""
+    host_ipc: _builtins.bool
+    """It has the node's shared memory and semaphores."""
+    discover_ports: _builtins.bool
+    """Every port that it listens on answers at the workload's name, declared or not."""
     @_builtins.property
     def extra_hosts(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Address by name; `host-gateway` is the node's."""
@@ -2074,6 +2144,10 @@ class ContainerSettings(_message.Message):
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
     def devices(self) -> _containers.RepeatedCompositeFieldContainer[Global___Device]: ...
+    @_builtins.property
+    def tmpfs(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Mount options by path."""
+
     def __init__(
         self,
         *,
@@ -2087,10 +2161,14 @@ class ContainerSettings(_message.Message):
         devices: _abc.Iterable[Global___Device] | None = ...,
         tty: _builtins.bool = ...,
         stdin: _builtins.bool = ...,
+        tmpfs: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        host_pid: _builtins.bool = ...,
+        host_ipc: _builtins.bool = ...,
+        discover_ports: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dns", b"dns"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["devices", b"devices", "dns", b"dns", "extra_hosts", b"extra_hosts", "host_network", b"host_network", "hostname", b"hostname", "labels", b"labels", "shm_mb", b"shm_mb", "stdin", b"stdin", "sysctls", b"sysctls", "tty", b"tty"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["devices", b"devices", "discover_ports", b"discover_ports", "dns", b"dns", "extra_hosts", b"extra_hosts", "host_ipc", b"host_ipc", "host_network", b"host_network", "host_pid", b"host_pid", "hostname", b"hostname", "labels", b"labels", "shm_mb", b"shm_mb", "stdin", b"stdin", "sysctls", b"sysctls", "tmpfs", b"tmpfs", "tty", b"tty"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2108,6 +2186,7 @@ class SecretUse(_message.Message):
     ENV_FIELD_NUMBER: _builtins.int
     VERSION_ID_FIELD_NUMBER: _builtins.int
     DRIVER_OPTION_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     version: _builtins.int
     """Which of its versions; no manifest says it."""
@@ -2118,6 +2197,8 @@ class SecretUse(_message.Message):
     """`id` of that version."""
     driver_option: _builtins.str
     """VOLUME.OPTION: it is added to this option of the volume's driver."""
+    path: _builtins.str
+    """Instead of `file`: where a container finds it."""
     def __init__(
         self,
         *,
@@ -2127,10 +2208,11 @@ class SecretUse(_message.Message):
         env: _builtins.str = ...,
         version_id: _builtins.str = ...,
         driver_option: _builtins.str = ...,
+        path: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["driver_option", b"driver_option", "env", b"env", "file", b"file", "name", b"name", "version", b"version", "version_id", b"version_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["driver_option", b"driver_option", "env", b"env", "file", b"file", "name", b"name", "path", b"path", "version", b"version", "version_id", b"version_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2218,6 +2300,7 @@ class WorkloadSpec(_message.Message):
     GIVES_GPUS_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
     SERVICE_FIELD_NUMBER: _builtins.int
+    IMAGE_DIGEST_FIELD_NUMBER: _builtins.int
     executor: Global___ExecutorKind.ValueType
     image: _builtins.str
     replicas: _builtins.int
@@ -2238,6 +2321,8 @@ class WorkloadSpec(_message.Message):
     """How much output of each attempt is kept; 0 (default): 20 MiB."""
     gives_gpus: _builtins.bool
     """A task is handed the GPUs that it requests; otherwise they only count."""
+    image_digest: _builtins.str
+    """Which content `image` has, if it was pushed to the cluster; no manifest says it."""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -2315,10 +2400,11 @@ class WorkloadSpec(_message.Message):
         gives_gpus: _builtins.bool = ...,
         after: _abc.Iterable[Global___StartAfter] | None = ...,
         service: Global___ServiceSpec | None = ...,
+        image_digest: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "limits", b"limits", "liveness_probe", b"liveness_probe", "placement", b"placement", "readiness_probe", b"readiness_probe", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "security_context", b"security_context", "service", b"service"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "args", b"args", "command", b"command", "container", b"container", "env", b"env", "executor", b"executor", "files", b"files", "gives_gpus", b"gives_gpus", "image", b"image", "image_pull_policy", b"image_pull_policy", "init", b"init", "kill_mode", b"kill_mode", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_size_mb", b"log_size_mb", "lost_after_s", b"lost_after_s", "mode", b"mode", "placement", b"placement", "ports", b"ports", "priority", b"priority", "readiness_probe", b"readiness_probe", "reconcile", b"reconcile", "replicas", b"replicas", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "secrets", b"secrets", "security_context", b"security_context", "service", b"service", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "volumes", b"volumes", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "args", b"args", "command", b"command", "container", b"container", "env", b"env", "executor", b"executor", "files", b"files", "gives_gpus", b"gives_gpus", "image", b"image", "image_digest", b"image_digest", "image_pull_policy", b"image_pull_policy", "init", b"init", "kill_mode", b"kill_mode", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_size_mb", b"log_size_mb", "lost_after_s", b"lost_after_s", "mode", b"mode", "placement", b"placement", "ports", b"ports", "priority", b"priority", "readiness_probe", b"readiness_probe", "reconcile", b"reconcile", "replicas", b"replicas", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "secrets", b"secrets", "security_context", b"security_context", "service", b"service", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "volumes", b"volumes", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2780,6 +2866,7 @@ class TaskSpec(_message.Message):
     CONTAINER_FIELD_NUMBER: _builtins.int
     LOG_SIZE_MB_FIELD_NUMBER: _builtins.int
     GIVES_GPUS_FIELD_NUMBER: _builtins.int
+    IMAGE_DIGEST_FIELD_NUMBER: _builtins.int
     executor: Global___ExecutorKind.ValueType
     image: _builtins.str
     stop_grace_s: _builtins.float
@@ -2794,6 +2881,8 @@ class TaskSpec(_message.Message):
     """How much output of each attempt is kept; 0 (default): 20 MiB."""
     gives_gpus: _builtins.bool
     """A task is handed the GPUs that it requests; otherwise they only count."""
+    image_digest: _builtins.str
+    """Which content `image` has, if it was pushed to the cluster; no manifest says it."""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -2850,10 +2939,11 @@ class TaskSpec(_message.Message):
         container: Global___ContainerSettings | None = ...,
         log_size_mb: _builtins.int = ...,
         gives_gpus: _builtins.bool = ...,
+        image_digest: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "limits", b"limits", "liveness_probe", b"liveness_probe", "readiness_probe", b"readiness_probe", "requests", b"requests", "restart_policy", b"restart_policy", "security_context", b"security_context"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "command", b"command", "container", b"container", "env", b"env", "executor", b"executor", "files", b"files", "gives_gpus", b"gives_gpus", "image", b"image", "image_pull_policy", b"image_pull_policy", "init", b"init", "kill_mode", b"kill_mode", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_size_mb", b"log_size_mb", "ports", b"ports", "readiness_probe", b"readiness_probe", "requests", b"requests", "restart_policy", b"restart_policy", "secrets", b"secrets", "security_context", b"security_context", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "volumes", b"volumes", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "command", b"command", "container", b"container", "env", b"env", "executor", b"executor", "files", b"files", "gives_gpus", b"gives_gpus", "image", b"image", "image_digest", b"image_digest", "image_pull_policy", b"image_pull_policy", "init", b"init", "kill_mode", b"kill_mode", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_size_mb", b"log_size_mb", "ports", b"ports", "readiness_probe", b"readiness_probe", "requests", b"requests", "restart_policy", b"restart_policy", "secrets", b"secrets", "security_context", b"security_context", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "volumes", b"volumes", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3533,21 +3623,25 @@ class ServicePort(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     PORT_FIELD_NUMBER: _builtins.int
     PUBLISHED_FIELD_NUMBER: _builtins.int
+    PUBLISHED_ADDRESS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     port: _builtins.int
     """At the service's address; 0 (default): the container's or the fixed one of the host."""
     published: _builtins.int
     """On every node, for anybody; 0 (default): none."""
+    published_address: _builtins.str
+    """Only at this IPv4 address is it published. Empty (default): at all."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         port: _builtins.int = ...,
         published: _builtins.int = ...,
+        published_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "port", b"port", "published", b"published"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "port", b"port", "published", b"published", "published_address", b"published_address"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3560,6 +3654,7 @@ class ServiceSpec(_message.Message):
     ALIASES_FIELD_NUMBER: _builtins.int
     PORTS_FIELD_NUMBER: _builtins.int
     ROUTES_FIELD_NUMBER: _builtins.int
+    NETWORKS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """More names within the namespace."""
@@ -3568,16 +3663,21 @@ class ServiceSpec(_message.Message):
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServicePort]: ...
     @_builtins.property
     def routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Route]: ...
+    @_builtins.property
+    def networks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Only workloads of the namespace that share one of these find it. None (default): all do."""
+
     def __init__(
         self,
         *,
         aliases: _abc.Iterable[_builtins.str] | None = ...,
         ports: _abc.Iterable[Global___ServicePort] | None = ...,
         routes: _abc.Iterable[Global___Route] | None = ...,
+        networks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "ports", b"ports", "routes", b"routes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "networks", b"networks", "ports", b"ports", "routes", b"routes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
