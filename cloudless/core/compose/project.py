@@ -30,6 +30,7 @@ class Project:
     """`directory` is absolute, and so are the paths in `document`.
 
     `places` has what was written, not what a default has added. `disabled` are the services that profiles leave out.
+    `local_paths`: each source of a bind mount that was written relative or with `~`, and how it was written.
     `variables` are those of the environment and of `.env`. `warnings` are whole sentences, each with its place.
     """
 
@@ -39,6 +40,7 @@ class Project:
     document: Mapping[str, Any]
     places: Mapping[KeyPath, Place] = field(default_factory=dict)
     disabled: tuple[str, ...] = ()
+    local_paths: Mapping[str, str] = field(default_factory=dict)
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
     warnings: tuple[str, ...] = ()
 

@@ -1,0 +1,38 @@
+"""What no line of a project says, and a person should know before it runs."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+
+from cloudless.core.compose.convert.draft import Draft
+
+_DATABASE = re.compile(r"(.*/)?(postgres|postgis|mysql|mariadb|mongo|influxdb|couchdb|neo4j|cassandra)([:@].*)?")
+"""Images that declare a volume for their data, which Compose keeps over an update though the file names none."""
+
+
+def list_warnings(drafts: Mapping[str, Draft], unused_ignores: Sequence[str]) -> Iterator[str]:
+    awaited = {one["workload"] for draft in drafts.values() for one in _list_awaited(draft)}
+    once = [
+        service
+        for service, draft in drafts.items()
+        if draft.spec.get("restartPolicy") == {"policy": "NEVER"}
+        and not (draft["restart"] or draft["deploy"]["restart_policy"] or draft.name in awaited)
+    ]
+    if once:
+        yield (
+            f"{', '.join(once)}: not started again after a crash or a reboot, as in Compose; "
+            "`restart: unless-stopped` changes that"
+        )
+    for service, draft in drafts.items():
+        volumes = draft.service.value.get("volumes", ())
+        if _DATABASE.fullmatch(str(draft.spec["image"])) and all(one.get("read_only") for one in volumes):
+            yield f"{service}: has no volume, so its data go with each update; give it a named one"
+    for key in unused_ignores:
+        yield f"--ignore {key} matches nothing in the project"
+
+
+def _list_awaited(draft: Draft) -> list[dict[str, str]]:
+    """Return the jobs that a service waits for."""
+    after = draft.spec.get("after")
+    return [one for one in after or () if isinstance(one, dict) and one.get("condition") == "COMPLETED"]
