@@ -60,6 +60,7 @@ from cloudless.core.discovery.seeds import parse_seed
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.core.tasks.node_features import (
     CONFIGS,
+    FIELDS_OF_0_3,
     FILES,
     KEEP_VOLUMES,
     MOVE_VOLUMES,
@@ -214,6 +215,7 @@ class Components:
             FILES: self._files.fault,
             MOVE_VOLUMES: await asyncio.to_thread(archive.find_fault),
             NEWER_FIELDS: "",
+            FIELDS_OF_0_3: "",
             KEEP_VOLUMES: "",
             CONFIGS: "",
             SERVICE_MAP: "",

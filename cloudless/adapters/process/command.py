@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import os
-import signal
 from collections.abc import Callable
 from pathlib import Path
 
+from cloudless.core.model import SIGNALS
 from cloudless.core.tasks.environment import build_variables, fill_directories, fill_ports, port_variables
 from cloudless.errors import Permanent
 from cloudless.ports import ExecRequest, StartRequest
@@ -51,8 +51,7 @@ def find_work(request: StartRequest, task_dir: Path) -> Path:
 
 def signal_number(name: str) -> int:
     """Return the number of one of `SIGNALS`, SIGTERM for ""."""
-    base, _, more = (name or "SIGTERM").partition("+")
-    return int(getattr(signal, base)) + int(more or 0)
+    return SIGNALS[name or "SIGTERM"]
 
 
 def find_executable(name: str, *, path: str, work: Path, may_run: Callable[[Path], bool] = lambda path: True) -> str:

@@ -66,6 +66,15 @@ ORDINARY_SYSCTLS = frozenset(
 """Those that Kubernetes calls safe."""
 ORDINARY_FILE_SYSTEMS = frozenset({"nfs", "nfs4", "cifs", "smb3"})
 """What a volume of Docker's driver `local` may mount: all else may be on the node."""
+ORDINARY_OPTIONS = frozenset(
+    {
+        "no-new-privileges",
+        "no-new-privileges=false",
+        "apparmor=docker-default",
+        *(f"label=type:container{kind}_t" for kind in ("", "_init", "_kvm", "_engine")),
+    }
+)
+"""Beside an SELinux level. Another AppArmor profile is none: those that a node has may allow everything."""
 ORDINARY_RLIMITS = {"rtprio": 0, "nice": 20}
 """More of these is what SYS_NICE gives: a task that goes before all else on its node, coordinators included."""
 
@@ -153,6 +162,13 @@ def _find_privileges(spec: WorkloadSpec | TaskSpec) -> Iterator[str]:
         yield "spec.securityContext.privileged: true"
     if spec.container.host_network:
         yield "spec.hostNetwork: true"
+    if spec.container.host_pid:
+        yield "spec.hostPid: true"
+    if spec.container.host_ipc:
+        yield "spec.hostIpc: true"
+    for option in security.options:
+        if option not in ORDINARY_OPTIONS and not option.startswith("label=level:"):
+            yield f"spec.securityContext.options: {option}"
     for device in spec.container.devices:
         yield f"spec.devices[].path: {device.path}"
     for name in sorted(spec.container.sysctls.keys() - ORDINARY_SYSCTLS):
@@ -164,6 +180,8 @@ def _find_privileges(spec: WorkloadSpec | TaskSpec) -> Iterator[str]:
     for volume in spec.volumes:
         if volume.host_path:
             yield f"spec.volumes[].hostPath: {volume.host_path}{' (read-only)' if volume.read_only else ''}"
+        if volume.propagation not in ("", "private"):
+            yield f"spec.volumes[].propagation: {volume.propagation} ({volume.host_path})"
         yield from _find_drive_privileges(volume)
 
 

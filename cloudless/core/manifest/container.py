@@ -6,8 +6,9 @@ import re
 from collections.abc import Callable
 from ipaddress import ip_address
 
+from cloudless.core.manifest.tmpfs import read_tmpfs
 from cloudless.core.model import HOST_GATEWAY, SIGNALS, ContainerSettings, Device, Dns, ExecutorKind, WorkloadSpec
-from cloudless.core.tasks.newer_fields import find_newer_fields
+from cloudless.core.tasks.newer_fields import find_container_fields_of_0_3, find_newer_fields
 from cloudless.core.text.fields import Fields, Problems, describe, quote, read_text
 from cloudless.core.text.quantities import parse_memory_mb
 
@@ -52,6 +53,10 @@ def read_container(fields: Fields) -> ContainerSettings:
         devices=_read_devices(fields),
         tty=fields.flag("tty", False),
         stdin=fields.flag("stdin", False),
+        tmpfs=read_tmpfs(fields),
+        host_pid=fields.flag("hostPid", False),
+        host_ipc=fields.flag("hostIpc", False),
+        discover_ports=fields.flag("discoverPorts", False),
     )
     dns.finish()
     for name in made.labels:
@@ -69,28 +74,44 @@ def read_working_dir(fields: Fields) -> str:
 
 
 def read_stop_signal(fields: Fields) -> str:
-    """Return one of SIGNALS, "" for the image's; `INT` will do for `SIGINT`."""
+    """Return one of SIGNALS, "" for the image's; `INT` and 2 will do for `SIGINT`."""
     value, path = fields.take("stopSignal"), fields.at("stopSignal")
     if value is None:
         return ""
-    written = read_text(value, path, fields.problems, length_max=32).upper()
+    written = read_text(value, path, fields.problems, length_max=32, convert=True).upper()
     name = written if written.startswith("SIG") else f"SIG{written}"
-    if name in SIGNALS:
-        return name
+    for known, number in SIGNALS.items():
+        if name == known or written == str(number):
+            return known
     if not fields.problems.has(path):
-        fields.problems.add(path, f"must be one of {', '.join(SIGNALS)}, not {quote(value)}")
+        fields.problems.add(
+            path, f"must be the name or number of a signal that a task can end on, like SIGINT or 2, not {quote(value)}"
+        )
     return ""
 
 
 def check_container(spec: WorkloadSpec, fields: Fields) -> None:
     """Add what does not fit together to the problems of `fields`."""
     if spec.executor is not ExecutorKind.DOCKER:
-        for path in find_newer_fields(spec):
+        for path in (*find_newer_fields(spec), *find_container_fields_of_0_3(spec)):
             if path not in _FOR_PROCESSES:
                 fields.problems.add(fields.at(path), "is supported by the docker executor only")
         return
-    if not spec.container.host_network:
-        return
+    security = spec.security_context
+    if security.run_as_group_name and not security.names_user:
+        fields.problems.add(fields.at("securityContext.runAsGroup"), "requires runAsUser: Docker takes no group alone")
+    for name in spec.container.sysctls if spec.container.host_ipc else ():
+        if not name.startswith("net."):
+            message = "cannot be combined with hostIpc: it would change the node's own"
+            fields.problems.add(fields.at(f"sysctls.{name}"), message)
+    if spec.container.host_network:
+        _check_host_network(spec, fields)
+
+
+def _check_host_network(spec: WorkloadSpec, fields: Fields) -> None:
+    if spec.container.discover_ports:
+        message = "cannot be combined with hostNetwork, where the ports of the whole node would be found: declare them"
+        fields.problems.add(fields.at("discoverPorts"), message)
     for index, port in enumerate(spec.ports):
         if port.container_port:
             message = "cannot be combined with hostNetwork, where the task listens on the node's own port: set hostPort"

@@ -15,7 +15,7 @@ from cloudless.core.model import (
     WorkloadMode,
     WorkloadSpec,
 )
-from cloudless.core.tasks.environment import find_unknown_port, port_variable
+from cloudless.core.tasks.environment import SECRETS_IN_CONTAINERS, find_unknown_port, port_variable
 from cloudless.core.tasks.image_name import find_fault
 from cloudless.core.tasks.network_drives import LOCAL, SLOT, list_places, writes_alone
 from cloudless.core.text.fields import Fields, quote
@@ -30,6 +30,7 @@ def check_together(spec: WorkloadSpec, fields: Fields) -> None:
     _check_size(spec, fields)
     _check_port_references(spec, fields)
     _check_file_paths(spec, fields)
+    _check_mount_points(spec, fields)
     check_container(spec, fields)
     for index, use in enumerate(spec.secrets):
         if use.env and use.env in spec.env:
@@ -37,10 +38,9 @@ def check_together(spec: WorkloadSpec, fields: Fields) -> None:
         if use.driver_option:
             _check_driver_option(spec, use.driver_option, fields.at(f"secrets[{index}].driverOption"), fields)
     _check_volumes(spec, fields)
-    if spec.service.aliases and not spec.ports:
-        fields.problems.add(
-            fields.at("aliases"), "need a port in spec.ports: only workloads with ports have an address"
-        )
+    if spec.service.aliases and not spec.ports and not spec.container.discover_ports:
+        message = "need a port in spec.ports, or discoverPorts: only workloads with ports have an address"
+        fields.problems.add(fields.at("aliases"), message)
     for name, probe in (("livenessProbe", spec.liveness_probe), ("readinessProbe", spec.readiness_probe)):
         if probe is not None and probe.kind is not ProbeKind.EXEC:
             _check_probe_port(spec, probe, f"{fields.at(name)}.{probe.kind.value}.port", fields)
@@ -63,7 +63,7 @@ def _check_volumes(spec: WorkloadSpec, fields: Fields) -> None:
         if volume.persistent and spec.mode is WorkloadMode.PER_NODE:
             message = "cannot be combined with mode PER_NODE: use hostPath, which keeps data on each node"
             fields.problems.add(fields.at(f"volumes[{index}].persistent"), message)
-        alone = (volume.persistent and not volume.shared) or writes_alone(volume)
+        alone = (volume.persistent and not volume.shared and not volume.claim) or writes_alone(volume)
         if writes_alone(volume):
             _check_one_writer(spec, index, fields)
         if alone and spec.rollout.strategy is RolloutStrategy.BLUE_GREEN:
@@ -128,16 +128,31 @@ def _check_file_paths(spec: WorkloadSpec, fields: Fields) -> None:
             fields.problems.add(path, message)
 
 
+def _check_mount_points(spec: WorkloadSpec, fields: Fields) -> None:
+    """Refuse a tmpfs or a secret where the container has something else."""
+    taken = {volume.mount_path: "a volume" for volume in spec.volumes} | {file.path: "a file" for file in spec.files}
+    taken |= {f"{SECRETS_IN_CONTAINERS}/{use.file}": "another secret" for use in spec.secrets if use.file}
+    asked = [(f"tmpfs.{path}", path, "a tmpfs") for path in spec.container.tmpfs]
+    asked += [
+        (f"secrets[{index}].path", use.path, "another secret") for index, use in enumerate(spec.secrets) if use.path
+    ]
+    for field, path, what in asked:
+        if path in taken:
+            fields.problems.add(fields.at(field), f"{quote(path)} is already used by {taken[path]}")
+        taken[path] = what
+
+
 def _check_size(spec: WorkloadSpec, fields: Fields) -> None:
     texts = [spec.image, *spec.command, *spec.args, *spec.env.keys(), *spec.env.values()]
     for probe in (spec.liveness_probe, spec.readiness_probe):
         texts += (*probe.command, probe.path) if probe is not None else ()
     for volume in spec.volumes:
         texts += (volume.name, volume.mount_path, volume.host_path, volume.network_drive, volume.volume_name)
-        texts += (*volume.driver_options.keys(), *volume.driver_options.values())
+        texts += (volume.sub_path, *volume.driver_options.keys(), *volume.driver_options.values())
     for file in spec.files:
         texts += (file.path, file.content)
-    for mapping in (spec.container.labels, spec.container.sysctls, spec.container.extra_hosts):
+    texts += (use.path for use in spec.secrets)
+    for mapping in (spec.container.labels, spec.container.sysctls, spec.container.extra_hosts, spec.container.tmpfs):
         texts += (*mapping.keys(), *mapping.values())
     size = sum(len(text.encode()) for text in texts)
     if size > TEMPLATE_BYTES_MAX:

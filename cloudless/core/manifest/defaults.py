@@ -35,7 +35,7 @@ from cloudless.core.model import (
     WorkloadRecord,
     WorkloadSpec,
 )
-from cloudless.core.tasks.newer_fields import find_newer_fields
+from cloudless.core.tasks.newer_fields import find_newer_fields, find_task_fields_of_0_3
 from cloudless.core.text.fields import to_snake
 from cloudless.core.versions import has_reached
 from cloudless.errors import InvalidSpec, Problem
@@ -141,6 +141,10 @@ def _find_fields_of_0_3(spec: WorkloadSpec) -> list[str]:
     asked["spec.after"] = bool(spec.after)
     asked |= {"spec.aliases": bool(spec.service.aliases), "spec.ingress": bool(spec.service.routes)}
     asked |= {"spec.ports[].publish" if one.published else "spec.ports[].port": True for one in spec.service.ports}
+    asked["spec.ports[].publishAddress"] = any(one.published_address for one in spec.service.ports)
+    asked["spec.networks"] = bool(spec.service.networks)
+    asked |= {f"spec.env.{name}": "." in name or "-" in name for name in spec.env}
+    asked |= {f"spec.{path}": True for path in find_task_fields_of_0_3(spec)}
     for index, port in enumerate(spec.ports if spec.executor is ExecutorKind.PROCESS else ()):
         asked[f"spec.ports[{index}].protocol"] = port.protocol is PortProtocol.UDP
     return [path for path, is_asked in asked.items() if is_asked]

@@ -17,6 +17,10 @@ _DNS_WORDS = "must have a letter or digit on both sides of each '.', or DNS coul
 ALIASES_MAX = 16
 _ALIAS = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_-]{0,61}[A-Za-z0-9])?")
 _ALIAS_WORDS = "1 to 63 letters, digits, '-' or '_', beginning and ending with a letter or digit"
+NETWORKS_MAX = 32
+PLAIN_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
+"""Of a claim, a folder or a network."""
+PLAIN_WORDS = "1 to 63 lower-case letters, digits or '-', beginning and ending with a letter or digit"
 _PART_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?")
 _PART_WORDS = "1 to 32 lower-case letters, digits or '-', beginning and ending with a letter or digit"
 
@@ -68,6 +72,17 @@ def read_aliases(fields: Fields) -> tuple[str, ...]:
             fields.problems.add(path, f"{quote(alias)} is never asked of a name server; choose another name")
         else:
             found.append(alias.lower())
+    return tuple(dict.fromkeys(found))
+
+
+def read_networks(fields: Fields) -> tuple[str, ...]:
+    """Return the networks that the workload is found in."""
+    found = []
+    for path, name in fields.items("networks", count_max=NETWORKS_MAX):
+        if isinstance(name, str) and PLAIN_NAME.fullmatch(name):
+            found.append(name)
+        else:
+            fields.problems.add(path, f"must be {PLAIN_WORDS}, not {describe(name)}")
     return tuple(dict.fromkeys(found))
 
 

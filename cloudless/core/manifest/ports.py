@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import re
+from ipaddress import IPv4Address
 from typing import Any
 
 from cloudless.core.manifest.names import read_part_name
 from cloudless.core.model import Port, PortProtocol, ServicePort, WorkloadSpec
-from cloudless.core.text.fields import Fields, describe
+from cloudless.core.text.fields import Fields, describe, quote
 
 PORTS_MAX = 64
 _FOREIGN_FIELDS = {
+    "host_ip": "publishAddress",
     "node_port": "publish",
     "published": "publish",
     "static": "hostPort",
@@ -41,9 +43,12 @@ def read_ports(fields: Fields) -> tuple[tuple[Port, ...], tuple[ServicePort, ...
 
 def write_ports(spec: WorkloadSpec) -> list[dict[str, Any]]:
     """Return the ports as a manifest has them."""
-    served = {one.name: {"port": one.port, "publish": one.published} for one in spec.service.ports}
+    served = {
+        one.name: {"port": one.port, "publish": one.published, "publishAddress": one.published_address}
+        for one in spec.service.ports
+    }
     return [
-        write_task_port(port) | {name: number for name, number in served.get(port.name, {}).items() if number}
+        write_task_port(port) | {name: value for name, value in served.get(port.name, {}).items() if value}
         for port in spec.ports
     ]
 
@@ -69,9 +74,27 @@ def _read_port(item: Fields, names: set[str]) -> tuple[Port, ServicePort]:
         name=port.name,
         port=item.whole("port", 0, least=0, most=65_535),
         published=item.whole("publish", 0, least=0, most=65_535),
+        published_address=_read_address(item),
     )
     item.finish(_FOREIGN_FIELDS)
+    if served.published_address and not served.published and not item.problems.has(item.at("publish")):
+        item.problems.add(item.at("publishAddress"), "requires publish: a hostPort is open at all addresses")
     return port, served
+
+
+def _read_address(item: Fields) -> str:
+    """Return the only address at which the port is published, "" for all."""
+    text = item.text("publishAddress", length_max=64)
+    try:
+        address = IPv4Address(text or "0.0.0.0")
+    except ValueError:
+        address = None
+    if address is None or address.is_multicast or address.is_reserved:
+        item.problems.add(
+            item.at("publishAddress"), f"must be an IPv4 address of a node, like 127.0.0.1, not {quote(text)}"
+        )
+        return ""
+    return "" if address.is_unspecified else str(address)
 
 
 def _check_numbers(item: Fields, port: Port, served: ServicePort, others: list[tuple[Port, ServicePort]]) -> None:

@@ -1,4 +1,4 @@
-"""Read probes: `http: {path, port}`, `tcp: {port}` or `exec: {command}`, and when and how often."""
+"""Read probes: `http: {path, port}`, `tcp: {port}`, `exec: {command}` or `image: {}`, and when and how often."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ PERIOD_MIN_S = 0.1
 TIMEOUT_MIN_S = 0.05
 THRESHOLD_MAX = 100
 COMMAND_ITEMS_MAX = 256
+_AS_THE_IMAGE = Probe(kind=ProbeKind.EXEC, period_s=0.0, timeout_s=0.0, failure_threshold=0)
 
 
 def read_probe(fields: Fields, name: str) -> Probe | None:
@@ -27,8 +28,9 @@ def read_probe(fields: Fields, name: str) -> Probe | None:
         periodSeconds="period",
         timeoutSeconds="timeout",
     )
+    of_image = probe.has("image")
     kind, command, port, path = _read_question(probe)
-    base = Probe(kind=kind)
+    base = _AS_THE_IMAGE if of_image else Probe(kind=kind)
     made = Probe(
         kind=kind,
         command=command,
@@ -39,6 +41,7 @@ def read_probe(fields: Fields, name: str) -> Probe | None:
         timeout_s=probe.duration("timeout", base.timeout_s, least_s=TIMEOUT_MIN_S, most_s=DURATION_MAX_S),
         success_threshold=probe.whole("successThreshold", base.success_threshold, least=1, most=THRESHOLD_MAX),
         failure_threshold=probe.whole("failureThreshold", base.failure_threshold, least=1, most=THRESHOLD_MAX),
+        of_image=of_image,
     )
     probe.finish()
     return made
@@ -47,8 +50,10 @@ def read_probe(fields: Fields, name: str) -> Probe | None:
 def _read_question(probe: Fields) -> tuple[ProbeKind, tuple[str, ...], str, str]:
     """Return kind, command, port and path; what goes with another kind is empty."""
     asked = [kind for kind in ProbeKind if probe.has(kind.value)]
-    if len(asked) != 1:
-        probe.problems.add(probe.path, "must have exactly one of http, tcp and exec")
+    if len(asked) + probe.has("image") != 1:
+        probe.problems.add(probe.path, "must have exactly one of http, tcp, exec and image")
+    otherwise = ProbeKind.EXEC if probe.has("image") else ProbeKind.TCP
+    probe.child("image").finish()
     command: tuple[str, ...] = ()
     port = path = ""
     for kind in ProbeKind:
@@ -64,7 +69,7 @@ def _read_question(probe: Fields) -> tuple[ProbeKind, tuple[str, ...], str, str]
         if kind is ProbeKind.HTTP:
             path = _read_url_path(question)
         question.finish()
-    return (asked or [ProbeKind.TCP])[0], command, port, path
+    return (asked or [otherwise])[0], command, port, path
 
 
 def _read_port(question: Fields) -> str:

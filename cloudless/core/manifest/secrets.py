@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from cloudless.core.keys import SECRET_PATTERN
+from cloudless.core.manifest.files import PATH_LENGTH_MAX, is_path
 from cloudless.core.model import SecretUse
 from cloudless.core.text.fields import Fields, describe, quote
 
@@ -28,18 +29,32 @@ def read_secrets(fields: Fields) -> tuple[SecretUse, ...]:
         env = _read_word(item, "env", _VARIABLE, "must be a variable like DB_PASSWORD") if item.has("env") else ""
         file = _read_word(item, "file", SECRET_PATTERN, _NAME_WORDS) if item.has("file") else ""
         option = _read_word(item, "driverOption", _OPTION, _OPTION_WORDS) if item.has("driverOption") else ""
+        inside = _read_path(item) if item.has("path") else ""
         item.finish()
+        if inside and (env or file or option):
+            item.problems.add(
+                item.at("path"), "cannot be combined with file, env or driverOption: name the secret twice"
+            )
         if env and file:
             item.problems.add(item.at("env"), "cannot be combined with file: name the secret twice to get both")
         if option and (env or file):
             item.problems.add(item.at("driverOption"), "cannot be combined with env or file: name the secret twice")
-        use = SecretUse(name=name, env=env, file="" if env or option else file or name, driver_option=option)
+        use = SecretUse(
+            name=name, env=env, file="" if env or option or inside else file or name, driver_option=option, path=inside
+        )
         if use.env and any(use.env == other.env for other in uses):
             item.problems.add(item.at("env"), f"{quote(use.env)} is already used by another secret")
         if use.file and any(use.file == other.file for other in uses):
             item.problems.add(item.at("file"), f"{quote(use.file)} is already used by another secret")
         uses.append(use)
     return tuple(uses)
+
+
+def _read_path(item: Fields) -> str:
+    path = item.text("path", length_max=PATH_LENGTH_MAX)
+    if not is_path(path) and not item.problems.has(item.at("path")):
+        item.problems.add(item.at("path"), f'must be an absolute path like "/etc/app/key.pem", not {quote(path)}')
+    return path
 
 
 def _read_word(item: Fields, name: str, pattern: re.Pattern[str], words: str) -> str:

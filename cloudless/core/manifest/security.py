@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 
+from cloudless.core.manifest.security_options import read_security_options
 from cloudless.core.model import CAPABILITIES, RLIMIT_NAMES, RLIMIT_UNLIMITED, Rlimit, SecurityContext
 from cloudless.core.text.fields import Fields, Problems, describe, quote, read_text
 
 _USER_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,31}")
 ID_MAX = 2**31 - 1
+GROUPS_MAX = 64
 AMOUNT_MAX = 10**18 - 1
 
 
@@ -16,12 +18,15 @@ def read_security_context(fields: Fields) -> SecurityContext:
     """Return the security context of a mapping; an empty one is the default."""
     fields.accept(readOnlyRootFilesystem="readOnlyRoot")
     capabilities = fields.child("capabilities")
-    user = fields.take("runAsUser")
-    name = user if isinstance(user, str) and _USER_NAME.fullmatch(user) else ""
+    user, name = _read_owner(fields, "runAsUser", "user")
+    group, group_name = _read_owner(fields, "runAsGroup", "group")
     made = SecurityContext(
-        run_as_user=None if name else _read_user_id(user, fields),
+        run_as_user=user,
         run_as_user_name=name,
-        run_as_group=_read_id(fields, "runAsGroup"),
+        run_as_group=group,
+        run_as_group_name=group_name,
+        supplemental_groups=_read_groups(fields),
+        options=read_security_options(fields),
         read_only_root=fields.flag("readOnlyRoot", False),
         add_capabilities=_read_capabilities(capabilities, "add"),
         drop_capabilities=_read_capabilities(capabilities, "drop"),
@@ -40,18 +45,30 @@ def read_security_context(fields: Fields) -> SecurityContext:
     return made
 
 
-def _read_user_id(value: object, fields: Fields) -> int | None:
-    """Return the number of a user that is not said by name."""
+def _read_owner(fields: Fields, name: str, kind: str) -> tuple[int | None, str]:
+    """Return the number or the name of a user or group (`kind`); neither if it is not said."""
+    value = fields.take(name)
+    if isinstance(value, str) and _USER_NAME.fullmatch(value):
+        return None, value
     if isinstance(value, str) and not value.isdigit():
-        message = f"must be the name or number of a user, like postgres or 1000, not {quote(value)}"
-        fields.problems.add(fields.at("runAsUser"), message)
-        return None
-    return _read_id(Fields({"runAsUser": value}, fields.path, fields.problems), "runAsUser")
+        message = f"must be the name or number of a {kind}, like postgres or 1000, not {quote(value)}"
+        fields.problems.add(fields.at(name), message)
+        return None, ""
+    number = Fields({name: value}, fields.path, fields.problems).whole(name, -1, least=0, most=ID_MAX)
+    return None if number < 0 else number, ""
 
 
-def _read_id(fields: Fields, name: str) -> int | None:
-    number = fields.whole(name, -1, least=0, most=ID_MAX)
-    return None if number < 0 else number
+def _read_groups(fields: Fields) -> tuple[str, ...]:
+    found = []
+    for path, item in fields.items("supplementalGroups", count_max=GROUPS_MAX):
+        group = read_text(item, path, fields.problems, length_max=32, convert=not isinstance(item, bool))
+        if group.isascii() and group.isdecimal() and int(group) <= ID_MAX:
+            found.append(str(int(group)))
+        elif _USER_NAME.fullmatch(group):
+            found.append(group)
+        elif not fields.problems.has(path):
+            fields.problems.add(path, f"must be the name or number of a group, like video or 44, not {quote(item)}")
+    return tuple(dict.fromkeys(found))
 
 
 def _read_wish(fields: Fields, name: str) -> bool | None:

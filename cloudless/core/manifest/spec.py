@@ -10,7 +10,7 @@ from cloudless.core.manifest.cross_field_checks import check_together
 from cloudless.core.manifest.files import read_files
 from cloudless.core.manifest.foreign import FOREIGN_FIELDS
 from cloudless.core.manifest.ingress import read_routes
-from cloudless.core.manifest.names import read_aliases
+from cloudless.core.manifest.names import read_aliases, read_networks
 from cloudless.core.manifest.placement import read_placement
 from cloudless.core.manifest.ports import read_ports
 from cloudless.core.manifest.probes import read_probe
@@ -34,6 +34,8 @@ ITEMS_MAX = 256
 
 _ENV_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,127}")
 _ENV_WORDS = "letters, digits or '_', not beginning with a digit, at most 128 long"
+_CONTAINER_ENV_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,127}")
+_CONTAINER_ENV_WORDS = "letters, digits, '_', '.' or '-', beginning with a letter or '_', at most 128 long"
 
 
 def read_spec(fields: Fields) -> WorkloadSpec:
@@ -50,12 +52,13 @@ def read_spec(fields: Fields) -> WorkloadSpec:
     requests = read_requests(resources.child("requests"), base.requests, limits)
     resources.finish()
     ports, served = read_ports(fields)
+    executor = fields.choice("executor", ExecutorKind.DOCKER if image else ExecutorKind.PROCESS)
     spec = WorkloadSpec(
-        executor=fields.choice("executor", ExecutorKind.DOCKER if image else ExecutorKind.PROCESS),
+        executor=executor,
         image=image,
         command=fields.texts("command", count_max=ITEMS_MAX, length_max=16_384),
         args=fields.texts("args", count_max=ITEMS_MAX, length_max=16_384),
-        env=fields.text_map("env", _ENV_NAME, _ENV_WORDS, count_max=ITEMS_MAX, length_max=32_768, convert=True),
+        env=_read_env(fields, executor),
         ports=ports,
         requests=requests,
         replicas=fields.whole("replicas", base.replicas, least=0, most=REPLICAS_MAX),
@@ -83,12 +86,24 @@ def read_spec(fields: Fields) -> WorkloadSpec:
         log_size_mb=fields.parsed("logSize", base.log_size_mb, parse_memory_mb),
         container=read_container(fields),
         after=read_after(fields),
-        service=ServiceSpec(aliases=read_aliases(fields), ports=served, routes=read_routes(fields, ports, served)),
+        service=ServiceSpec(
+            aliases=read_aliases(fields),
+            ports=served,
+            routes=read_routes(fields, ports, served),
+            networks=read_networks(fields),
+        ),
     )
     fields.refuse("startupProbe")
     fields.finish(FOREIGN_FIELDS)
     check_together(spec, fields)
     return spec
+
+
+def _read_env(fields: Fields, executor: ExecutorKind) -> dict[str, str]:
+    """Return the variables; images such as Elasticsearch's take their settings by names like `discovery.type`."""
+    is_container = executor is ExecutorKind.DOCKER
+    pattern, words = (_CONTAINER_ENV_NAME, _CONTAINER_ENV_WORDS) if is_container else (_ENV_NAME, _ENV_WORDS)
+    return fields.text_map("env", pattern, words, count_max=ITEMS_MAX, length_max=32_768, convert=True)
 
 
 def _read_restart_policy(fields: Fields) -> RestartPolicy:

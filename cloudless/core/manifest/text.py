@@ -81,7 +81,9 @@ _SHOWN_IF_SET: _Table = (
         "securityContext.runAsUser",
         lambda spec: spec.security_context.run_as_user_name or spec.security_context.run_as_user,
     ),
-    ("securityContext.runAsGroup", lambda spec: spec.security_context.run_as_group),
+    ("securityContext.runAsGroup", lambda s: s.security_context.run_as_group_name or s.security_context.run_as_group),
+    ("securityContext.supplementalGroups", lambda s: [_group(one) for one in s.security_context.supplemental_groups]),
+    ("securityContext.options", lambda spec: list(spec.security_context.options)),
     ("securityContext.runAsNonRoot", lambda spec: spec.security_context.run_as_non_root),
     ("securityContext.readOnlyRoot", lambda spec: spec.security_context.read_only_root),
     ("securityContext.capabilities.add", lambda spec: list(spec.security_context.add_capabilities)),
@@ -130,22 +132,36 @@ _SHOWN_IF_SET: _Table = (
     ("shmSize", lambda spec: format_mb(spec.container.shm_mb)),
     ("sysctls", lambda spec: dict(sorted(spec.container.sysctls.items()))),
     ("hostNetwork", lambda spec: spec.container.host_network),
+    ("hostPid", lambda spec: spec.container.host_pid),
+    ("hostIpc", lambda spec: spec.container.host_ipc),
+    ("tmpfs", lambda spec: dict(sorted(spec.container.tmpfs.items()))),
+    ("discoverPorts", lambda spec: spec.container.discover_ports),
     ("devices", lambda spec: [_device(device) for device in spec.container.devices]),
     ("containerLabels", lambda spec: dict(sorted(spec.container.labels.items()))),
     ("secrets", lambda spec: [_secret(use) for use in spec.secrets]),
     ("after", lambda spec: [_after(one) for one in spec.after]),
     ("files", lambda spec: [_file(file) for file in spec.files]),
     ("aliases", lambda spec: list(spec.service.aliases)),
+    ("networks", lambda spec: list(spec.service.networks)),
     ("ingress", lambda spec: [write_route(route) for route in spec.service.routes]),
 )
 _WITHIN_PORTS: _Table = (
     ("ports[].port", lambda spec: {one.name: one.port for one in spec.service.ports if one.port}),
     ("ports[].publish", lambda spec: {one.name: one.published for one in spec.service.ports if one.published}),
+    (
+        "ports[].publishAddress",
+        lambda spec: {one.name: one.published_address for one in spec.service.ports if one.published_address},
+    ),
 )
 """Written with the ports, and compared apart from them: they replace no task."""
 _NOT_WRITTEN: _Table = (
     ("secrets[].version", lambda spec: {use.name: use.version for use in spec.secrets}),
     ("files[].version", lambda spec: {file.config: file.version for file in spec.files if file.config}),
+    ("image (pushed)", lambda spec: spec.image_digest),
+    (
+        "volumes[].folder (pushed)",
+        lambda spec: {one.name: one.folder_digest for one in spec.volumes if one.folder_digest},
+    ),
     ("resources.requests.gpu (only counted)", lambda spec: (spec.requests.gpus > 0) != spec.gives_gpus),
 )
 """What no manifest says, and changes tasks all the same."""
@@ -256,7 +272,18 @@ def _volume(volume: Volume) -> dict[str, Any]:
         written |= {"driver": volume.driver, "driverOptions": dict(sorted(volume.driver_options.items()))}
     if volume.volume_name:
         written["volumeName"] = volume.volume_name
-    return written
+    more = {
+        "claim": volume.claim,
+        "folder": volume.folder,
+        "subPath": volume.sub_path,
+        "noCopy": volume.no_copy,
+        "propagation": volume.propagation,
+    }
+    return written | {name: value for name, value in more.items() if value}
+
+
+def _group(group: str) -> int | str:
+    return int(group) if group.isdecimal() else group
 
 
 def _secret(use: SecretUse) -> dict[str, Any]:
@@ -265,6 +292,8 @@ def _secret(use: SecretUse) -> dict[str, Any]:
         written["env"] = use.env
     elif use.driver_option:
         written["driverOption"] = use.driver_option
+    elif use.path:
+        written["path"] = use.path
     elif use.file != use.name:
         written["file"] = use.file
     return written
@@ -289,14 +318,15 @@ def _probe(probe: Probe | None) -> dict[str, Any] | None:
         question["port"] = probe.port
     if probe.kind is ProbeKind.HTTP:
         question["path"] = probe.path
-    return {
-        probe.kind.value: question,
+    written: dict[str, Any] = {"image": {}} if probe.of_image else {probe.kind.value: question}
+    timing = {
         "initialDelay": _seconds(probe.initial_delay_s),
         "period": _seconds(probe.period_s),
         "timeout": _seconds(probe.timeout_s),
         "successThreshold": probe.success_threshold,
         "failureThreshold": probe.failure_threshold,
     }
+    return written | {name: value for name, value in timing.items() if value or not probe.of_image}
 
 
 def _rlimit(limit: Rlimit) -> object:

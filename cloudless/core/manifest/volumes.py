@@ -1,10 +1,10 @@
-"""Read the volumes of a task: directories of its own, of its node, or on a network drive."""
+"""Read the volumes of a task: directories of its own, of its namespace or its node, pushed, or on a network drive."""
 
 from __future__ import annotations
 
 import re
 
-from cloudless.core.manifest.names import read_part_name
+from cloudless.core.manifest.names import PLAIN_NAME, PLAIN_WORDS, read_part_name
 from cloudless.core.model import Volume
 from cloudless.core.redaction import is_secret_name
 from cloudless.core.tasks.network_drives import LOCAL, SLOT, find_flags
@@ -21,6 +21,7 @@ _LOCAL_OPTIONS = ("type", "device", "o")
 _CREDENTIALS = re.compile(r"//[^/\s:@]*:[^/\s@]+@")
 """//user:password@host"""
 _IN_MEMORY = ("tmpfs", "ramfs")
+_PROPAGATIONS = ("rprivate", "private", "rslave", "slave", "rshared", "shared")
 
 
 def read_volumes(fields: Fields) -> tuple[Volume, ...]:
@@ -28,13 +29,14 @@ def read_volumes(fields: Fields) -> tuple[Volume, ...]:
     volumes: list[Volume] = []
     names: set[str] = set()
     for item in fields.mappings("volumes", "name and mountPath", count_max=VOLUMES_MAX):
+        folder, persistent = _read_plain_name(item, "folder"), item.flag("persistent", False)
         volume = Volume(
             name=read_part_name(item, names, "volume"),
             mount_path=_read_path(item, "mountPath", required=True),
             host_path=_read_path(item, "hostPath", required=False),
-            read_only=item.flag("readOnly", False),
+            read_only=item.flag("readOnly", bool(folder) and not persistent),
             size_mb=item.parsed("size", 0, parse_storage_mb),
-            persistent=item.flag("persistent", False),
+            persistent=persistent,
             shared=item.flag("shared", False),
             network_drive=_read_path(item, "networkDrive", required=False),
             driver=_read_name(item, "driver", _DRIVER, "local, or the name of a volume plugin"),
@@ -47,20 +49,57 @@ def read_volumes(fields: Fields) -> tuple[Volume, ...]:
                 convert=True,
             ),
             volume_name=_read_name(item, "volumeName", _ENGINE_NAME, "letters, digits, '_', '-' and '.'"),
+            claim=_read_plain_name(item, "claim"),
+            sub_path=_read_sub_path(item),
+            no_copy=item.flag("noCopy", False),
+            folder=folder,
+            propagation=_read_propagation(item),
         )
         item.finish()
         _check_drive(volume, item)
         _check_persistent(volume, item)
+        _check_folder(volume, item)
+        _check_mount(volume, item)
+        if volume.folder and any(volume.claim == one.claim != "" and one.folder not in ("", folder) for one in volumes):
+            item.problems.add(item.at("folder"), f"the claim {volume.claim} is already filled from another folder")
         if volume.mount_path and any(volume.mount_path == other.mount_path for other in volumes):
             item.problems.add(item.at("mountPath"), f"{quote(volume.mount_path)} is already used by another volume")
         if volume.host_path and volume.size_mb:
             message = "cannot be combined with hostPath: only the task's own directories have a size limit"
             item.problems.add(item.at("size"), message)
-        if volume.read_only and not volume.host_path and not volume.on_drive:
-            message = "requires hostPath: a read-only empty directory would be useless"
-            item.problems.add(item.at("readOnly"), message)
         volumes.append(volume)
     return tuple(volumes)
+
+
+def _check_mount(volume: Volume, item: Fields) -> None:
+    """Refuse ways to mount it that this kind of volume does not have."""
+    if volume.read_only and not (volume.host_path or volume.on_drive or volume.claim or volume.folder):
+        message = "requires hostPath, claim or folder: a read-only empty directory would be useless"
+        item.problems.add(item.at("readOnly"), message)
+    if volume.sub_path and not volume.persistent and not volume.folder:
+        message = "requires persistent or folder; of a directory of the node or a drive, name the whole path"
+        item.problems.add(item.at("subPath"), message)
+    if volume.propagation and not volume.host_path:
+        item.problems.add(item.at("propagation"), "requires hostPath: other volumes have no mounts within them")
+
+
+def _check_folder(volume: Volume, item: Fields) -> None:
+    """Refuse a pushed folder that is neither only read nor fills a claim."""
+    if not volume.folder:
+        return
+    others = {
+        "hostPath": volume.host_path,
+        "driver": volume.driver,
+        "volumeName": volume.volume_name,
+        "size": volume.size_mb,
+    }
+    for other in (name for name, is_set in others.items() if is_set):
+        item.problems.add(item.at(other), "cannot be combined with folder: the cluster has the files")
+    if volume.persistent and not volume.claim:
+        item.problems.add(item.at("folder"), "with persistent requires claim: the name of the volume that it fills")
+    if not volume.persistent and not volume.read_only:
+        message = "must be true: to write to the files of a folder, set persistent: true and a claim"
+        item.problems.add(item.at("readOnly"), message)
 
 
 def _check_drive(volume: Volume, item: Fields) -> None:
@@ -106,6 +145,8 @@ def _check_persistent(volume: Volume, item: Fields) -> None:
     if volume.shared and not volume.persistent and not volume.on_drive:
         message = "requires persistent, networkDrive or driver: other volumes belong to one task"
         item.problems.add(item.at("shared"), message)
+    if volume.claim and not volume.persistent:
+        item.problems.add(item.at("claim"), "requires persistent: true")
     if not volume.persistent:
         return
     if volume.host_path:
@@ -113,7 +154,7 @@ def _check_persistent(volume: Volume, item: Fields) -> None:
         item.problems.add(item.at("persistent"), message)
     if volume.size_mb:
         item.problems.add(item.at("size"), "cannot be combined with persistent: such a volume has no size limit yet")
-    if volume.name.isdecimal():
+    if volume.name.isdecimal() and not volume.claim:
         item.problems.add(item.at("name"), "must have a letter: the name of a persistent volume ends with a number")
 
 
@@ -123,6 +164,30 @@ def _read_name(fields: Fields, name: str, pattern: re.Pattern[str], words: str) 
         fields.problems.add(fields.at(name), f"must be {words}, not {quote(value)}")
         return ""
     return value
+
+
+def _read_plain_name(fields: Fields, name: str) -> str:
+    value = fields.text(name)
+    if value and not PLAIN_NAME.fullmatch(value):
+        fields.problems.add(fields.at(name), f"must be {PLAIN_WORDS}, not {quote(value)}")
+    return value
+
+
+def _read_sub_path(fields: Fields) -> str:
+    value = fields.text("subPath", length_max=PATH_LENGTH_MAX)
+    if value and any(part in ("", ".", "..") for part in value.split("/")):
+        fields.problems.add(
+            fields.at("subPath"), f'must be a path within the volume like "conf/app", not {quote(value)}'
+        )
+    return value
+
+
+def _read_propagation(fields: Fields) -> str:
+    """Return how mounts within it are passed on, "" for Docker's default."""
+    value = fields.text("propagation")
+    if value and value not in _PROPAGATIONS:
+        fields.problems.add(fields.at("propagation"), f"must be one of {', '.join(_PROPAGATIONS)}, not {quote(value)}")
+    return value if value in _PROPAGATIONS[1:] else ""
 
 
 def _read_path(fields: Fields, name: str, *, required: bool) -> str:

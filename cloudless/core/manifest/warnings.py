@@ -9,7 +9,7 @@ from cloudless.core.tasks.network_drives import writes_alone
 
 _REPLACES_NO_TASK = frozenset(
     {"mode", "replicas", "priority", "placement", "rollout", "lostAfter", "reconcile", "after"}
-    | {"aliases", "ingress", "ports[]"}
+    | {"aliases", "networks", "ingress", "ports[]"}
 )
 
 
@@ -44,6 +44,8 @@ def _find_emptied(after: Collection[Volume], before: Collection[Volume]) -> Iter
     lost = [volume.name for volume, old in both if not old.persistent]
     left = [volume.name for volume, old in both if old.persistent and not _is_same(volume, old)]
     left += sorted(volume.name for volume in before if volume.persistent and volume.name not in {v.name for v in after})
+    claims = {volume.claim for volume in after if volume.claim}
+    left = [name for name in left if name not in held or held[name].claim not in claims]
     if lost:
         yield f"spec.volumes: data in {', '.join(lost)} are lost with the old tasks; to keep them set persistent: true"
     if left:
@@ -66,11 +68,11 @@ def _find_strangers(spec: WorkloadSpec) -> tuple[str, ...]:
 
 def _goes(volume: Volume) -> bool:
     """Return whether cloudless makes the directory, so that another task may begin with another one."""
-    return not volume.host_path and not volume.on_drive
+    return not volume.host_path and not volume.on_drive and (volume.persistent or not volume.folder)
 
 
 def _is_same(after: Volume, before: Volume) -> bool:
-    return (after.persistent, after.shared) == (before.persistent, before.shared)
+    return (after.persistent, after.shared, after.claim) == (before.persistent, before.shared, before.claim)
 
 
 def _find_clear_secrets(spec: WorkloadSpec) -> tuple[str, ...]:

@@ -7,10 +7,17 @@ from dataclasses import dataclass, field
 
 from cloudless.core.model.evolving import Evolving
 
-SIGNALS = tuple(
-    "SIGTERM SIGINT SIGQUIT SIGHUP SIGUSR1 SIGUSR2 SIGWINCH SIGABRT SIGALRM SIGCONT SIGKILL SIGRTMIN+3".split()
-)
-"""What a task may be asked to end with. SIGRTMIN+3 is what systemd wants."""
+_STANDARD = (
+    "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP TSTP TTIN TTOU URG "
+    "XCPU XFSZ VTALRM PROF WINCH IO PWR SYS"
+).split()
+_REAL_TIME = ("RTMIN", *(f"RTMIN+{n}" for n in range(1, 16)), *(f"RTMAX-{n}" for n in range(14, 0, -1)), "RTMAX")
+SIGNALS: Mapping[str, int] = {
+    f"SIG{name}": number
+    for number, name in (*enumerate(_STANDARD, 1), *enumerate(_REAL_TIME, 34))
+    if name != "STOP"  # no program can answer it, and it ends none
+}
+"""What a task may be asked to end with, and the numbers on Linux. SIGRTMIN+3 is what systemd wants."""
 
 HOST_GATEWAY = "host-gateway"
 """Stands for the address at which a container reaches its node."""

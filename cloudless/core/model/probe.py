@@ -33,6 +33,9 @@ class Probe(Evolving):
     after the attempt started, the next ones `period_s` apart; one that takes longer than `timeout_s` failed.
     After `failure_threshold` failures in a row the probe has failed, after `success_threshold` successes in a
     row it has passed (again).
+
+    `of_image`: an EXEC probe whose command is the image's HEALTHCHECK, as are period, timeout and failure threshold
+    where they are 0. That is no kind of its own, because earlier releases cannot read a record with an unknown kind.
     """
 
     kind: ProbeKind
@@ -44,3 +47,4 @@ class Probe(Evolving):
     timeout_s: float = 1.0
     success_threshold: int = 1
     failure_threshold: int = 3
+    of_image: bool = False

@@ -13,7 +13,7 @@ from cloudless.core.keys import NAME_PATTERN
 from cloudless.core.model import ExecutorKind, TaskSpec, WorkloadSpec
 from cloudless.core.tasks import network_drives
 from cloudless.core.tasks.gpus import count_given
-from cloudless.core.tasks.newer_fields import find_newer_fields
+from cloudless.core.tasks.newer_fields import find_newer_fields, find_task_fields_of_0_3
 
 LABEL_LENGTH_MAX = 253
 LIMIT_CPU, LIMIT_MEMORY, LIMIT_PIDS = "limit-cpu", "limit-memory", "limit-pids"
@@ -27,6 +27,8 @@ SERVICE_MAP = "service-map"
 """Had by every agent since 0.3."""
 NEWER_FIELDS = "fields-of-0.2"
 """Had by every agent since 0.2: one for all fields that an older one would overlook."""
+FIELDS_OF_0_3 = "fields-of-0.3"
+"""The same for every agent since 0.3."""
 START = "start-tasks"
 BE_REACHED = "be-reached"
 """Had by every node that does not say that it cannot."""
@@ -44,6 +46,7 @@ WORDS: Mapping[str, str] = {
     CONFIGS: "give tasks stored configuration files until its agent is upgraded",
     SERVICE_MAP: "follow the service map until its agent is upgraded",
     NEWER_FIELDS: "read newer fields of the manifest until its agent is upgraded",
+    FIELDS_OF_0_3: "read the manifest's fields of 0.3 until its agent is upgraded",
     KEEP_VOLUMES: "keep persistent volumes",
     GPUS: "hand over GPUs",
     CONTAINER_GPUS: "hand GPUs over to containers",
@@ -64,6 +67,7 @@ def needed_features(spec: TaskSpec | WorkloadSpec) -> tuple[str, ...]:
         CONFIGS: stored,
         KEEP_VOLUMES: keeps,
         NEWER_FIELDS: find_newer_fields(spec),
+        FIELDS_OF_0_3: find_task_fields_of_0_3(spec),
     }
     common = (*(name for name, is_asked in asked.items() if is_asked), *network_drives.list_features(spec))
     if spec.executor is not ExecutorKind.PROCESS:

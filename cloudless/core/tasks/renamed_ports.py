@@ -50,7 +50,7 @@ def fit_service(spec: WorkloadSpec, earlier: WorkloadSpec) -> ServiceSpec:
     routes = (_fit_route(route, earlier, names) for route in spec.service.routes)
     return replace(
         spec.service,
-        aliases=spec.service.aliases if earlier.ports else (),
+        aliases=spec.service.aliases if earlier.ports or earlier.container.discover_ports else (),
         ports=tuple(one for one in ports if one.port or one.published),
         routes=tuple(route for route in routes if route.port or route.redirect),
     )
@@ -75,12 +75,16 @@ def _fit_numbers(port: Port, spec: WorkloadSpec, earlier: WorkloadSpec, names: d
     if port.name not in names.values():
         was = next((one for one in earlier.service.ports if one.name == port.name), found)
         is_taken = any(one.port == was.port for one in served if one.name in names)
-        is_held = any(one.published == was.published for one in served if one.name not in names)
-        found = replace(was, port=0 if is_taken else was.port, published=was.published if is_held else 0)
+        held = next((one for one in served if one.name not in names and one.published == was.published), found)
+        found = replace(
+            was, port=0 if is_taken else was.port, published=held.published, published_address=held.published_address
+        )
     answering = {number for one in alike if one is not port for number in (one.host_port, one.container_port)}
+    is_own = any(found.published == one.host_port for one in alike)
     return replace(
         found,
         name=port.name,
         port=0 if found.port in answering else found.port,
-        published=0 if any(found.published == one.host_port for one in alike) else found.published,
+        published=0 if is_own else found.published,
+        published_address="" if is_own else found.published_address,
     )

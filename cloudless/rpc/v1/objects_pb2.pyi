@@ -1243,6 +1243,7 @@ class Probe(_message.Message):
     TIMEOUT_S_FIELD_NUMBER: _builtins.int
     SUCCESS_THRESHOLD_FIELD_NUMBER: _builtins.int
     FAILURE_THRESHOLD_FIELD_NUMBER: _builtins.int
+    OF_IMAGE_FIELD_NUMBER: _builtins.int
     kind: Global___ProbeKind.ValueType
     """Required: a probe of an unknown kind makes the record unreadable, rather than a task unwatched."""
     port: _builtins.str
@@ -1257,6 +1258,8 @@ class Probe(_message.Message):
     """Default 1."""
     failure_threshold: _builtins.int
     """Default 3."""
+    of_image: _builtins.bool
+    """With kind EXEC: the command is the image's HEALTHCHECK, as are period, timeout and failure threshold where they are 0."""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -1271,10 +1274,11 @@ class Probe(_message.Message):
         timeout_s: _builtins.float | None = ...,
         success_threshold: _builtins.int | None = ...,
         failure_threshold: _builtins.int | None = ...,
+        of_image: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_failure_threshold", b"_failure_threshold", "_period_s", b"_period_s", "_success_threshold", b"_success_threshold", "_timeout_s", b"_timeout_s", "failure_threshold", b"failure_threshold", "period_s", b"period_s", "success_threshold", b"success_threshold", "timeout_s", b"timeout_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failure_threshold", b"_failure_threshold", "_period_s", b"_period_s", "_success_threshold", b"_success_threshold", "_timeout_s", b"_timeout_s", "command", b"command", "failure_threshold", b"failure_threshold", "initial_delay_s", b"initial_delay_s", "kind", b"kind", "path", b"path", "period_s", b"period_s", "port", b"port", "success_threshold", b"success_threshold", "timeout_s", b"timeout_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failure_threshold", b"_failure_threshold", "_period_s", b"_period_s", "_success_threshold", b"_success_threshold", "_timeout_s", b"_timeout_s", "command", b"command", "failure_threshold", b"failure_threshold", "initial_delay_s", b"initial_delay_s", "kind", b"kind", "of_image", b"of_image", "path", b"path", "period_s", b"period_s", "port", b"port", "success_threshold", b"success_threshold", "timeout_s", b"timeout_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__failure_threshold: _TypeAlias = _typing.Literal["failure_threshold"]  # noqa: Y015
     _WhichOneofArgType__failure_threshold: _TypeAlias = _typing.Literal["_failure_threshold", b"_failure_threshold"]  # noqa: Y015

@@ -27,6 +27,11 @@ CONTAINERS = (
         "true or false",
         "Use the node's network. Ports are then the node's own: `containerPort` cannot be set.",
     ),
+    Entry("hostPid", "true or false", "See the node's processes."),
+    Entry("hostIpc", "true or false", "Use the node's shared memory and semaphores; `shmSize` then has no effect."),
+    Entry(
+        "tmpfs", "mapping", 'Directories in memory with their mount options, like `/run: size=64m,exec` or `/tmp: ""`.'
+    ),
     Entry(
         "devices",
         "list, at most 64",
@@ -54,8 +59,17 @@ SECURITY = (
     ),
     Entry(
         "securityContext.runAsGroup",
-        "0 to 2147483647",
-        "Numeric group id; default for processes: the user's group on the node.",
+        "name or number",
+        "A name only for containers; default for processes: the user's group on the node.",
+    ),
+    Entry(
+        "securityContext.supplementalGroups", "list, at most 64", "Further groups of a container, by name or number."
+    ),
+    Entry(
+        "securityContext.options",
+        "list, at most 16",
+        "As Docker's `--security-opt`: `no-new-privileges`, `apparmor=PROFILE`, `label=…`, `seccomp=unconfined`, "
+        "`systempaths=unconfined`. No seccomp profile.",
     ),
     Entry(
         "securityContext.runAsNonRoot",

@@ -25,7 +25,7 @@ HEALTH = (
     Entry("stopGrace", DURATION, "Time between the stop signal and SIGKILL."),
     Entry(
         "stopSignal",
-        "name of a signal, like `SIGINT`",
+        "name or number of a signal, like `SIGINT`",
         "What the task is asked to end with; default: that of the image, or SIGTERM.",
     ),
     Entry(
@@ -57,7 +57,7 @@ PROBES = (
     Entry(
         "readinessProbe.http",
         "mapping",
-        "Send a GET; status 200 to 399 is success. Use one of `http`, `tcp`, `exec`.",
+        "Send a GET; status 200 to 399 is success. Use one of `http`, `tcp`, `exec`, `image`.",
         "none",
     ),
     Entry("readinessProbe.http.port", "name of a declared port", "Port to ask.", "required"),
@@ -66,6 +66,12 @@ PROBES = (
     Entry("readinessProbe.tcp.port", "name of a declared port", "Port to connect to.", "required"),
     Entry("readinessProbe.exec", "mapping", "Run a program; exit code 0 is success.", "none"),
     Entry("readinessProbe.exec.command", "list of texts", "The program and its arguments.", "required"),
+    Entry(
+        "readinessProbe.image",
+        "`{}`",
+        "Run the image's `HEALTHCHECK`, which also has the defaults of `period`, `timeout` and `failureThreshold`.",
+        "none",
+    ),
     Entry("readinessProbe.initialDelay", DURATION, "Wait from the start of the task to the first probe.", "0"),
     Entry("readinessProbe.period", DURATION, "Time between probes; at least 0.1 s.", "10"),
     Entry("readinessProbe.timeout", DURATION, "A probe that takes longer has failed; at least 0.05 s.", "1"),

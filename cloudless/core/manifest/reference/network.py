@@ -37,7 +37,19 @@ PORTS = (
         "Port on every node, open to anybody: see [ports](../guides/ports.md). One workload of the cluster has it.",
         "none",
     ),
+    Entry("ports[].publishAddress", "IPv4 address", "Publish it only at this address, like `127.0.0.1`.", "all"),
+    Entry(
+        "discoverPorts",
+        "true or false",
+        "Every port that the container listens on answers at the workload's name, declared or not.",
+    ),
     Entry("aliases", "list, at most 16", "Further names of the workload within its namespace, without dots."),
+    Entry(
+        "networks",
+        "list, at most 32",
+        "Only workloads of the namespace that share one of these names find it. `cluster` stands for everybody in "
+        "the cluster; without any, all find it.",
+    ),
 )
 
 INGRESS = (

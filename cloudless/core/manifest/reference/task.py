@@ -12,12 +12,17 @@ WHAT_RUNS = (
         "`ALWAYS`, `IF_NOT_PRESENT` or `NEVER`",
         "Fetch the image before each start, only if the node has none, or never.",
     ),
-    Entry("command", "list of texts", "The program and its arguments. Required by the executor process."),
+    Entry(
+        "command",
+        "list of texts",
+        'The program and its arguments. Required by the executor process. `[""]` takes an image\'s entrypoint away.',
+    ),
     Entry("args", "list of texts", "Further arguments after `command`."),
     Entry(
         "env",
         "mapping",
-        "Environment variables. Values stay as typed, without quotes too: `022`, `1.10`, `no`.",
+        "Environment variables. Values stay as typed, without quotes too: `022`, `1.10`, `no`. "
+        "A container's names may have `.` and `-`.",
     ),
     Entry(
         "workingDir",
@@ -53,6 +58,33 @@ WHAT_RUNS = (
         "false",
     ),
     Entry(
+        "volumes[].claim",
+        "name",
+        "With `persistent`: the namespace's volume of this name. Any workloads and replicas may mount it, and then "
+        "run on its node; it needs no `shared`.",
+        "none",
+    ),
+    Entry(
+        "volumes[].folder",
+        "name of a pushed folder",
+        "The task reads its files, on any node. With `persistent` and `claim` the volume is filled from it, and "
+        "later gets what changed in the folder and not in the volume.",
+        "none",
+    ),
+    Entry(
+        "volumes[].subPath",
+        "relative path",
+        "Mount only this file or directory of a persistent volume or a folder.",
+        "all of it",
+    ),
+    Entry("volumes[].noCopy", "true or false", "A new volume does not begin with the image's files.", "false"),
+    Entry(
+        "volumes[].propagation",
+        "`rprivate`, `rslave` or `rshared`, also without `r`",
+        "Whether later mounts below `hostPath` reach the container (`rslave`), and its own the node too (`rshared`).",
+        "rprivate",
+    ),
+    Entry(
         "volumes[].networkDrive",
         "absolute path",
         "Where nodes mount the network drive that has `hostPath`. The task runs on any of them, one at a time "
@@ -80,7 +112,7 @@ WHAT_RUNS = (
     Entry(
         "volumes[].readOnly",
         "true or false",
-        "The task cannot write to it. Not for its own directories.",
+        "The task cannot write to it. Not for its own directories; always so for a `folder` alone.",
         "false",
     ),
     Entry(
@@ -117,6 +149,7 @@ WHAT_RUNS = (
     ),
     Entry("secrets[].name", "name of a secret", "It must exist: `cloudless secret set`.", "required"),
     Entry("secrets[].file", "file name", "Name of the file.", "the name"),
+    Entry("secrets[].path", "absolute path", "Instead of `file`: where a container finds it.", "none"),
     Entry(
         "secrets[].env",
         "name of a variable",

@@ -117,6 +117,7 @@ FULL = WorkloadSpec(
         SecretUse(name="db", file="db.txt"),
         SecretUse(name="api", env="API_KEY"),
         SecretUse(name="nas", driver_option="nas.o"),
+        SecretUse(name="key", path="/etc/key.pem"),
     ),
     files=(ConfigFile(path="/etc/app.conf", content="port = 80\n"), ConfigFile(path="/etc/more.conf", config="more")),
     working_dir="/srv",
@@ -124,7 +125,8 @@ FULL = WorkloadSpec(
     log_size_mb=50,
     service=ServiceSpec(
         aliases=("www",),
-        ports=(ServicePort(name="p", port=81, published=8081),),
+        ports=(ServicePort(name="p", port=81, published=8081, published_address="127.0.0.1"),),
+        networks=("back",),
         routes=(
             Route(
                 hosts=("app.example.com",),
@@ -144,6 +146,10 @@ FULL = WorkloadSpec(
     ),
     after=(StartAfter(workload="db"), StartAfter(workload="migrate", condition=StartCondition.COMPLETED)),
     container=ContainerSettings(
+        tmpfs={"/run": "size=1m"},
+        host_pid=True,
+        host_ipc=True,
+        discover_ports=True,
         tty=True,
         stdin=True,
         hostname="web.example",
@@ -156,6 +162,10 @@ FULL = WorkloadSpec(
     ),
     volumes=(
         Volume(name="data", mount_path="/data", host_path="/srv/data", read_only=True, network_drive="/srv"),
+        Volume(name="mounts", mount_path="/mnt", host_path="/mnt", propagation="rslave"),
+        Volume(
+            name="site", mount_path="/site", persistent=True, claim="www", folder="site", sub_path="a/b", no_copy=True
+        ),
         Volume(name="scratch", mount_path="/scratch", size_mb=2048),
         Volume(name="kept", mount_path="/kept", persistent=True, shared=True),
         Volume(
@@ -178,6 +188,8 @@ FULL = WorkloadSpec(
         rlimits=(Rlimit(name="core", soft=-1, hard=-1), Rlimit(name="nofile", soft=10, hard=20)),
         run_as_non_root=False,
         privileged=True,
+        supplemental_groups=("video", "44"),
+        options=("no-new-privileges",),
     ),
     image_pull_policy=ImagePullPolicy.NEVER,
     priority=-3,
@@ -197,7 +209,11 @@ PER_NODE = WorkloadSpec(
 )
 COUNTED = WorkloadSpec(command=("b",), rollout=Rollout(max_surge=0, min_available=0))
 HOSTED = WorkloadSpec(
-    executor=ExecutorKind.DOCKER, image="i", rollout=DEFAULT, container=ContainerSettings(host_network=True)
+    executor=ExecutorKind.DOCKER,
+    image="i",
+    rollout=DEFAULT,
+    container=ContainerSettings(host_network=True),
+    readiness_probe=Probe(kind=ProbeKind.EXEC, of_image=True, period_s=0.0),
 )
 SAMPLES = (PLAIN, FULL, PER_NODE, COUNTED, HOSTED)
 

@@ -82,7 +82,7 @@ def test_short_forms_come_to_the_same():
     [
         ({"workingDir": "srv"}, "workingDir"),
         ({"stopSignal": "SIGSTOP"}, "stopSignal"),
-        ({"stopSignal": 15}, "stopSignal"),
+        ({"stopSignal": 65}, "stopSignal"),
         ({"hostname": "a b"}, "hostname"),
         ({"hostname": "x" * 64}, "hostname"),
         ({"extraHosts": {"db": "db2"}}, "extraHosts.db"),

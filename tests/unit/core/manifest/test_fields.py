@@ -106,10 +106,10 @@ def workload_term(**term: Any) -> dict[str, Any]:
     ("spec", "problem"),
     [
         # probes
-        (process(readinessProbe={}), f"{PROBE}: must have exactly one of http, tcp and exec"),
+        (process(readinessProbe={}), f"{PROBE}: must have exactly one of http, tcp, exec and image"),
         (
             process(readinessProbe={"tcp": {"port": "http"}, "exec": {"command": ["a"]}}),
-            f"{PROBE}: must have exactly one of http, tcp and exec",
+            f"{PROBE}: must have exactly one of http, tcp, exec and image",
         ),
         (process(readinessProbe="http"), f'{PROBE}: must be a mapping of fields, not "http"'),
         (
@@ -202,7 +202,7 @@ def workload_term(**term: Any) -> dict[str, Any]:
         ),
         (
             process(volumes=[{"name": "a", "mountPath": "/x", "readOnly": True}]),
-            "spec.volumes[0].readOnly: requires hostPath: a read-only empty directory would be useless",
+            "spec.volumes[0].readOnly: requires hostPath, claim or folder: a read-only empty directory would be useless",
         ),
         (process(volumes=["a"]), 'spec.volumes[0]: must be a mapping with name and mountPath, not "a"'),
         # resources

@@ -27,7 +27,8 @@ OTHER = replace(
     FULL,
     mode=WorkloadMode.PER_NODE,
     gives_gpus=True,
-    security_context=replace(FULL.security_context, run_as_user_name="web"),
+    image_digest="ab",
+    security_context=replace(FULL.security_context, run_as_user_name="web", run_as_group_name="www"),
     container=replace(FULL.container, host_network=True),
     rollout=replace(FULL.rollout, max_surge=9, max_unavailable=9, max_unavailable_percent=9, min_available=9),
 )
@@ -73,6 +74,7 @@ def test_each_field_of_a_probe_is_written() -> None:
         timeout_s=7,
         success_threshold=7,
         failure_threshold=7,
+        of_image=True,
     )
     before = replace(PLAIN, readiness_probe=probe)
     for path, changed in changes(probe, other):
