@@ -1,0 +1,1 @@
+"""What the `compose` commands do."""

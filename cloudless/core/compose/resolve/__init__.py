@@ -1,0 +1,1 @@
+"""Make one project of Compose files, as Docker Compose does; start at `resolution`."""

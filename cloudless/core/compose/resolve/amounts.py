@@ -1,0 +1,70 @@
+"""Durations, sizes and file modes, in the spelling that Compose prints."""
+
+from __future__ import annotations
+
+import re
+from decimal import Decimal
+
+from cloudless.core.compose.resolve.shapes import Context, integer
+from cloudless.core.compose.resolve.tree import Node
+
+_SECOND_NS = 10**9
+_UNITS_NS = {
+    "ns": 1,
+    **dict.fromkeys(("us", "µs", "μs"), 10**3),
+    "ms": 10**6,
+    **{unit: seconds * _SECOND_NS for unit, seconds in {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}.items()},
+}
+_DECIMAL = r"([0-9]{1,19}(?:\.[0-9]{0,19})?|\.[0-9]{1,19})"
+_PART = re.compile(rf"{_DECIMAL}({'|'.join(_UNITS_NS)})")
+_DURATION = re.compile(rf"\+?(?:0|(?:{_PART.pattern})+)")
+_SIZE = re.compile(rf"{_DECIMAL} ?(?:([kmgtp])(?:i?b)?|b)?", re.IGNORECASE | re.ASCII)
+_MODE = re.compile(r"(0o)?[0-7]{1,6}")
+_MODE_MAX = 0o7777
+
+
+def duration(node: Node, _: Context) -> Node:
+    if not isinstance(node.value, str) or not _DURATION.fullmatch(node.value):
+        raise ValueError("must be a duration with its unit, like 30s or 1m30s")
+    total_ns = int(sum(Decimal(number) * _UNITS_NS[unit] for number, unit in _PART.findall(node.value)))
+    if total_ns >= 2**63:
+        raise ValueError("must be less than 290 years")
+    return node.having(_format_duration(total_ns))
+
+
+def size(node: Node, _: Context) -> Node:
+    """Bytes, as text. All units are powers of 1024, and -1 is no bound."""
+    written = str(node.value) if isinstance(node.value, str | int | float) else ""
+    if written == "-1":
+        return node.having(written)
+    found = _SIZE.fullmatch(written)
+    size_bytes = int(Decimal(found[1]) * 1024 ** " kmgtp".index((found[2] or " ").lower())) if found else -1
+    if not 0 <= size_bytes < 2**63:
+        raise ValueError("must be a size, like 512m or 2g")
+    return node.having(str(size_bytes))
+
+
+def file_mode(node: Node, _: Context) -> Node:
+    """Octal text. A text is read as octal, a number as YAML has read it."""
+    mode = int(node.value, 8) if isinstance(node.value, str) and _MODE.fullmatch(node.value) else node.value
+    if type(mode) is not int or not 0 <= mode <= _MODE_MAX:
+        raise ValueError("must be an octal mode, like 0440")
+    return node.having(f"0{mode:o}")
+
+
+def device_count(node: Node, context: Context) -> Node:
+    if isinstance(node.value, str) and node.value.lower() == "all":
+        return node.having(-1)
+    try:
+        return integer(node, context)
+    except ValueError as error:
+        raise ValueError("must be a whole number, or all") from error
+
+
+def _format_duration(total_ns: int) -> str:
+    if 0 < total_ns < _SECOND_NS:
+        unit = next(unit for unit in ("ms", "µs", "ns") if total_ns >= _UNITS_NS[unit])
+        return f"{(Decimal(total_ns) / _UNITS_NS[unit]).normalize():f}{unit}"
+    minutes, rest_ns = divmod(total_ns, 60 * _SECOND_NS)
+    hours = f"{minutes // 60}h" if minutes >= 60 else ""
+    return hours + (f"{minutes % 60}m" if minutes else "") + f"{(Decimal(rest_ns) / _SECOND_NS).normalize():f}s"

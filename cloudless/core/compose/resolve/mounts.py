@@ -1,0 +1,95 @@
+"""A service's volumes and devices, written long, and the volumes that a project declares for them."""
+
+from __future__ import annotations
+
+import re
+from posixpath import normpath
+
+from cloudless.core.compose.resolve.amounts import size
+from cloudless.core.compose.resolve.shapes import Context, choice, count, flag, local_path, pairs, record, text
+from cloudless.core.compose.resolve.tree import Mark, Node
+
+_PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
+_WITHOUT_EFFECT = ("rw", "cached", "delegated", "consistent", "")
+_OF_WINDOWS = re.compile(r"[A-Za-z]:(\\|/[^:]*:/)|\\\\")
+
+_MOUNT = record(
+    {
+        "type": choice("bind", "volume", "tmpfs", "cluster", "npipe", "image"),
+        **dict.fromkeys(("source", "target", "consistency"), text),
+        "read_only": flag,
+        "bind": record(
+            {
+                "propagation": text,
+                "create_host_path": flag,
+                "recursive": choice("enabled", "disabled", "writable", "readonly"),
+                "selinux": choice("z", "Z"),
+            }
+        ),
+        "volume": record({"nocopy": flag, "subpath": text, "labels": pairs()}),
+        "tmpfs": record({"size": size, "mode": count}),
+        "image": record({"subpath": text}),
+    },
+    needs=("type", "target"),
+)
+_DEVICE = record(dict.fromkeys(("source", "target", "permissions"), text), needs=("source",))
+
+
+def mount(node: Node, context: Context) -> Node:
+    read = _MOUNT(_spell_out(node, context) if isinstance(node.value, str) else node, context)
+    if target := read["target"].value:
+        read = read.put("target", read["target"].having(normpath(target).replace("//", "/")))
+    if read["type"].value != "bind" or read["source"].mark is Mark.RESET:
+        return read
+    if not read["source"].value:
+        raise ValueError("needs source, the path that is mounted")
+    return read.put("source", local_path(read["source"], context))
+
+
+def device(node: Node, context: Context) -> Node:
+    if not isinstance(node.value, str):
+        return _DEVICE(node, context)
+    source, target, permissions, *more = [*node.value.split(":"), "", ""]
+    if not source or len(more) > 2:
+        raise ValueError("must be like /dev/ttyUSB0, or /dev/ttyUSB0:/dev/ttyUSB1:rw")
+    long = node.spell_out(source=source, target=target or source, permissions=permissions or None)
+    return long.with_defaults(permissions="rwm")
+
+
+def resolve_device(volume: Node, context: Context) -> Node:
+    """Return a declared volume with an absolute path, if it stands for a directory."""
+    options = volume["driver_opts"]
+    if volume["driver"].value not in (None, "local") or not is_bound(volume) or not options["device"].value:
+        return volume
+    return volume.put("driver_opts", options.put("device", local_path(options["device"], context)))
+
+
+def is_bound(volume: Node) -> bool:
+    return "bind" in str(volume["driver_opts"]["o"].value).split(",")
+
+
+def _spell_out(node: Node, context: Context) -> Node:
+    parts = node.value.split(":")
+    if _OF_WINDOWS.match(node.value):
+        raise ValueError("has a path of Windows: write it relative to the project, like ./data")
+    if not all(parts) or len(parts) > 3:
+        raise ValueError("must be like /data, NAME:/data or ./folder:/data:ro, with no part empty")
+    source, target = parts[:2] if len(parts) > 1 else (None, parts[0])
+    options = parts[2].split(",") if len(parts) == 3 else []
+    if any(one not in ("ro", "z", "Z", "nocopy", *_PROPAGATIONS, *_WITHOUT_EFFECT) for one in options):
+        context.warn(node, "has an option that Compose does not know either, and that has no effect")
+    is_bind = source is not None and source.startswith((".", "/", "~"))
+    bind = node.spell_out(selinux=_find_last(options, "z", "Z"), propagation=_find_last(options, *_PROPAGATIONS))
+    volume = node.spell_out(nocopy="nocopy" in options or None)
+    return node.spell_out(
+        type="bind" if is_bind else "volume",
+        source=source,
+        target=target,
+        read_only=_find_last(options, "ro", "rw") == "ro" or None,
+        bind=bind if is_bind or bind.value else None,
+        volume=volume if not is_bind or volume.value else None,
+    )
+
+
+def _find_last(options: list[str], *wanted: str) -> str | None:
+    return next((one for one in reversed(options) if one in wanted), None)

@@ -1,0 +1,91 @@
+"""A service's ports: `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]` written long, a range as one entry for each port."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+
+from cloudless.core.compose.resolve.shapes import Context, list_of, misfit, record, text
+from cloudless.core.compose.resolve.tree import Node
+
+PORT_MAX = 65535
+_RANGE = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?")
+_PROTOCOLS = ("tcp", "udp", "sctp")
+_FORM = f"must be like 80, 8080:80, 127.0.0.1:8080:80 or 5000-5009:5000-5009/udp, with numbers up to {PORT_MAX}"
+
+
+def ports(node: Node, context: Context) -> Node:
+    return node.having([port for item in list_of(_read_item)(node, context).items for port in item.items])
+
+
+def exposed(node: Node, _context: Context) -> Node:
+    numbers, _, protocol = str(node.value).partition("/")
+    if protocol.lower() not in ("", *_PROTOCOLS) or not _RANGE.fullmatch(numbers):
+        raise ValueError("must be a port of the container, like 80, 53/udp or 5000-5009")
+    _read_range(numbers)
+    return node.having(str(node.value))
+
+
+def _read_item(node: Node, context: Context) -> Node:
+    if type(node.value) not in (dict, str, int):
+        raise misfit(node, "like 8080:80, or a mapping with target and published")
+    entries = [_LONG(node, context)] if isinstance(node.value, dict) else _spell_out(node)
+    return node.part([entry.with_defaults(mode="ingress", protocol="tcp") for entry in entries])
+
+
+def _spell_out(node: Node) -> list[Node]:
+    rest, _, last = str(node.value).rpartition(":")
+    address, _, published = rest.rpartition(":")
+    inner, _, protocol = last.lower().partition("/")
+    if protocol not in ("", *_PROTOCOLS):
+        raise ValueError(f"must have one of the protocols {', '.join(_PROTOCOLS)}")
+    targets, outer = _read_range(inner), _read_range(published, least=0) if published else range(0)
+    if len(targets) > 1 and outer and len(outer) != len(targets):
+        raise ValueError("must have ranges of the same length on both sides")
+    numbers = [f"{outer[0]}-{outer[-1]}"] if len(outer) > len(targets) else [str(number) for number in outer]
+    shared = {"host_ip": _read_address(address) or None, "protocol": protocol or None}
+    return [
+        node.spell_out(target=target, published=numbers[index] if numbers else None, **shared)
+        for index, target in enumerate(targets)
+    ]
+
+
+def _read_range(written: str, least: int = 1) -> range:
+    found = _RANGE.fullmatch(written)
+    if not found or not least <= int(found[1]) <= int(found[2] or found[1]) <= PORT_MAX:
+        raise ValueError(_FORM)
+    return range(int(found[1]), int(found[2] or found[1]) + 1)
+
+
+def _read_address(written: str) -> str:
+    address = written.removeprefix("[").removesuffix("]")
+    try:
+        ipaddress.ip_address(address or "::")
+    except ValueError:
+        raise ValueError("must have an IP address to publish at, like 127.0.0.1, and no name") from None
+    return address
+
+
+def _target(node: Node, _: Context) -> Node:
+    if not re.fullmatch(r"[0-9]{1,5}", str(node.value)) or not 1 <= int(node.value) <= PORT_MAX:
+        raise ValueError(f"must be a port number, from 1 to {PORT_MAX}")
+    return node.having(int(node.value))
+
+
+def _published(node: Node, _: Context) -> Node:
+    try:
+        _read_range(str(node.value) or "0", least=0)
+    except ValueError:
+        raise ValueError(f"must be a port number up to {PORT_MAX}, or a range like 8000-8009") from None
+    return node.having(str(node.value))
+
+
+_LONG = record(
+    {
+        "target": _target,
+        "published": _published,
+        "host_ip": lambda node, context: node.having(_read_address(text(node, context).value)),
+        **dict.fromkeys(("protocol", "mode", "name", "app_protocol"), text),
+    },
+    needs=("target",),
+)

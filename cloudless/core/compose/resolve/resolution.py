@@ -1,0 +1,84 @@
+"""Make the project that `docker compose config` would print.
+
+::
+
+    discovery -> for each file: interpolation, schema, extending, merging -> profiles -> env files -> defaults -> checks
+
+It differs from Compose's where a verdict on each line needs that: keys that are unknown or say `false` or 0, `version`,
+and volumes, secrets and configs that nothing uses all stay.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from posixpath import normpath
+
+from cloudless.core.compose.project import Place, Project
+from cloudless.core.compose.resolve.assembling import Assembler
+from cloudless.core.compose.resolve.consistency import check_consistency, suggest
+from cloudless.core.compose.resolve.defaults import add_defaults, drop_empty, map_services
+from cloudless.core.compose.resolve.discovery import NAME_VARIABLE, Request, find_name, find_scope, split_list
+from cloudless.core.compose.resolve.findings import Findings
+from cloudless.core.compose.resolve.service_files import read_service_files
+from cloudless.core.compose.resolve.sources import Machine, Sources
+from cloudless.core.compose.resolve.tree import NOWHERE, Mark, Node
+from cloudless.errors import NotFound
+
+
+def resolve_project(request: Request, machine: Machine) -> Project:
+    """Raises InvalidSpec with all problems, and NotFound for no file or a service that the project does not have."""
+    sources = Sources(machine)
+    findings, assembler = sources.findings, Assembler(sources)
+    scope = find_scope(request, sources)
+    name = find_name(request, scope, sources)
+    variables = {**scope.variables, NAME_VARIABLE: name.value}
+    files = tuple(sources.name(file.value) for file in scope.files)
+    document = assembler.assemble(replace(scope, variables=variables))
+    _refuse_blanks(document, findings)
+    findings.raise_problems()
+    if "services" not in document:
+        findings.refuse(Place(files[0], 0), (), "has no `services:`, so there is nothing to run: add them")
+    document = drop_empty(document).put("name", name)
+    disabled = _list_disabled(document["services"], request, variables)
+    document = document.put("services", document["services"].without(*disabled))
+    document = map_services(document, lambda key, service: read_service_files(key, service, variables, sources))
+    document = add_defaults(document, name.value)
+    check_consistency(document, disabled, findings)
+    findings.raise_problems()
+    return Project(
+        name=name.value,
+        directory=scope.directory,
+        files=files,
+        document=document.to_plain(),
+        places={path: node.place for path, node in document.walk() if node.place != NOWHERE},
+        disabled=disabled,
+        local_paths=_list_local_paths(document),
+        variables={**assembler.lent, **variables},
+        warnings=findings.warnings,
+    )
+
+
+def _refuse_blanks(document: Node, findings: Findings) -> None:
+    for path, node in document.walk():
+        if node.mark is Mark.BLANK:
+            findings.refuse(node.place, path, "has no value: give it one, or take the line out")
+
+
+def _list_disabled(services: Node, request: Request, variables: Mapping[str, str]) -> tuple[str, ...]:
+    profiles = {name: [one.value for one in service["profiles"].items] for name, service in services.entries.items()}
+    active = list(request.profiles or split_list(variables.get("COMPOSE_PROFILES")))
+    for name in request.services if profiles else ():
+        if name not in profiles:
+            raise NotFound(
+                f"the project has no service {name}{suggest(name, list(profiles))}",
+                hint=f"it has {', '.join(profiles)}",
+            )
+        active += profiles[name]
+    return tuple(name for name, own in profiles.items() if own and not any(one in active for one in ("*", *own)))
+
+
+def _list_local_paths(document: Node) -> dict[str, str]:
+    mounts = (mount for service in document["services"].entries.values() for mount in service["volumes"].items)
+    devices = (volume["driver_opts"]["device"] for volume in document["volumes"].entries.values())
+    return {normpath(one.value): one.relative for one in (*(m["source"] for m in mounts), *devices) if one.relative}
