@@ -283,6 +283,9 @@ class StartRequest:
     makes one that is not there yet. `login` is what to fetch its image with (None: what the node itself has). `gpus`
     are its own. `resolver` is how it looks names up (None: as the host does). `networks` are the ids of a container's
     networks, each with its aliases there (none: the engine's default).
+
+    `sources`: what is mounted for a volume that is a folder, or of which the task sees a part. The directory above that
+    of a claim is the node's own; `locks` name what one task at a time may have of claims.
     """
 
     task_id: str
@@ -293,6 +296,8 @@ class StartRequest:
     labels: dict[str, str] = field(default_factory=dict)
     given: tuple[GivenFiles, ...] = ()
     volumes: dict[str, Path] = field(default_factory=dict)
+    sources: dict[str, Path] = field(default_factory=dict)
+    locks: dict[str, str] = field(default_factory=dict)
     login: ImageLogin | None = None
     gpus: tuple[Gpu, ...] = ()
     resolver: Dns | None = None

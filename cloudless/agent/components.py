@@ -53,6 +53,7 @@ from cloudless.agent.state.secrets import SecretStore
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.docker import DockerSupply
 from cloudless.agent.tasks.files import TaskFiles
+from cloudless.agent.tasks.mounts import TaskMounts
 from cloudless.agent.tasks.reports import ReportBook
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.agent.tasks.usage import UsageMeter, measure_tasks
@@ -136,6 +137,7 @@ class Components:
         self._drives = DriveWatch([data_dir], self._on_changed)
         self._files = TaskFiles(SecretStore(data_dir / "secrets", self._on_changed), data_dir)
         self._volumes = VolumeStore(data_dir, self._on_changed)
+        self._mounts = TaskMounts(data_dir)
         self._logins = RegistryLogins(data_dir / "registry-logins")
 
     def _build_runner(self) -> None:
@@ -159,6 +161,7 @@ class Components:
             self._logins,
             find_gpus=lambda: self._devices.gpus,
             hooks=self.network,
+            mounts=self._mounts,
         )
 
     async def _find_fault(self) -> str:
@@ -187,6 +190,7 @@ class Components:
         self._hold.begin(head.place, find_place(self._settings.data_dir, read_boot_id()), self._clock.monotonic_s())
         head = await begin_life(head, self._journal, self._clock.wall_ms(), secrets.token_hex(8))
         await self._volumes.load(head.agent_id)
+        await self._mounts.load()
         parts = await build_parts(
             self._settings, head.agent_id, self.runner.tasks, self._on_changed, lambda: self._gate.head.cluster_id
         )

@@ -36,6 +36,7 @@ from cloudless.adapters.docker.host_paths import HostPaths
 from cloudless.adapters.docker.images import Images
 from cloudless.adapters.docker.instance import Container, read_container, read_row, row_name, row_names
 from cloudless.adapters.docker.measuring import measure
+from cloudless.adapters.docker.mount_points import make_mount_points
 from cloudless.adapters.docker.networks import join_networks
 from cloudless.adapters.docker.preparing import fetch_image, until_engine_answers
 from cloudless.adapters.docker.request import (
@@ -262,7 +263,8 @@ class DockerExecutor:
         existing = await self._own(name)
         if existing is not None and existing.begun:
             return existing.instance
-        on_host = replace(request, volumes=await self._host_paths.find_all(request.volumes))
+        volumes, sources = [await self._host_paths.find_all(paths) for paths in (request.volumes, request.sources)]
+        on_host = replace(request, volumes=volumes, sources=sources)
         document = build_create(on_host, self._agent_id)
         if existing is None:
             await self._abilities.check_limits(request.spec.limits)
@@ -272,6 +274,7 @@ class DockerExecutor:
         await self._write_given(request)
         await self._require_unused(request)
         await make_volumes(self._engine, request, self._agent_id)
+        await make_mount_points(request, document)
         await check_drives(self._engine, request)
         try:
             if existing is None:

@@ -2,6 +2,9 @@
 
 The engine is asked for them as an archive of a container that is never started. They go into a directory beside the
 volume's, which gets its name when all are there: a volume is whole or not there at all.
+
+A claim is there before, and others may have it mounted. As in Docker it takes the files of whichever image has some
+while it is empty: they are moved in, and after a crash the next start moves the rest.
 """
 
 from __future__ import annotations
@@ -13,7 +16,9 @@ import os
 import shutil
 import tarfile
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -21,11 +26,16 @@ from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.faults import Refused
 from cloudless.adapters.docker.request import LABEL_AGENT, LABEL_ATTEMPT, LABEL_TASK, container_name
 from cloudless.adapters.docker.stream import ask_stream
+from cloudless.adapters.host.durable import sync_filesystem
 from cloudless.ports import StartRequest
 
 CHUNK_BYTES = 65_536
 EMPTY_MODE = 0o755
 """Of a volume whose path the image does not have; it is root's, as Docker's own are."""
+COMING = "from-image"
+"""Beside a claim: all the files of an image, as far as they have not been moved in."""
+
+Take = Callable[[Iterable[bytes]], None]
 
 
 async def make_volumes(engine: Engine, request: StartRequest, agent_id: str) -> None:
@@ -33,11 +43,7 @@ async def make_volumes(engine: Engine, request: StartRequest, agent_id: str) -> 
 
     Tasks that share one may do so at the same time: the first that is done counts.
     """
-    missing = {
-        volume.mount_path: request.volumes[volume.name]
-        for volume in request.spec.volumes
-        if volume.name in request.volumes and not request.volumes[volume.name].is_dir()
-    }
+    missing = await asyncio.to_thread(_find_missing, request) if request.volumes else []
     if not missing:
         return
     name = container_name(request.task_id, 0)  # no attempt has that number
@@ -46,10 +52,28 @@ async def make_volumes(engine: Engine, request: StartRequest, agent_id: str) -> 
     await _remove(engine, name)  # of a try that was broken off
     await engine.call(lambda client: client.create_container_from_config(document, name), about=name)
     try:
-        for mount_path, volume in missing.items():
-            await _copy(engine, name, mount_path, volume)
+        for mount_path, take in missing:
+            await _copy(engine, name, mount_path, take)
     finally:
         await _remove(engine, name)
+
+
+def _find_missing(request: StartRequest) -> list[tuple[str, Take]]:
+    """Return the paths of the image that volumes want, each with what takes its archive; make those that want none."""
+    missing: list[tuple[str, Take]] = []
+    for volume in (volume for volume in request.spec.volumes if volume.name in request.volumes):
+        path, copies = request.volumes[volume.name], not (volume.no_copy or volume.folder or volume.sub_path)
+        if volume.claim:
+            with _locked(path.parent):
+                _move_in(path)
+            if copies and _is_empty(path):
+                missing.append((volume.mount_path, partial(fill_claim, path)))
+        elif not path.is_dir():
+            if copies:
+                missing.append((volume.mount_path, partial(fill, path)))
+            else:
+                fill(path, ())
+    return missing
 
 
 async def _remove(engine: Engine, name: str) -> None:
@@ -60,13 +84,13 @@ async def _remove(engine: Engine, name: str) -> None:
             raise
 
 
-async def _copy(engine: Engine, container: str, mount_path: str, volume: Path) -> None:
+async def _copy(engine: Engine, container: str, mount_path: str, take: Take) -> None:
     def ask(client: Any) -> Any:
         path, silence_s = f"/containers/{container}/archive", engine.limits.pull_silence_s
         return ask_stream(client, "GET", path, params={"path": f"{mount_path}/."}, silence_s=silence_s)
 
     def write(response: Any) -> Iterator[None]:
-        fill(volume, response.iter_content(CHUNK_BYTES))
+        take(response.iter_content(CHUNK_BYTES))
         yield None
 
     try:
@@ -76,11 +100,55 @@ async def _copy(engine: Engine, container: str, mount_path: str, volume: Path) -
     except Refused as refused:
         if refused.status != 404:
             raise
-        await asyncio.to_thread(fill, volume, ())
+        await asyncio.to_thread(take, ())
 
 
 def fill(volume: Path, archive: Iterable[bytes]) -> None:
     """Make the directory `volume` of an archive whose first entry is the directory itself; none: an empty one."""
+    with _unpacked(volume, archive) as place, _locked(volume.parent):
+        if not volume.is_dir():  # an empty one that a task has mounted must not go
+            place.rename(volume)
+
+
+def fill_claim(volume: Path, archive: Iterable[bytes]) -> None:
+    """Put such an archive into the directory `volume`, if that is empty."""
+    with _unpacked(volume, archive) as place:
+        found = place.stat()
+        if _is_empty(place) and (found.st_uid, found.st_mode & 0o7777) == (os.geteuid(), EMPTY_MODE):
+            return  # nothing to bring, and the owner that another image has given it stays
+        sync_filesystem(place)
+        with _locked(volume.parent):
+            _move_in(volume)
+            if _is_empty(volume):
+                place.rename(volume.with_name(COMING))
+                _move_in(volume)
+
+
+def _move_in(volume: Path) -> None:
+    coming = volume.with_name(COMING)
+    if not coming.is_dir():
+        return
+    found = coming.stat()
+    if os.geteuid() == 0:
+        os.chown(volume, found.st_uid, found.st_gid)
+    volume.chmod(found.st_mode)
+    for name in os.listdir(coming):
+        if not os.path.lexists(volume / name):
+            (coming / name).rename(volume / name)
+    shutil.rmtree(coming)
+
+
+def _is_empty(directory: Path) -> bool:
+    try:
+        with os.scandir(directory) as entries:
+            return next(entries, None) is None
+    except PermissionError:  # a container has made it its own, and this agent is not root
+        return False
+
+
+@contextmanager
+def _unpacked(volume: Path, archive: Iterable[bytes]) -> Iterator[Path]:
+    """Give a directory beside the volume that has the files."""
     place = Path(tempfile.mkdtemp(prefix=f".{volume.name}.", dir=volume.parent))
     try:
         place.chmod(EMPTY_MODE)
@@ -88,19 +156,19 @@ def fill(volume: Path, archive: Iterable[bytes]) -> None:
         if first := next(chunks, b""):
             with tarfile.open(fileobj=_Stream(first, chunks), mode="r|") as files:
                 _extract(files, place)
-        _put_in_place(place, volume)
+        yield place
     finally:
         shutil.rmtree(place, ignore_errors=True)
 
 
-def _put_in_place(place: Path, volume: Path) -> None:
-    """Give a directory its name if there is none of that yet; an empty one that a task has mounted must not go."""
-    handle = os.open(volume.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+@contextmanager
+def _locked(directory: Path) -> Iterator[None]:
+    """Be alone in giving names in a directory; they are on disk afterwards."""
+    handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         fcntl.flock(handle, fcntl.LOCK_EX)
-        if not volume.is_dir():
-            place.rename(volume)
-            os.fsync(handle)
+        yield
+        os.fsync(handle)
     finally:
         os.close(handle)
 

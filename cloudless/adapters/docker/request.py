@@ -183,23 +183,25 @@ def _limits(limits: Limits) -> dict[str, Any]:
 
 
 def exclusive_volumes(request: StartRequest) -> tuple[str, ...]:
-    """Return the ids of the persistent volumes that the task has to itself."""
-    alone = {volume.name for volume in request.spec.volumes if not volume.shared}
-    return tuple(path.name for name, path in sorted(request.volumes.items()) if name in alone)
+    """Return the ids of the persistent volumes that the task has to itself, and its locks on claims."""
+    alone = {volume.name for volume in request.spec.volumes if not volume.shared and not volume.claim}
+    ids = (path.name for name, path in sorted(request.volumes.items()) if name in alone)
+    return (*ids, *sorted(set(request.locks.values())))
 
 
 def _mount(volume: Volume, request: StartRequest, agent_id: str) -> dict[str, Any]:
     mount: dict[str, Any] = {"Target": volume.mount_path, "ReadOnly": volume.read_only}
     if volume.host_path:
         return {**mount, "Type": "bind", "Source": volume.host_path}
-    if volume.name in request.volumes:
-        return {**mount, "Type": "bind", "Source": str(request.volumes[volume.name])}
+    if source := request.sources.get(volume.name) or request.volumes.get(volume.name):
+        return {**mount, "Type": "bind", "Source": str(source)}
+    no_copy = {"NoCopy": True} if volume.no_copy else {}
     if volume.volume_name:
         driver = {"Name": volume.driver, "Options": dict(volume.driver_options)}
         how = {"DriverConfig": driver} if volume.driver else {}
-        return {**mount, "Type": "volume", "Source": volume.volume_name, "VolumeOptions": how}
+        return {**mount, "Type": "volume", "Source": volume.volume_name, "VolumeOptions": how | no_copy}
     task_id = request.task_id
-    options: dict[str, Any] = {"Labels": {LABEL_TASK: task_id, LABEL_AGENT: agent_id}}
+    options: dict[str, Any] = {"Labels": {LABEL_TASK: task_id, LABEL_AGENT: agent_id}, **no_copy}
     if volume.size_mb:
         # The only bound that every file system knows: a volume in memory.
         size = {"type": "tmpfs", "device": "tmpfs", "o": f"size={volume.size_mb}m,mode=1777"}

@@ -77,7 +77,7 @@ def give_directories(security: SecurityContext, volumes: tuple[Volume, ...], tas
     own = [
         task_dir / "home",
         task_dir / "tmp",
-        *(_own_volume(task_dir, one.name) for one in volumes if not one.host_path and not one.persistent),
+        *(_own_volume(task_dir, one.name) for one in volumes if not (one.host_path or one.persistent or one.folder)),
     ]
     for path in own:
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -140,6 +140,14 @@ def _build_binds(
         source = kept.get(volume.name) or Path(volume.host_path or _own_volume(task_dir, volume.name))
         target = Path(volume.mount_path)
         make = any(target.is_relative_to(path) for path in covered)
+        if volume.sub_path and source.is_file():
+            if make or not target.is_file():
+                raise Permanent(
+                    f"volume {volume.name}: its subPath is a file, and mountPath {target} is not a file of this node",
+                    hint="a process sees the node's own files: make the file there, or mount the directory",
+                )
+            binds.append((str(source), str(target), volume.read_only, False))
+            continue
         for path, what in ((target, "mountPath"), (source, "hostPath")):
             if not (path == target and make) and (path == target or volume.host_path) and not path.is_dir():
                 raise Permanent(

@@ -227,7 +227,8 @@ class ProcessExecutor:
                 for given in request.given:
                     write_files(Path(given.directory), given.files, security.run_as_user, find_group(security), 0o400)
                 groups = {group for gpu in request.gpus for group in gpu.groups}
-                order["confinement"] = build_confinement(security, spec.volumes, task_dir, request.volumes, groups)
+                kept = request.volumes | request.sources
+                order["confinement"] = build_confinement(security, spec.volumes, task_dir, kept, groups)
                 group = self._groups.prepare(attempt.task_id, spec.limits, spec.requests)
                 order |= {"entrances": group.entrances, "deaths_file": group.deaths_file, "volume_locks": locks}
                 self._spawn(attempt, order, (lock, *locks))

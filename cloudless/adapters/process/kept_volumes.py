@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from cloudless.core.model import Volume
 from cloudless.errors import Permanent, Temporary
 from cloudless.ports import StartRequest
 
@@ -35,12 +36,24 @@ def held_volumes(request: StartRequest, user: int | None, group: int | None) -> 
             path.mkdir(mode=MODE, exist_ok=True)
             handle = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
             stack.callback(os.close, handle)
-            if not _lock(handle, fcntl.LOCK_SH if volume.shared else fcntl.LOCK_EX):
+            if not _lock(handle, fcntl.LOCK_SH if volume.shared or volume.claim else fcntl.LOCK_EX):
                 raise Temporary(f"volume {volume.name} is still in use by another task on this node")
-            if user is not None and os.fstat(handle).st_uid != user:
+            owner = os.fstat(handle).st_uid
+            if user is not None and owner != user and (not volume.claim or _is_new(volume, path, owner)):
                 give_all(path, user, group)
             locks.append(handle)
+        for lock, name in {lock: name for name, lock in request.locks.items()}.items():
+            handle = os.open(request.volumes[name].with_name(f"lock.{lock}"), os.O_CREAT | os.O_CLOEXEC, 0o600)
+            stack.callback(os.close, handle)
+            if not _lock(handle, fcntl.LOCK_EX):
+                raise Temporary(f"volume {name} is still in use by another task of this slot")
+            locks.append(handle)
         yield tuple(locks)
+
+
+def _is_new(volume: Volume, path: Path, owner: int) -> bool:
+    """Return whether a claim is for this task to take: the files of other workloads keep their owners."""
+    return not volume.read_only and owner == os.geteuid() and not any(files for _, _, files in os.walk(path))
 
 
 def _lock(handle: int, mode: int) -> bool:

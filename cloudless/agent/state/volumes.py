@@ -3,6 +3,7 @@
 ::
 
     <data>/volumes/<id>/            the data; made by the executor of the first task that has it
+    <data>/volumes/<id>/data/       those of a claim: what is beside them moves with them, and no task sees it
     <data>/volume-notes/<id>.json   whose it is; written before the directory is made, deleted after it
     <data>/volume-notes/<id>.whole  the same of a copy from another node, until its directory has its name
     <data>/volume-notes/<id>.gone   it was deleted here: a task of before, from a backup of the state, gets no empty one
@@ -28,8 +29,8 @@ from loguru import logger
 
 from cloudless.adapters.host.durable import sync_directory, write_durably
 from cloudless.core import keys
-from cloudless.core.model import HeldVolume, TaskDesired
-from cloudless.core.volumes.names import NODE_VOLUMES_MAX, name_volume
+from cloudless.core.model import HeldVolume, TaskDesired, Volume
+from cloudless.core.volumes.names import NODE_VOLUMES_MAX, is_claim, name_volume
 from cloudless.errors import Conflict, Permanent, Temporary
 
 UNFINISHED = "."
@@ -40,6 +41,8 @@ GONE_MAX = 10_000
 """Of so many deleted volumes the ids are kept, the last ones."""
 MODE = 0o711
 """Tasks of other users get through to their own volumes."""
+CLAIM_DATA = "data"
+EMPTY_MODE = 0o755
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +58,12 @@ def volume_path(data_dir: Path, volume_id: str) -> Path:
     return data_dir.absolute() / VOLUMES / volume_id
 
 
+def data_path(data_dir: Path, volume_id: str, volume: Volume) -> Path:
+    """Return the directory that has what tasks see of a volume."""
+    path = volume_path(data_dir, volume_id)
+    return path / CLAIM_DATA if volume.claim else path
+
+
 class VolumeStore:
     """See the module. `on_change` is called when `held` has changed."""
 
@@ -64,6 +73,7 @@ class VolumeStore:
         self._on_change = on_change
         self._notes: dict[str, Note] = {}
         self._deleting: set[str] = set()
+        self._noting = asyncio.Lock()
         self.unwanted: set[str] = set()
         """All that this agent has deleted or was told to: none of them is taken in or made any more."""
 
@@ -112,6 +122,8 @@ class VolumeStore:
                 self._on_change()
             elif volume_id:
                 await self._require_there(self._notes[volume_id])
+            if volume_id and (volume.claim or volume.sub_path):
+                await asyncio.to_thread(self._make_empty, volume_id, volume)
 
     async def settle(self) -> None:
         """Note of new volumes that they are there; to be asked again, as the disk may refuse it just now.
@@ -165,10 +177,21 @@ class VolumeStore:
             await self._note(replace(note, made=True))
 
     async def _note(self, note: Note) -> None:
-        await asyncio.to_thread(self._write, note)
-        self._notes[note.held.id] = note
+        async with self._noting:  # tasks that start together have one claim, and would write one file
+            await asyncio.to_thread(self._write, note)
+            self._notes[note.held.id] = note
 
     # --- files; off the event loop ---
+
+    def _make_empty(self, volume_id: str, volume: Volume) -> None:
+        """Make a volume that has to be there before an executor looks at it, unless it is."""
+        path = data_path(self._data_dir, volume_id, volume)
+        path.parent.mkdir(mode=0o700, exist_ok=True)
+        with suppress(FileExistsError):
+            path.mkdir()
+            path.chmod(EMPTY_MODE)
+            sync_directory(path.parent)
+            sync_directory(self._data_dir / VOLUMES)
 
     def _require_path(self, note: Note) -> None:
         path = volume_path(self._data_dir, note.held.id)
@@ -233,7 +256,7 @@ class VolumeStore:
         self.unwanted.update(self._read_gone())
         for unfinished in (self._data_dir / VOLUMES).glob(f"{UNFINISHED}*"):
             shutil.rmtree(unfinished, ignore_errors=True)
-        notes = {}
+        notes: dict[str, Note] = {}
         for path in sorted((self._data_dir / NOTES).glob("*.json")):
             try:
                 note = _read(json.loads(path.read_bytes()))
@@ -242,6 +265,9 @@ class VolumeStore:
                 continue
             if note.held.id == path.stem:
                 notes[path.stem] = note
+        for note in (note for note in notes.values() if is_claim(note.held.name)):
+            for unfinished in volume_path(self._data_dir, note.held.id).glob(f"{UNFINISHED}*"):
+                shutil.rmtree(unfinished, ignore_errors=True)
         return notes
 
 

@@ -34,6 +34,7 @@ from cloudless.agent.tasks.files import TaskFiles
 from cloudless.agent.tasks.gpu_use import GpuUse
 from cloudless.agent.tasks.hooks import TaskHooks
 from cloudless.agent.tasks.log import StepLog
+from cloudless.agent.tasks.mounts import TaskMounts
 from cloudless.agent.tasks.ports import ResolvePorts, resolve_ports
 from cloudless.agent.tasks.probes import Prober, Surroundings
 from cloudless.agent.tasks.reports import ReportBook
@@ -97,7 +98,9 @@ class TaskRunner:
         find_gpus: Callable[[], tuple[Gpu, ...]] = tuple,
         hooks: TaskHooks | None = None,
         resolve: ResolvePorts = resolve_ports,
+        mounts: TaskMounts | None = None,
     ) -> None:
+        self._mounts = mounts
         self._hooks = hooks or TaskHooks()
         self._clock = clock
         self._find_fault = find_fault
@@ -137,6 +140,7 @@ class TaskRunner:
             self._use,
             logins,
             resolve,
+            mounts,
         )
         self._background: set[asyncio.Task[None]] = set()
         self.probes = Prober(clock, limits.probe_starts_max, self.surroundings_of, self._tell, self._spawn)
@@ -478,6 +482,8 @@ class TaskRunner:
                         await self._executors.get(task).remove(task.id)
                     await self._files.clear(task.desired)
                     await self._files.store.forget(task.id)
+                    if self._mounts is not None:
+                        await self._mounts.forget(task.desired)
                     await self._journal.delete(task.id)
                 except (ExecutorError, OSError) as error:
                     logger.warning("task {task}: cannot be removed yet: {}", error, task=task.id)

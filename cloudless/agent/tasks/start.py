@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import nullcontext
 from dataclasses import replace
 
 from cloudless.agent.config import AgentLimits
@@ -17,6 +18,7 @@ from cloudless.agent.tasks.files import TaskFiles
 from cloudless.agent.tasks.gpu_use import GpuUse
 from cloudless.agent.tasks.hooks import TaskHooks
 from cloudless.agent.tasks.log import note_outcome, start_span
+from cloudless.agent.tasks.mounts import TaskMounts
 from cloudless.agent.tasks.ports import ResolvePorts, resolve_ports
 from cloudless.agent.tasks.start_limiter import StartLimiter
 from cloudless.agent.tasks.start_request import build_request
@@ -48,7 +50,9 @@ class Starter:
         use: VolumeUse | None = None,
         logins: RegistryLogins | None = None,
         resolve: ResolvePorts = resolve_ports,
+        mounts: TaskMounts | None = None,
     ) -> None:
+        self._mounts = mounts
         self._resolve = resolve
         self._settings = settings
         self._limits = limits
@@ -93,9 +97,12 @@ class Starter:
                 request = build_request(task.desired, attempt, ports, self._settings)
                 request = self._gpus.add_to(self._files.add_to(request, task.desired), task.desired)
                 request = await self._hook.before_start(task.desired, request)
-                self._require_wanted(task, attempt)
-                with tracing.child("executor start"):
-                    started = await executor.start(request)
+                async with (
+                    self._mounts.add_to(request, task.desired) if self._mounts else nullcontext(request) as whole
+                ):
+                    self._require_wanted(task, attempt)
+                    with tracing.child("executor start"):
+                        started = await executor.start(whole)
                 await self._hook.after_start(task.desired, started)
                 if self._volumes is not None:
                     await self._volumes.settle()

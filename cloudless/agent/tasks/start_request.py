@@ -6,9 +6,10 @@ from collections.abc import Mapping
 from dataclasses import replace
 from ipaddress import ip_address
 
-from cloudless.agent.state.volumes import volume_path
+from cloudless.agent.state.volumes import data_path
 from cloudless.core.model import TaskDesired, TaskSpec, Volume
 from cloudless.core.tasks.network_drives import fill_slot, name_for_engine
+from cloudless.core.volumes.names import name_lock
 from cloudless.ports import StartRequest
 from cloudless.settings import AgentSettings
 
@@ -17,6 +18,7 @@ def build_request(
     desired: TaskDesired, attempt: int, ports: Mapping[str, int], settings: AgentSettings
 ) -> StartRequest:
     """Return the request for one attempt, with the ports that were chosen for it."""
+    kept = [(one, desired.volume_ids[one.name]) for one in desired.spec.volumes if one.name in desired.volume_ids]
     return StartRequest(
         task_id=desired.id,
         attempt=attempt,
@@ -35,7 +37,8 @@ def build_request(
             "slot": str(desired.slot),
             "node_id": settings.node_id,
         },
-        volumes={name: volume_path(settings.data_dir, id) for name, id in desired.volume_ids.items()},
+        volumes={volume.name: data_path(settings.data_dir, id, volume) for volume, id in kept},
+        locks={v.name: name_lock(id, desired.workload, v, desired.slot) for v, id in kept if v.claim and v.exclusive},
     )
 
 

@@ -1,7 +1,7 @@
 """One task at a time has a volume: here, on the node that has the data, it is known for sure who still runs.
 
 Whatever leaders decide and however late this agent hears of it, a task gets a volume only when the last attempt of any
-other that had it has ended. Volumes that tasks share are not asked about.
+other that had it has ended. Volumes that tasks share are not asked about, and of a claim only the tasks of one slot.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from cloudless.core.model import TaskDesired, TaskState
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.core.tasks.states import is_final
+from cloudless.core.volumes.names import name_lock
 from cloudless.errors import Temporary
 
 MAY_RUN = frozenset({TaskState.STARTING, TaskState.RUNNING, TaskState.STOPPING})
@@ -83,6 +84,8 @@ class VolumeUse:
 
 
 def volumes_of_its_own(desired: TaskDesired) -> tuple[str, ...]:
-    """Return the ids of the persistent volumes that a task has to itself."""
-    shared = {volume.name for volume in desired.spec.volumes if volume.shared}
-    return tuple(volume_id for name, volume_id in sorted(desired.volume_ids.items()) if name not in shared)
+    """Return what a task has to itself of persistent volumes: their ids, and of claims the part of its slot."""
+    alone = (volume for volume in desired.spec.volumes if volume.exclusive and volume.name in desired.volume_ids)
+    return tuple(
+        sorted({name_lock(desired.volume_ids[one.name], desired.workload, one, desired.slot) for one in alone})
+    )

@@ -6,7 +6,7 @@ import dataclasses
 
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume, NodeInfo, NodeNetwork
-from cloudless.core.volumes.names import NODE_VOLUMES_MAX, parse_name
+from cloudless.core.volumes.names import NODE_VOLUMES_MAX, is_claim, parse_name
 from cloudless.errors import InvalidSpec, Problem
 
 LABELS_MAX = 64
@@ -20,8 +20,8 @@ NETWORK_ITEMS_MAX = 32
 
 def _is_sound(held: HeldVolume) -> bool:
     named = parse_name(held.name)
-    names = (held.id, held.namespace, named.workload if named else "", named.volume if named else "")
-    return all(map(keys.NAME_PATTERN.fullmatch, names))
+    names = (held.id, held.namespace, *((named.workload, named.volume) if named else ()))
+    return (named is not None or is_claim(held.name)) and all(map(keys.NAME_PATTERN.fullmatch, names))
 
 
 def check_info(info: NodeInfo) -> None:

@@ -157,10 +157,11 @@ def _list_bound(view: View, node_id: str) -> list[pb.BoundTask]:
     """Return the tasks that need the disk of a node."""
     tasks = (view.tasks[task_id].desired for task_id in sorted(view.tasks_on(node_id)) if view.tasks[task_id].active)
     return [
-        pb.BoundTask(task_id=task.id, namespace=task.namespace, volume=name_volume(task.workload, volume, task.slot))
+        pb.BoundTask(task_id=task.id, namespace=task.namespace, volume=name)
         for task in tasks
-        for volume in task.spec.volumes
-        if volume.name in task.volume_ids
+        for name in dict.fromkeys(
+            name_volume(task.workload, one, task.slot) for one in task.spec.volumes if one.name in task.volume_ids
+        )
     ]
 
 

@@ -52,8 +52,7 @@ from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.secrets import relying, settle_secrets, tell_outdated
 from cloudless.core.state import View, Workload
 from cloudless.core.state.view import feature_level_of
-from cloudless.core.volumes.listing import list_volumes
-from cloudless.core.volumes.names import parse_name
+from cloudless.core.volumes.claims import is_of_workload, list_known
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
 from cloudless.rpc.packed import Packed
 from cloudless.rpc.v1 import workload_pb2 as pb
@@ -305,10 +304,14 @@ class Workloads:
         def mark_deleted(record: WorkloadRecord) -> WorkloadRecord | None:
             return None if record.deleted_at_ms else replace(record, deleted_at_ms=self._access.clock.wall_ms())
 
+        def list_kept() -> set[str]:
+            view, namespace = self._access.view, request.namespace or "default"
+            names = (known.record.name for known in list_known(view, namespace))
+            return {name for name in names if is_of_workload(view, namespace, request.name, name)}
+
+        before = list_kept()  # only its record says which claims it mounts, and that may be gone at once
         revision = await self._update(request, context, "WorkloadDeleted", "deletion requested", mark_deleted)
-        namespace, name = request.namespace or "default", request.name
-        kept = [one.name for one in list_volumes(self._access.view) if one.namespace == namespace and one.revision]
-        kept = [one for one in kept if (parsed := parse_name(one)) and parsed.workload == name]
+        kept = sorted(before | list_kept())
         return pb.DeleteWorkloadResponse(header=self._access.header(revision), kept_volumes=kept)
 
     async def _update(

@@ -42,6 +42,7 @@ from cloudless.core.scheduling.queueing_hints import UNBLOCKED_BY, ClusterEvent,
 from cloudless.core.scheduling.touched import find_touched
 from cloudless.core.state import Applied, View
 from cloudless.core.tasks.image_name import registry_of
+from cloudless.core.volumes.claims import list_claims
 from cloudless.core.volumes.names import parse_name
 from cloudless.observability import tracing
 from cloudless.observability.metrics import NO_NODES, OTHER
@@ -350,10 +351,8 @@ class WorkloadScheduler:
                 case Kind.REGISTRY_LOGIN:
                     self._mark_images(transition.key)
                 case Kind.VOLUME:
-                    parsed = keys.parse(transition.key)
-                    name = parse_name(parsed.parts[1]) if parsed else None
-                    if parsed is not None and name is not None:
-                        self._dirty[parsed.parts[0], name.workload] = None
+                    if (parsed := keys.parse(transition.key)) is not None:
+                        self._mark_volume(*parsed.parts)
                 case Kind.NODE_SPEC | Kind.NODE_INFO | Kind.NODE_STATUS:
                     parsed = keys.parse(transition.key)
                     if parsed is not None:
@@ -393,6 +392,17 @@ class WorkloadScheduler:
         parsed = keys.parse(login)
         for ref, workload in self._replica.machine.workloads.items():
             if parsed is not None and registry_of(workload.record.spec.image) == parsed.parts[1]:
+                self._dirty[ref] = None
+
+    def _mark_volume(self, namespace: str, name: str) -> None:
+        """Plan the owner of a volume again; of a claim, all whose place may depend on it."""
+        if (parsed := parse_name(name)) is not None:
+            self._dirty[namespace, parsed.workload] = None
+            return
+        machine = self._replica.machine
+        for ref in [ref for ref in machine.workloads if ref[0] == namespace]:
+            tasks = (machine.tasks[task_id].desired for task_id in machine.tasks_of(*ref))
+            if list_claims(machine.workloads[ref].record.spec.volumes) or any(task.volume_ids for task in tasks):
                 self._dirty[ref] = None
 
     def _mark_node(self, node_id: str) -> None:

@@ -51,6 +51,11 @@ class Volume(Evolving):
         """Whether its data are not on the disk of one node."""
         return bool(self.network_drive or self.driver or self.volume_name)
 
+    @property
+    def exclusive(self) -> bool:
+        """Whether it is persistent, and the next task of a slot gets it only when the last one has ended."""
+        return self.persistent and not self.shared and not (self.claim and self.read_only)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VolumeMove(Evolving):

@@ -71,7 +71,7 @@ def writes_alone(spec: WorkloadSpec) -> bool:
     return any(
         network_drives.writes_alone(volume)
         if volume.on_drive
-        else (volume.persistent and not volume.shared) or (volume.host_path and not volume.read_only)
+        else volume.exclusive or (volume.host_path and not volume.read_only)
         for volume in spec.volumes
     )
 

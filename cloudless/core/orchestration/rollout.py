@@ -42,7 +42,7 @@ from cloudless.core.orchestration.revisions import Noted, find_revision, find_ro
 from cloudless.core.orchestration.start_order.conditions import Awaited
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.view import View, Workload
-from cloudless.core.volumes.copies import has_move
+from cloudless.core.volumes.claims import has_move
 
 STAMP_PERIOD_MS = 2_000
 """Progress is noted at most this often, for each note is a write; the deadline never fires on an old note."""

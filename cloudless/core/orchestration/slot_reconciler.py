@@ -34,7 +34,7 @@ count once they are given up, though they may run there until the node is reache
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from cloudless.core.model import RestartCondition, Rollout, RolloutStrategy, TaskState
 from cloudless.core.orchestration.absence import GONE_S
@@ -53,6 +53,7 @@ from cloudless.core.orchestration.placement_requests import build_placement_requ
 from cloudless.core.orchestration.reconcile import may_return
 from cloudless.core.orchestration.revisions import find_template
 from cloudless.core.orchestration.slots import are_calm, choose_slots, list_numbers, vacant_slots
+from cloudless.core.orchestration.volumes.first_node import Choice, choose_first_node
 from cloudless.core.orchestration.wants import Leaver, Want, want_instead, want_vacant, why_lost
 from cloudless.core.scheduling import (
     Diagnosis,
@@ -67,12 +68,13 @@ from cloudless.core.scheduling import (
 from cloudless.core.tasks.network_drives import Place, find_places
 from cloudless.core.tasks.template import build_task_spec
 from cloudless.core.text.qualified import qualified
-from cloudless.core.volumes.binding import Binding, bind, find_binding, find_given_up
+from cloudless.core.volumes.binding import Binding, bind, find_binding, find_given_up, find_predecessor
 from cloudless.core.volumes.copies import find_unheard
 from cloudless.core.volumes.drives import find_wait, find_writers
 
 CLAIMS_MAX = 10
 """Tasks of one workload that lower priorities make room for in one plan; the next ones have their turn after that."""
+_ANY_NODE = Choice()
 
 
 @dataclass(slots=True)
@@ -85,6 +87,7 @@ class SlotReconciler(StopPlanner):
     _templates: dict[int, Template] = field(default_factory=dict)
     _making: set[str] = field(default_factory=set)
     _written: set[Place] = field(default_factory=set)
+    _choices: dict[int, Choice] = field(default_factory=dict)
 
     def fill(self) -> None:
         """Decide everything."""
@@ -285,7 +288,10 @@ class SlotReconciler(StopPlanner):
         """Return whether the slot's volumes let a task start now; of one that is shared only the first makes it."""
         binding = self._binding(want.slot)
         made = sorted(self._making.intersection(binding.fresh))
-        may = self._say_waiting(want.slot, binding.waits or (f"volume {made[0]} is being made" if made else ""))
+        why = binding.waits or (f"volume {made[0]} is being made" if made else "")
+        if not why and any(volume.exclusive for volume in self._template(want.slot.target).spec.volumes):
+            why = find_predecessor(self.view, binding)
+        may = self._say_waiting(want.slot, why or self._choose(want.slot, binding).waits)
         self._making.update(binding.fresh if may else ())
         return may and self._may_write(want.slot)
 
@@ -359,7 +365,17 @@ class SlotReconciler(StopPlanner):
         avoid = (last.desired.node_id,) if last is not None and last.state is TaskState.FAILED else ()
         task_id = build_task_id(self.view, self.workload, want.slot.number, self._newest_in(want.slot))
         template, binding = self._template(want.slot.target), self._binding(want.slot)
-        return build_placement_request(self.workload.record, template, task_id, avoid, binding)
+        request = build_placement_request(self.workload.record, template, task_id, avoid, binding)
+        return replace(request, avoid=others) if (others := self._choose(want.slot, binding).avoid) else request
+
+    def _choose(self, slot: Slot, binding: Binding) -> Choice:
+        """Return where a slot's task is to run if it makes the first claim of a group."""
+        if binding.group is None:
+            return _ANY_NODE
+        if slot.target not in self._choices:
+            request = build_placement_request(self.workload.record, self._template(slot.target), "")
+            self._choices[slot.target] = choose_first_node(self.view, self.capacity, request, binding.group)
+        return self._choices[slot.target]
 
     def _template(self, generation: int) -> Template:
         """Return the template of a generation, or the workload's own where that one is not known any more."""

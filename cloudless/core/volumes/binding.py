@@ -15,10 +15,14 @@
     moves to another node     any                          waits until it is there, or stays (`moves`)
     was moving when the       the target has not spoken    waits: it may have the volume since
     state was backed up
+    of a claim: none          none                         runs where the volumes of its group are (`claims`), if any
 
 The record is written in the transaction that creates the first task, if it is still as it was seen. So there is one
 for a name whatever becomes of the leader, and none without a task that was meant to have it. Each later task that has
 the volume to itself writes it again, unchanged: an order of a person that was judged before is judged anew.
+
+Tasks of several workloads may be planned at once. The one that makes a claim counts on the other claims being as it saw
+them, so only the first is written, and the others follow it to its node.
 
 Which of two is newer does not rest on clocks alone: a record is never older than what was known as it was written.
 """
@@ -35,8 +39,20 @@ from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.view import Task, View
 from cloudless.core.text.qualified import qualified
 from cloudless.core.text.quantities import format_mb
+from cloudless.core.volumes.claims import (
+    Group,
+    find_group,
+    find_leftover,
+    list_claimants,
+    list_claimed_nodes,
+    list_claims,
+    list_placed,
+)
 from cloudless.core.volumes.copies import Known, find_copies, find_move, find_unheard, find_volume, latest_ms
-from cloudless.core.volumes.names import name_volume
+from cloudless.core.volumes.names import is_claim, name_volume
+
+GUARDS_MAX = 100
+"""Other volumes that the making of a claim counts on: a transaction has room for only so many."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +68,8 @@ class Place:
 class Binding:
     """`place`: where the task has to run, None if anywhere. `waits`: why nothing may start now, "" if it may.
 
-    `fresh` are the names of volumes that are made with the task.
+    `fresh` are the names of volumes that are made with the task. `group`: whom the node has to suit, if the task is the
+    first of them to get one. `guards`: other volumes that must stay as they were seen.
     """
 
     namespace: str = ""
@@ -60,6 +77,8 @@ class Binding:
     place: Place | None = None
     fresh: tuple[str, ...] = ()
     waits: str = ""
+    group: Group | None = None
+    guards: tuple[Precondition, ...] = ()
 
 
 UNBOUND = Binding()
@@ -77,13 +96,43 @@ def find_binding(view: View, namespace: str, workload: str, volumes: Sequence[Vo
         for _, name, known in found
         if known is not None and known.record.node_id
     ]
-    fresh = tuple(name for _, name, known in found if known is None or not known.record.node_id)
-    waits = _find_unreadable(view, namespace, names.values()) or _find_rift(places)
+    fresh = tuple(dict.fromkeys(name for _, name, known in found if known is None or not known.record.node_id))
+    waits = _find_unreadable(view, namespace, names.values()) or _find_rift(namespace, places)
     for _, name, known in found:
         waits = waits or (_describe_move(known.record) if known is not None else "")
-        waits = waits or (_find_claims(view, namespace, name) if known is None else find_newer(view, known.record))
+        waits = waits or (_find_unrecorded(view, namespace, name) if known is None else find_newer(view, known.record))
         waits = waits or (_find_silent(view, name) if name in fresh else _find_silent_target(view, known))
-    return Binding(namespace, found, places[0] if places else None, fresh, waits)
+    binding = Binding(namespace, found, places[0] if places else None, fresh, waits)
+    return _join_group(view, binding, list_claims(kept)) if any(map(is_claim, fresh)) and not places else binding
+
+
+def _join_group(view: View, binding: Binding, claims: Sequence[str]) -> Binding:
+    """Bind a task that has only new volumes to the node of those that other workloads mount with its claims."""
+    namespace = binding.namespace
+    group = find_group(view, namespace, claims)
+    if placed := list_placed(view, namespace, group):
+        record = placed[0].record
+        place, guards = Place(record.name, record.node_id, record.agent_id), _guard(view, namespace, [record.name])
+        return replace(binding, place=place, guards=guards, waits=binding.waits or _describe_move(record))
+    rivals = list(group.claims)
+    if not list_claimed_nodes(view, namespace):
+        rivals += list_claims(one for record in list_claimants(view, namespace) for one in record.spec.volumes)
+    others = [name for name in dict.fromkeys(rivals) if name not in claims]
+    return replace(binding, group=group, guards=_guard(view, namespace, others[:GUARDS_MAX]))
+
+
+def _guard(view: View, namespace: str, names: Iterable[str]) -> tuple[Precondition, ...]:
+    found = ((keys.volume(namespace, name), find_volume(view, namespace, name)) for name in names)
+    return tuple(
+        Precondition(key, known.mod_revision if known else 0) for key, known in found if key not in view.quarantined
+    )
+
+
+def find_predecessor(view: View, binding: Binding) -> str:
+    """Return in words which task of a deleted workload has to end before this one may write to its claims."""
+    ids = [known.record.id for _, name, known in binding.volumes if known is not None and is_claim(name)]
+    task = find_leftover(view, binding.place.node_id, ids) if ids and binding.place is not None else None
+    return f"task {task.id} of a deleted workload has its volume, and has to end first" if task is not None else ""
 
 
 def bind(view: View, start: Change, binding: Binding) -> Change:
@@ -93,10 +142,10 @@ def bind(view: View, start: Change, binding: Binding) -> Change:
     task = next(put.record for put in start.puts if isinstance(put.record, TaskDesired))
     node = view.nodes[task.node_id]
     assert node.info is not None, "only a node that has told what it is gets a task"
-    alone = {volume.name for volume in task.spec.volumes if not volume.shared}
+    alone = {volume.name for volume in task.spec.volumes if not volume.shared and not volume.claim}
     ids: dict[str, str] = {}
     puts: list[PutRecord] = []
-    preconditions: list[Precondition] = []
+    preconditions = list(binding.guards)
     for volume, name, known in binding.volumes:
         key = keys.volume(binding.namespace, name)
         preconditions.append(Precondition(key, known.mod_revision if known is not None else 0))
@@ -121,8 +170,9 @@ def bind(view: View, start: Change, binding: Binding) -> Change:
     if binding.fresh:  # whose disk it is must not change meanwhile
         preconditions.append(Precondition(keys.node_info(task.node_id), node.info_revision))
     bound = replace(task, volume_ids=ids, agent_id=node.info.agent_id)
+    puts = list({put.key: put for put in puts}.values())  # a claim may be mounted twice
     tasks = tuple(put._replace(record=bound) if put.record is task else put for put in start.puts)
-    return replace(start, puts=(*tasks, *puts), preconditions=(*start.preconditions, *preconditions))
+    return replace(start, puts=(*tasks, *puts), preconditions=(*start.preconditions, *dict.fromkeys(preconditions)))
 
 
 def find_given_up(view: View, task: Task) -> str:
@@ -159,18 +209,19 @@ def _find_unreadable(view: View, namespace: str, names: Iterable[str]) -> str:
     return f"the record of volume {name} cannot be read: nothing starts until it is mended" if name else ""
 
 
-def _find_rift(places: Sequence[Place]) -> str:
+def _find_rift(namespace: str, places: Sequence[Place]) -> str:
     other = next((place for place in places if place.node_id != places[0].node_id), None)
     if other is None:
         return ""
-    first = places[0]
+    first, full = places[0], qualified(namespace, other.volume)
     return (
         f"volume {first.volume} is on node {first.node_id}, volume {other.volume} on node {other.node_id}, and a task "
-        "needs both; `cloudless volume release` gives one up"
+        f"needs both; `cloudless volume move {full} --to {first.node_id}` brings them together, `cloudless volume "
+        "release` gives one up"
     )
 
 
-def _find_claims(view: View, namespace: str, name: str) -> str:
+def _find_unrecorded(view: View, namespace: str, name: str) -> str:
     """Return what speaks against making a volume that no record knows."""
     if copies := find_copies(view, namespace, name):
         where, full = ", ".join(dict.fromkeys(copy.node_id for copy in copies)), qualified(namespace, name)

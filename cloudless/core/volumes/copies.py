@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from cloudless.core.keys import Kind
 from cloudless.core.model import HeldVolume, VolumeMove, VolumeRecord
 from cloudless.core.state.view import View
-from cloudless.core.volumes.names import parse_name
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,16 +38,6 @@ def find_volume(view: View, namespace: str, name: str) -> Known | None:
 def find_move(record: VolumeRecord) -> VolumeMove | None:
     """Return the order to move a volume, None if none stands."""
     return record.move if record.move is not None and not record.move.fault else None
-
-
-def has_move(view: View, namespace: str, workload: str) -> bool:
-    """Return whether a volume of a workload is to be moved, so that its task cannot run."""
-    moving = [
-        parse_name(name)
-        for (place, name), stored in view.held(Kind.VOLUME).items()
-        if place == namespace and isinstance(stored.record, VolumeRecord) and find_move(stored.record) is not None
-    ]
-    return any(name is not None and name.workload == workload for name in moving)
 
 
 def list_copies(view: View) -> Iterator[Copy]:

@@ -1,16 +1,18 @@
-"""What a persistent volume is called: `db.data.0`, or `db.data` if all tasks share it.
+"""What a persistent volume is called: `db.data.0`, or `db.data` if all tasks share it, `data` if it is a claim.
 
 A workload's name may have dots, a volume's has none and is no number. So the parts can be told from the end.
 """
 
 from __future__ import annotations
 
+import re
 from typing import NamedTuple
 
 from cloudless.core.model import Volume
 
 NODE_VOLUMES_MAX = 1_000
 """Persistent volumes on one node: its record names them all."""
+_CLAIM = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
 
 
 class VolumeName(NamedTuple):
@@ -23,12 +25,24 @@ class VolumeName(NamedTuple):
 
 def name_volume(workload: str, volume: Volume, slot: int) -> str:
     """Return the name of the volume that the task in `slot` has."""
+    if volume.claim:
+        return volume.claim
     name = f"{workload}.{volume.name}"
     return name if volume.shared else f"{name}.{slot}"
 
 
+def name_lock(volume_id: str, workload: str, volume: Volume, slot: int) -> str:
+    """Return what one task at a time may have of an exclusive volume: the directory, or of a claim its slot's part."""
+    return f"{volume_id}.{workload}.{slot}" if volume.claim else volume_id
+
+
+def is_claim(name: str) -> bool:
+    """Return whether a name is that of a claim."""
+    return _CLAIM.fullmatch(name) is not None
+
+
 def parse_name(name: str) -> VolumeName | None:
-    """Take a name apart; None if it is none."""
+    """Take the name of a workload's own volume apart; None if it is none."""
     head, _, last = name.rpartition(".")
     if not last.isdecimal():
         return VolumeName(head, last, None) if head and last else None

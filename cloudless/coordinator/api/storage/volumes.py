@@ -24,8 +24,9 @@ from cloudless.core.state import View
 from cloudless.core.text.quantities import format_mb
 from cloudless.core.volumes import orders
 from cloudless.core.volumes.choices import COPY
+from cloudless.core.volumes.claims import is_of_workload
 from cloudless.core.volumes.listing import VolumeStatus, list_volumes
-from cloudless.core.volumes.names import parse_name
+from cloudless.core.volumes.names import is_claim, parse_name
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
@@ -50,7 +51,7 @@ class Volumes:
         view = await self._access.settle(request.read, context)
         found = [one for one in list_volumes(view) if request.namespace in ("", one.namespace)]
         if request.workload:
-            found = [one for one in found if (name := parse_name(one.name)) and name.workload == request.workload]
+            found = [one for one in found if is_of_workload(view, one.namespace, request.workload, one.name)]
         shown = [_to_message(one) for one in found if may_see(one.namespace)]
         return pb.ListVolumesResponse(header=self._access.header(), volumes=shown)
 
@@ -163,8 +164,8 @@ class Volumes:
 
 def _target(request: Any) -> tuple[str, str]:
     """Return whom a request is about. Raises InvalidSpec for what is no volume's name."""
-    if parse_name(request.name) is None:
-        problem = "must be the name of a volume, WORKLOAD.VOLUME.SLOT or WORKLOAD.VOLUME, as `volume list` shows it"
+    if parse_name(request.name) is None and not is_claim(request.name):
+        problem = "must be a claim, WORKLOAD.VOLUME.SLOT or WORKLOAD.VOLUME, as `volume list` shows it"
         raise InvalidSpec([Problem("name", problem)])
     return request.namespace or "default", request.name
 

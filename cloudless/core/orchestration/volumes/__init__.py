@@ -1,1 +1,1 @@
-"""Orders about persistent volumes that depend on where their tasks could run."""
+"""What is decided about persistent volumes by where their tasks could run."""

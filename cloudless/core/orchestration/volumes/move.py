@@ -1,31 +1,31 @@
 """A person's order to have a volume on another node: judged before anything stops, `core.volumes.moves` does the rest.
 
 Volumes that one task needs move together, as it could run nowhere else: those of its slot, and all of the workload if
-its tasks share one.
+its tasks share one. With a claim goes its whole group (`core.volumes.claims`).
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
-from cloudless.core.keys import Kind
-from cloudless.core.model import NodeInfo, VolumeMove, VolumeRecord
+from cloudless.core.model import NodeInfo, VolumeMove, VolumeRecord, WorkloadRecord
 from cloudless.core.orchestration.changes import Template
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.scheduling import FreeCapacity, Unplaced, place_on
-from cloudless.core.state.view import View, Workload, feature_level_of
+from cloudless.core.state.view import View, feature_level_of
 from cloudless.core.tasks.template import build_task_spec
 from cloudless.core.text.qualified import qualified
 from cloudless.core.versions import has_reached
 from cloudless.core.volumes.binding import Binding, Place, find_newer
+from cloudless.core.volumes.claims import Group, find_group, list_claims, list_known
 from cloudless.core.volumes.copies import Known, find_move, find_volume, latest_ms
 from cloudless.core.volumes.drive_volumes import find_drive_volume
 from cloudless.core.volumes.moves import end_order, find_fault, find_orders
-from cloudless.core.volumes.names import NODE_VOLUMES_MAX, VolumeName, parse_name
+from cloudless.core.volumes.names import NODE_VOLUMES_MAX, is_claim, parse_name
 from cloudless.errors import Conflict, NotFound
 
 LEVEL = "0.3"
@@ -44,18 +44,27 @@ def find_together(view: View, namespace: str, name: str) -> tuple[Known, ...]:
     known, parsed = find_volume(view, namespace, name), parse_name(name)
     if known is None and (drive := find_drive_volume(view, namespace, name)) is not None:
         raise Conflict(f"volume {name} is on a network drive ({drive.place}): its task can run on any node")
-    if known is None or parsed is None:
+    if known is None:
         raise NotFound(f"there is no volume {name}", hint="see cloudless volume list")
     if not known.record.node_id:
         raise Conflict(f"volume {name} was released: it has no data to move")
-    others = [
-        (one, Known(stored.record, stored.mod_revision))
-        for (where, other), stored in sorted(view.held(Kind.VOLUME).items())
-        if where == namespace and isinstance(stored.record, VolumeRecord) and (one := parse_name(other)) is not None
-        if one.workload == parsed.workload and stored.record.node_id == known.record.node_id
-    ]
-    all_together = any(one.slot is None for one, _ in others)
-    return tuple(held for one, held in others if all_together or one.slot == parsed.slot)
+    beside = [one for one in list_known(view, namespace) if one.record.node_id == known.record.node_id]
+    group = _find_group(view, namespace, name)
+    owners = {record.name for record in group.workloads} | ({parsed.workload} if parsed else set())
+    own = [(one, held) for held in beside if (one := parse_name(held.record.name)) and one.workload in owners]
+    if parsed is not None and not group.claims and all(one.slot is not None for one, _ in own):
+        return tuple(held for one, held in own if one.slot == parsed.slot)
+    names = {*group.claims, *(held.record.name for _, held in own)}
+    return tuple(held for held in beside if held.record.name in names)
+
+
+def _find_group(view: View, namespace: str, name: str) -> Group:
+    """Return the group of a claim, or that of the claims which the owner of a volume mounts."""
+    parsed = parse_name(name)
+    if parsed is None:
+        return find_group(view, namespace, [name])
+    owner = view.workloads.get((namespace, parsed.workload))
+    return find_group(view, namespace, list_claims(owner.record.spec.volumes) if owner is not None else ())
 
 
 def order_move(
@@ -130,31 +139,33 @@ def _build(record: VolumeRecord, target: NodeInfo, order_id: str, now_ms: int, s
 
 def _find_obstacle(view: View, namespace: str, volumes: Sequence[Known], node_id: str) -> str:
     """Return what keeps the tasks that have the volumes from running on the node, "" if nothing does."""
-    parsed = [name for known in volumes if (name := parse_name(known.record.name)) is not None]
-    workload = view.workloads.get((namespace, parsed[0].workload))
-    if workload is None or workload.record.deleted_at_ms:
-        return ""
-    capacity, record = FreeCapacity(view), workload.record
-    slots = list(_find_slots(workload, parsed))
-    for task_id in view.tasks_of(namespace, record.name):
-        if view.tasks[task_id].desired.slot in slots:
-            capacity.leave(view.tasks[task_id])
     info = view.nodes[node_id].info
     assert info is not None, "only a node that has told what it is gets a volume"
     binding = Binding(namespace, place=Place(volumes[0].record.name, node_id, info.agent_id))
-    template = Template(record.task_generation, build_task_spec(record.spec))
-    for slot in slots:
-        request = build_placement_request(record, template, f"{record.name}-{slot}", binding=binding)
-        outcome = place_on(request, node_id, capacity)
-        if isinstance(outcome, Unplaced):
-            return f"for the task of slot {slot} {outcome.diagnosis.text}"
+    capacity = FreeCapacity(view)
+    users = _find_users(view, namespace, [known.record.name for known in volumes])
+    for record, slots in users:
+        for task_id in view.tasks_of(namespace, record.name):
+            if view.tasks[task_id].desired.slot in slots:
+                capacity.leave(view.tasks[task_id])
+    for record, slots in users:
+        template = Template(record.task_generation, build_task_spec(record.spec))
+        for slot in slots:
+            request = build_placement_request(record, template, f"{record.name}-{slot}", binding=binding)
+            outcome = place_on(request, node_id, capacity)
+            if isinstance(outcome, Unplaced):
+                whose = f" of {record.name}" if len(users) > 1 else ""
+                return f"for the task of slot {slot}{whose} {outcome.diagnosis.text}"
     return ""
 
 
-def _find_slots(workload: Workload, volumes: Sequence[VolumeName]) -> Iterator[int]:
-    """Yield the slots whose tasks need the volumes."""
-    replicas = workload.record.spec.replicas
-    if any(name.slot is None for name in volumes):
-        yield from range(replicas)
-    else:
-        yield from sorted({name.slot for name in volumes if name.slot is not None and name.slot < replicas})
+def _find_users(view: View, namespace: str, names: Sequence[str]) -> list[tuple[WorkloadRecord, Sequence[int]]]:
+    """Return the workloads whose tasks need the volumes, each with the slots of those."""
+    if claims := [name for name in names if is_claim(name)]:
+        return [(record, range(record.spec.replicas)) for record in find_group(view, namespace, claims).workloads]
+    parsed = [one for name in names if (one := parse_name(name)) is not None]
+    workload = view.workloads.get((namespace, parsed[0].workload))
+    if workload is None or workload.record.deleted_at_ms:
+        return []
+    slots = {one.slot for one in parsed}
+    return [(workload.record, [slot for slot in range(workload.record.spec.replicas) if slots & {slot, None}])]

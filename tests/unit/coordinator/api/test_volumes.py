@@ -71,7 +71,7 @@ async def test_what_is_no_volume_is_refused_with_the_right_name():
     async with serving() as made:
         volumes = await begin(made)
         with pytest.raises(InvalidSpec, match=r"WORKLOAD\.VOLUME\.SLOT"):
-            await volumes.ReleaseVolume(pb.ReleaseVolumeRequest(name="web"), None)
+            await volumes.ReleaseVolume(pb.ReleaseVolumeRequest(name="web."), None)
         with pytest.raises(NotFound):
             await volumes.GetVolume(pb.GetVolumeRequest(name="web.data.7"), None)
 

@@ -1,0 +1,62 @@
+"""What is mounted for a task that sees only a part of a volume (`subPath`).
+
+::
+
+    <data>/volume-mounts/<task>.<volume>/   where that part is found while the task starts (`adapters.host.pins`)
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+
+from cloudless.adapters.host import pins
+from cloudless.adapters.host.beneath import open_beneath
+from cloudless.core.model import TaskDesired, Volume
+from cloudless.errors import Permanent
+from cloudless.ports import StartRequest
+
+PINS = "volume-mounts"
+
+
+class TaskMounts:
+    """Finds what tasks mount of the volumes in `data_dir`."""
+
+    def __init__(self, data_dir: Path) -> None:
+        self._pins = data_dir.absolute() / PINS
+
+    async def load(self) -> None:
+        """Take away what a crash has left mounted."""
+        await asyncio.to_thread(lambda: [pins.release(place) for place in self._pins.glob("*")])
+
+    @asynccontextmanager
+    async def add_to(self, request: StartRequest, desired: TaskDesired) -> AsyncIterator[StartRequest]:
+        """Give the request with its sources, which hold until the task has started. Raises ExecutorError, OSError."""
+        parts = [volume for volume in desired.spec.volumes if volume.sub_path]
+        sources: dict[str, Path] = {}
+        try:
+            for volume in parts:
+                sources[volume.name] = await asyncio.to_thread(self._pin, desired, volume, request.volumes[volume.name])
+            yield replace(request, sources=sources)
+        finally:
+            for volume in parts:
+                await asyncio.to_thread(pins.release, self._place(desired, volume))
+
+    async def forget(self, desired: TaskDesired) -> None:
+        """Remove what a task that has ended had. Raises OSError."""
+        for volume in (volume for volume in desired.spec.volumes if volume.sub_path):
+            await asyncio.to_thread(pins.remove, self._place(desired, volume))
+
+    def _place(self, desired: TaskDesired, volume: Volume) -> Path:
+        return self._pins / f"{desired.id}.{volume.name}"
+
+    def _pin(self, desired: TaskDesired, volume: Volume, top: Path) -> Path:
+        self._pins.mkdir(mode=0o700, exist_ok=True)
+        try:
+            with open_beneath(top, volume.sub_path, "directory") as found:
+                return pins.pin(self._place(desired, volume), top, found)
+        except NotADirectoryError as error:
+            raise Permanent(f"volume {volume.name}: subPath {volume.sub_path} goes through a file") from error

@@ -1,0 +1,155 @@
+"""Claims: one volume for whoever mounts it, on one node that suits them all, and one task of a slot at a time."""
+
+from dataclasses import replace
+from itertools import permutations
+
+import pytest
+
+from cloudless.core import keys
+from cloudless.core.model import ClusterRecord, Placement, Resources, TaskState, Volume
+from cloudless.core.orchestration import plan_workloads
+from cloudless.core.orchestration.volumes.move import find_together, order_move
+from cloudless.core.tasks.node_features import MOVE_VOLUMES
+from cloudless.core.volumes.listing import list_volumes
+from cloudless.errors import Conflict
+from cloudless.testing.builders import build_workload
+from tests.unit.core.orchestration.rollouts import CAPACITY
+from tests.unit.core.orchestration.test_volumes import DATA, DataStage
+
+
+def claim(name, **more):
+    return replace(Volume(name=name, mount_path=f"/{name}", persistent=True, claim=name), **more)
+
+
+class Project(DataStage):
+    """Plans all workloads in one round, as a leader does; what another change has overtaken is planned again."""
+
+    def __init__(self):
+        super().__init__()
+        for number in range(3):
+            self.cluster.add_node(f"n{number}", capacity=CAPACITY, agent_id=f"a{number}", labels={"is": f"n{number}"})
+
+    def add(self, name, *volumes, replicas=1, on="", **spec):
+        placement = Placement(node_selector={"is": on} if on else {})
+        spec = {"command": ("run", "v1"), "volumes": volumes, "placement": placement, **spec}
+        self.cluster.add_workload(build_workload(name, replicas=replicas, **spec))
+
+    def plan(self):
+        machine = self.cluster.machine
+        for _ in range(20):
+            result = plan_workloads(machine, list(machine.workloads), self.now_ms, self.term, self.away_s)
+            if not result.plan.changes:
+                return "\n".join(line for one in result.workloads for line in one.waiting)
+            self.cluster.commit(result.plan.changes)
+        raise AssertionError("does not come to rest")
+
+    def nodes(self):
+        return {task.desired.workload: task.desired.node_id for task in self.active()}
+
+
+GROUP = {"app": (claim("a"), claim("b")), "db": (claim("a"),), "worker": (claim("b"),)}
+
+
+@pytest.mark.parametrize("order", list(permutations(GROUP)))
+@pytest.mark.parametrize("bound", GROUP)
+def test_workloads_whose_claims_overlap_meet_on_the_node_that_suits_all(order, bound):
+    project = Project()
+    for name in order:
+        project.add(name, *GROUP[name], on="n2" if name == bound else "")
+    project.go_on()
+    assert project.nodes() == dict.fromkeys(GROUP, "n2")
+    assert [(one.name, len(one.task_ids)) for one in list_volumes(project.cluster.machine)] == [("a", 2), ("b", 2)]
+
+
+def test_a_workload_that_comes_later_finds_the_claims_of_the_namespace_together():
+    project = Project()
+    for name in "abcd":
+        project.add(name, claim(name))
+    project.go_on()
+    project.add("backup", *(claim(name, read_only=True) for name in "abcd"))
+    project.go_on()
+    assert len(project.active()) == 5
+    assert len(set(project.nodes().values())) == 1
+
+
+def test_the_first_claim_goes_where_there_is_room_for_all():
+    project = Project()
+    project.cluster.add_node("big", capacity=Resources(20_000, 200_000), agent_id="big")
+    project.add("db", claim("a"))
+    project.add("app", claim("a"), replicas=3, requests=Resources(100, 50_000))
+    project.go_on()
+    assert [task.desired.node_id for task in project.active()] == ["big"] * 4
+
+
+def test_a_claim_waits_for_the_only_node_that_suits_all():
+    project = Project()
+    project.add("db", claim("a"))
+    project.add("app", claim("a"), on="n1")
+    project.silence("n1")
+    assert "where all of app, db can run: on node n1" in project.go_on()
+    project.return_of("n1")
+    project.go_on()
+    assert project.nodes() == {"app": "n1", "db": "n1"}
+
+
+def test_claims_on_two_nodes_name_the_move_that_mends_it():
+    project = Project()
+    project.add("db", claim("a"), on="n0")
+    project.add("worker", claim("b"), on="n1")
+    project.go_on()
+    project.add("app", claim("a"), claim("b"))
+    assert "`cloudless volume move b --to n0`" in project.go_on()
+
+
+def test_a_claim_that_is_mounted_twice_is_written_once():
+    project = Project()
+    project.add("web", claim("a"), replace(claim("a"), name="again", mount_path="/again"))
+    change = next(one for one in project.decide().changes if len(one.puts) > 1)
+    assert [put.key for put in change.puts].count(keys.volume("default", "a")) == 1
+    project.go_on()
+    assert set(project.only().desired.volume_ids.values()) == {project.volume("a").id}
+
+
+@pytest.mark.parametrize(("more", "waits"), [({}, True), ({"shared": True}, False), ({"read_only": True}, False)])
+def test_the_next_task_of_a_slot_waits_for_the_last_one_if_that_writes_alone(more, waits):
+    project = Project()
+    project.add("web", claim("a", **more), replicas=2)
+    project.go_on()
+    assert len(project.active()) == 2
+    project.change("v2")
+    overlapped = False
+    for _ in range(10):
+        project.plan()
+        slots = [task.desired.slot for task in project.tasks() if not task.ended]
+        overlapped |= len(slots) > len(set(slots))
+        project.obey()
+    assert (project.versions(), overlapped) == ({"v2": 2}, not waits)
+
+
+def test_a_renamed_workload_has_the_data_when_the_old_one_has_ended():
+    project = Project()
+    project.add("web", claim("a"))
+    project.go_on()
+    old = project.only()
+    project.put(deleted_at_ms=project.now_ms)
+    project.add("site", claim("a"))
+    assert f"task {old.id} of a deleted workload" in project.plan()
+    project.cluster.report(old.id, TaskState.STOPPED)
+    project.go_on()
+    assert project.only().desired.volume_ids == old.desired.volume_ids
+
+
+@pytest.mark.parametrize("name", ["a", "b", "worker.data.0"])
+def test_a_group_moves_as_one_and_only_where_all_can_run(name):
+    project = Project()
+    project.add("app", *GROUP["app"], on="n0")
+    project.add("worker", claim("b"), DATA)
+    project.add("other", claim("c"))
+    project.go_on()
+    machine = project.cluster.machine
+    assert [one.record.name for one in find_together(machine, "default", name)] == ["a", "b", "worker.data.0"]
+    for node_id in ("n0", "n1"):
+        project.hold(node_id, capabilities=(*machine.nodes[node_id].info.capabilities, MOVE_VOLUMES))
+    project.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.3"))
+    with pytest.raises(Conflict, match="slot 0 of app"):
+        order_move(machine, "default", name, "n1", "order", project.now_ms, {})
