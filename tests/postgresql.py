@@ -125,7 +125,10 @@ def _build_layer(mark: str) -> bytes:
     assert busybox
     config = subprocess.run([programs / "pg_config"], capture_output=True, text=True, check=True).stdout
     library, share = (Path(re.search(rf"^{name} = (.+)$", config, re.M)[1]) for name in ("PKGLIBDIR", "SHAREDIR"))  # type: ignore[index]
-    binaries = [programs / "postgres", programs / "initdb", *(Path(shutil.which(name) or "") for name in _TOOLS)]
+    binaries = [
+        *(programs / name for name in ("postgres", "initdb", "psql")),
+        *(Path(shutil.which(name) or "") for name in _TOOLS),
+    ]
     binaries += [library / name for name in ("plpgsql.so", "dict_snowball.so")]
     listed = subprocess.run(["ldd", *binaries], capture_output=True, text=True, check=True).stdout
     libraries = {Path(path) for path in re.findall(r"(/\S+) \(0x", listed)}

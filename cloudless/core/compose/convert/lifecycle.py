@@ -106,9 +106,9 @@ def _convert_healthcheck(draft: Draft, check: Line, *, stack: bool) -> None:
         draft.put("livenessProbe", {**probe, "initialDelay": to_seconds(check["start_period"].value)})
     # The service's name leads to ready tasks only, so a check that asks it would never pass.
     own = draft.service.key
-    if re.search(rf"(?<![\w./-]){re.escape(own)}(?![\w.-])|//{re.escape(own)}(?![\w.-])", " ".join(words)):
-        if not draft["hostname"] and not draft["network_mode"]:
-            draft.put("hostname", own)
+    asks_itself = re.search(rf"(?:(?<![\w./-])|//){re.escape(own)}(?![\w.-])", " ".join(words))
+    if asks_itself and not draft["hostname"] and not draft["network_mode"]:
+        draft.put("hostname", own)
 
 
 def _convert_update(draft: Draft, update: Line) -> None:

@@ -56,7 +56,7 @@ class Build:
 class Folder:
     """What is to be pushed as the folder `name`: the directory at `path`, or one that holds only the file at `path`.
 
-    `missing`: nothing is at `path`. What the cluster has under that name stays; if it has nothing, an empty one will do.
+    `missing`: nothing is at `path`. What the cluster has under that name stays; else an empty one will do.
     """
 
     name: str
@@ -67,7 +67,7 @@ class Folder:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Content:
-    """A secret or a configuration file to be stored: the bytes of `file`, else `text`. An `external` one must be there."""
+    """A secret or configuration file to store: the bytes of `file`, else `text`. An `external` one must be there."""
 
     name: str
     place: Place

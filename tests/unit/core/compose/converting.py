@@ -1,0 +1,39 @@
+"""Convert a Compose file as the command does, without a cluster."""
+
+from __future__ import annotations
+
+import textwrap
+from pathlib import Path
+
+from cloudless.cli.compose.loading import load_project
+from cloudless.core.compose.convert.conversion import convert_project
+from cloudless.core.compose.convert.local_paths import list_local_paths
+from cloudless.core.compose.convert.values import Facts, PathKind
+from cloudless.core.compose.project import format_path
+
+
+def convert_folder(folder: Path, **facts):
+    project = load_project([str(folder / "compose.yaml")])
+    found = [path for path in map(Path, list_local_paths(project)) if path.exists()]
+    paths = {str(path): PathKind.DIRECTORY if path.is_dir() else PathKind.FILE for path in found}
+    return project, convert_project(project, Facts(paths=paths, home=str(Path.home()), **facts))
+
+
+class Converted:
+    """The project `shop`. `files` are made beside it."""
+
+    def __init__(self, parent: Path, text: str, files=(), **facts):
+        self.folder = parent / "shop"
+        for name in ("compose.yaml", *files):
+            (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.folder / name).write_text(textwrap.dedent(text).lstrip("\n") if name == "compose.yaml" else name)
+        self.project, self.conversion = convert_folder(self.folder, **facts)
+        self.needs = self.conversion.needs
+
+    def __getitem__(self, service):
+        assert not self.conversion.refused, "\n".join(map(str, self.conversion.refused))
+        return self.conversion.manifests[service]["spec"]
+
+    def said(self, fate):
+        """Return the words of the verdicts of a fate, by path."""
+        return {format_path(one.path): one.words for one in self.conversion.verdicts if one.fate.value == fate}

@@ -1,0 +1,183 @@
+"""A service becomes a workload, and no line of it is dropped."""
+
+from functools import partial
+
+import pytest
+
+from tests.unit.core.compose.converting import Converted
+
+
+@pytest.fixture
+def convert(tmp_path):
+    return partial(Converted, tmp_path)
+
+
+def web(lines, rest=""):
+    return f"services:\n  web:\n    image: nginx\n    {lines}\n{rest}"
+
+
+def dig(spec, field):
+    for name in field.split("."):
+        spec = spec[name]
+    return spec
+
+
+@pytest.mark.parametrize(
+    ("lines", "field", "value"),
+    [
+        ("command: serve --port '8 0'", "args", ["serve", "--port", "8 0"]),
+        ("entrypoint: /run.sh", "command", ["/run.sh"]),
+        ("entrypoint: []\n    command: [sleep, '1']", "command", ["sleep", "1"]),
+        ("environment: [discovery.type=one, EMPTY=, NOT_SET_ANYWHERE]", "env", {"discovery.type": "one", "EMPTY": ""}),
+        ("user: '1000:users'", "securityContext", {"runAsUser": 1000, "runAsGroup": "users"}),
+        ("user: '0'", "securityContext", {"runAsUser": 0}),
+        ("security_opt: ['no-new-privileges:true']", "securityContext.options", ["no-new-privileges:true"]),
+        ("ulimits: {memlock: -1}", "securityContext.rlimits.memlock", {"soft": "unlimited", "hard": "unlimited"}),
+        ("tty: false", "init", False),
+        ("init: true", "init", True),
+        ("pid: host", "hostPid", True),
+        ("tmpfs: ['/run:size=1m', /tmp]", "tmpfs", {"/run": "size=1m", "/tmp": ""}),
+        ("devices: ['/dev/ttyUSB0:/dev/zigbee']", "devices", [{"path": "/dev/ttyUSB0", "containerPath": "/dev/zigbee"}]),
+        ("extra_hosts: ['host.docker.internal:host-gateway']", "extraHosts", {"host.docker.internal": "host-gateway"}),
+        ("stop_grace_period: 1m30s", "stopGrace", 90),
+        ("logging: {options: {max-size: 10m, max-file: '3'}}", "logSize", "29Mi"),
+        ("mem_limit: 16m", "resources.requests.memory", "16Mi"),
+        ("deploy: {resources: {limits: {cpus: '0.07', memory: 1.5G}}}", "resources.limits", {"cpu": "70m", "memory": "1536Mi"}),
+        ("gpus: all", "resources.requests.gpu", 1),
+        ("tty: false", "restartPolicy", {"policy": "NEVER"}),
+        ("restart: unless-stopped", "restartPolicy", {"policy": "ALWAYS"}),
+        ("restart: on-failure:3", "restartPolicy", {"policy": "ON_FAILURE", "maxRetries": 3}),
+        ("tty: false", "rollout", {"maxSurge": 0, "maxUnavailable": 1}),
+        ("deploy: {update_config: {order: start-first, parallelism: 2}}", "rollout", {"maxSurge": 2, "maxUnavailable": 0}),
+        ("deploy: {mode: global}", "mode", "PER_NODE"),
+        ("deploy: {replicas: 0}", "replicas", 0),
+        ("platform: linux/arm64/v8", "placement.affinity.nodes.required", [{"key": "cloudless.io/arch", "values": ["aarch64"]}]),
+        ("ports: ['8000:80']\n    expose: [80]", "ports", [{"name": "tcp-80", "containerPort": 80, "publish": 8000}]),
+        ("ports: ['127.0.0.1:53:53/udp']", "ports", [{"name": "udp-53", "containerPort": 53, "protocol": "udp", "publish": 53, "publishAddress": "127.0.0.1"}]),
+        ("ports: [{target: 80, published: 81, mode: host}]", "ports", [{"name": "tcp-80", "containerPort": 80, "hostPort": 81}]),
+        ("container_name: Front_End", "aliases", ["front_end"]),
+        ("healthcheck: {test: 'curl http://web/'}", "hostname", "web"),
+        ("healthcheck: {test: ok, retries: 500}", "readinessProbe", {"exec": {"command": ["/bin/sh", "-c", "ok"]}, "period": 30, "timeout": 30, "failureThreshold": 100}),
+        ("x-cloudless: {rollout: {minReady: 1s}}", "rollout", {"maxSurge": 0, "maxUnavailable": 1, "minReady": "1s"}),
+    ],
+)  # fmt: skip
+def test_a_line_becomes_its_field(convert, lines, field, value):
+    assert dig(convert(web(lines))["web"], field) == value
+
+
+@pytest.mark.parametrize(
+    ("lines", "path", "words"),
+    [
+        ("cgroup_parent: x", "cgroup_parent", "is not supported"),
+        ("enviroment: {A: b}", "enviroment", "did you mean environment?"),
+        ("healthcheck: {test: ok, intervall: 1s}", "healthcheck.intervall", "did you mean interval?"),
+        ("runtime: runsc", "runtime", "default runtime"),
+        ("logging: {driver: syslog}", "logging.driver", "nodes keep the output"),
+        ("network_mode: none", "network_mode", "only host"),
+        ("networks: {default: {ipv4_address: 10.1.1.1}}", "networks.default.ipv4_address", "by name"),
+        ("ports: ['80:80', '81:80']", "ports[1]", "once more"),
+        ("sysctls: {vm.swappiness: 1}", "sysctls.vm.swappiness", "becomes spec.sysctls"),
+        ("x-cloudless: {replicas: many}", "x-cloudless.replicas", "becomes spec.replicas"),
+        ("deploy: {placement: {constraints: [node.id > 3]}}", "deploy.placement.constraints[0]", "by == or !="),
+    ],
+)
+def test_what_cannot_work_is_refused_at_its_line_until_it_is_ignored(convert, lines, path, words):
+    (verdict,) = convert(web(lines)).conversion.refused
+    assert str(verdict).partition("compose.yaml")[2].startswith(f":4: services.web.{path}: ")
+    assert words in verdict.words
+    ignoring = convert(web(lines), ignored=(path,))
+    assert ignoring["web"]["image"] == "nginx"
+    assert list(ignoring.said("ignored")) == [f"services.web.{path}"]
+
+
+def test_an_ignored_key_has_no_effect_and_one_that_is_not_there_is_named(convert):
+    made = convert(web("privileged: true"), ignored=("privileged", "cap_add"))
+    assert "securityContext" not in made["web"]
+    assert "--ignore cap_add matches nothing in the project" in made.conversion.warnings
+
+
+def test_services_keep_their_names_and_networks_and_start_in_order(convert):
+    made = convert("""
+        services:
+          Web_App:
+            image: web
+            networks: [front, back]
+            links: ["db:postgres"]
+            depends_on: {db: {condition: service_healthy, restart: true}, migrate: {condition: service_completed_successfully}}
+          db: {image: postgres, networks: {back: {aliases: [sql]}}}
+          migrate: {image: web}
+        networks: {front: , back: }
+    """)  # noqa: E501
+    assert made.conversion.manifests["Web_App"]["metadata"]["name"] == "web-app"
+    assert (made["Web_App"]["aliases"], sorted(made["Web_App"]["networks"])) == (["web_app"], ["back", "front"])
+    assert (made["db"]["aliases"], made["db"]["networks"]) == (["sql", "postgres"], ["back"])
+    assert made["Web_App"]["after"] == [
+        {"workload": "db", "condition": "READY"},
+        {"workload": "migrate", "condition": "COMPLETED"},
+    ]
+    assert made["db"]["readinessProbe"] == {"image": {}}
+    assert made.needs.restarts == {"Web_App": ["db"]}
+    assert [words.partition(":")[0] for words in made.conversion.warnings] == ["Web_App, db", "db"]
+
+
+def test_two_services_that_would_have_one_name_are_refused(convert):
+    assert list(convert("services: {a_b: {image: x}, a-b: {image: x}}").said("refused")) in (
+        ["services.a-b"],
+        ["services.a_b"],
+    )
+
+
+def test_a_stack_restarts_and_replaces_what_is_unhealthy_as_swarm_does(convert):
+    made = convert("""
+        services:
+          web:
+            image: web
+            healthcheck: {test: [CMD, ok], start_period: 1m}
+            deploy:
+              replicas: 3
+              placement: {constraints: [node.labels.disk == ssd, node.role != manager], max_replicas_per_node: 1}
+    """)
+    assert (made["web"]["restartPolicy"]["policy"], made["web"]["livenessProbe"]["initialDelay"]) == ("ALWAYS", 60)
+    assert made["web"]["placement"]["affinity"]["nodes"]["required"] == [
+        {"key": "disk", "operator": "IN", "values": ["ssd"]},
+        {"key": "role", "operator": "NOT_IN", "values": ["manager"]},
+    ]
+    assert made["web"]["placement"]["antiAffinity"]["workloads"]["required"] == [{"workload": "web"}]
+
+
+def test_ports_are_moved_on_wish_and_fixed_where_no_node_publishes(convert):
+    made = convert(web("ports: ['8080:80']"), moved_ports={8080: 18080}, publishes=False)
+    assert made["web"]["ports"] == [{"name": "tcp-80", "containerPort": 80, "hostPort": 18080}]
+
+
+def test_a_build_is_the_arguments_of_docker_build(convert):
+    made = convert("services: {web: {build: {context: app, target: prod, args: {A: 1}}}}", ["app/Dockerfile"])
+    build, context = made.needs.builds["web"], made.folder / "app"
+    assert made["web"]["image"] == build.image == "shop-web"
+    assert build.arguments == (
+        "--tag", "shop-web", "--file", f"{context}/Dockerfile", "--target=prod", "--build-arg=A=1", "--", str(context),
+    )  # fmt: skip
+
+
+def test_secrets_and_configs_are_stored_apart_from_the_manifests(convert, monkeypatch):
+    monkeypatch.setenv("TOKEN", "hush-hush")
+    made = convert(
+        web(
+            "secrets: [password, {source: token, target: /etc/token}, theirs]\n    configs: [conf]",
+            "secrets: {password: {file: pw}, token: {environment: TOKEN}, theirs: {external: true}, idle: {file: no}}\n"
+            "configs: {conf: {content: text}}",
+        ),
+        ["pw"],
+    )
+    assert made["web"]["secrets"] == [
+        {"name": "password", "file": "password"},
+        {"name": "token", "path": "/etc/token"},
+        {"name": "theirs", "file": "theirs"},
+    ]
+    assert made["web"]["files"] == [{"path": "/conf", "config": "conf"}]
+    assert [(one.file, one.text, one.external) for one in made.needs.secrets.values()] == [
+        (str(made.folder / "pw"), "", False),
+        ("", "hush-hush", False),
+        ("", "", True),
+    ]
+    assert "hush-hush" not in repr(made.conversion)

@@ -1,0 +1,96 @@
+"""Mounts keep their data, are sent along, and never become an empty folder by mistake."""
+
+from functools import partial
+
+import pytest
+
+from tests.unit.core.compose.converting import Converted
+
+
+@pytest.fixture
+def convert(tmp_path):
+    return partial(Converted, tmp_path)
+
+
+def mounts(made, service="web"):
+    return {
+        one["mountPath"]: {k: v for k, v in one.items() if k not in ("name", "mountPath")}
+        for one in made[service]["volumes"]
+    }
+
+
+def web(*volumes, rest=""):
+    return f"services:\n  web: {{image: web, volumes: [{', '.join(volumes)}]}}\n{rest}"
+
+
+def test_a_named_volume_is_one_claim_for_all_that_mount_it(convert):
+    rest = "  backup: {image: b, volumes: ['db_data:/from:ro']}\n  tool: {image: t, volumes_from: ['web:ro']}\nvolumes: {db_data: }"
+    made = convert(web("'db_data:/data/'", rest=rest))
+    assert mounts(made) == {"/data": {"persistent": True, "claim": "db-data"}}
+    assert mounts(made, "backup") == {"/from": {"persistent": True, "claim": "db-data", "readOnly": True}}
+    assert mounts(made, "tool") == {"/data": {"persistent": True, "claim": "db-data", "readOnly": True}}
+    assert made.needs.volumes["db-data"].docker_name == "shop_db_data"
+
+
+def test_an_anonymous_volume_outlives_an_update(convert):
+    assert mounts(convert(web("/app/node_modules"))) == {"/app/node_modules": {"persistent": True}}
+
+
+def test_what_is_only_read_is_sent_and_binds_to_no_node(convert):
+    made = convert(web("'./site:/site:ro'", "'./nginx.conf:/etc/nginx.conf:ro'"), ["site/index.html", "nginx.conf"])
+    site, conf = made.needs.folders.values()
+    assert mounts(made) == {
+        "/site": {"folder": site.name, "readOnly": True},
+        "/etc/nginx.conf": {"folder": conf.name, "subPath": "nginx.conf", "readOnly": True},
+    }
+    assert (site.is_file, conf.is_file, conf.path) == (False, True, str(made.folder / "nginx.conf"))
+
+
+def test_what_lies_in_a_folder_that_is_written_is_part_of_its_volume(convert):
+    rest = "  proxy: {image: p, volumes: ['./app/static:/static:ro']}"
+    made = convert(web("'./app:/app'", rest=rest), ["app/static/a.css"])
+    (name,) = made.needs.folders
+    kept = {"folder": name, "persistent": True, "claim": name}
+    assert mounts(made) == {"/app": kept}
+    assert mounts(made, "proxy") == {"/static": {**kept, "subPath": "static", "readOnly": True}}
+
+
+def test_another_checkout_names_the_same_volumes_also_without_the_files(convert, tmp_path):
+    text = web("'./data:/data'", "'./app.db:/app.db'", "'../common:/common'")
+    first = convert(text, ["data/x", "app.db", "../common/x"])
+    second = Converted(tmp_path / "elsewhere", text, pushed_folders=frozenset(first.needs.folders))
+    assert mounts(second) == mounts(first)
+    assert all(folder.missing for folder in second.needs.folders.values())
+
+
+@pytest.mark.parametrize(
+    "mount", ["'./nginx.conf:/etc/nginx.conf'", "'./site:/site:ro'", "{type: bind, source: ./data, target: /data}"]
+)
+def test_what_is_missing_does_not_become_an_empty_folder(convert, mount):
+    assert "which is missing" in convert(web(mount)).said("refused")["services.web.volumes[0].source"]
+
+
+def test_a_folder_for_data_that_compose_would_make_begins_empty_and_says_so(convert):
+    made = convert(web("'./data:/data'"))
+    assert mounts(made)["/data"]["persistent"]
+    assert "begins empty" in made.said("differs")["services.web.volumes[0].source"]
+
+
+def test_a_path_of_the_system_is_that_of_any_node(convert):
+    made = convert(web("'/:/host:ro,rslave'", "'/etc/localtime:/etc/localtime:ro'"), nodes={})
+    assert mounts(made)["/host"] == {"hostPath": "/", "readOnly": True, "propagation": "rslave"}
+    assert "nodeSelector" not in made["web"]["placement"]
+
+
+@pytest.mark.parametrize(
+    "text", [web("'/srv/media:/media'"), web("'old:/media'", rest="volumes: {old: {external: true}}")]
+)
+def test_what_one_machine_has_keeps_its_service_there(convert, text):
+    assert convert(text, nodes={"web": "pi"})["web"]["placement"]["nodeSelector"] == {"cloudless.io/node": "pi"}
+    assert "node.id == NODE" in convert(text, nodes={}).said("refused")["services.web.volumes[0].source"]
+
+
+def test_a_network_drive_is_mounted_by_the_engine(convert):
+    options = {"type": "nfs", "o": "addr=10.0.0.9", "device": ":/export"}
+    made = convert(web("'nas:/data'", rest=f"volumes: {{nas: {{driver_opts: {options}}}}}"))
+    assert mounts(made) == {"/data": {"driver": "local", "driverOptions": options, "shared": True}}

@@ -1,0 +1,60 @@
+"""What becomes of each line of the public Compose files. `-s` prints it."""
+
+import pytest
+
+from cloudless.core.compose.convert.ledger import Fate
+from tests.compose_samples import NAMES, lay_out, require_samples
+from tests.unit.core.compose.converting import convert_folder
+
+NOT_SIMPLY_HONOURED = {
+    "logstash": {},
+}
+"""By file and line. Every other line works as in Compose."""
+
+
+def list_fates(project, conversion):
+    """Return the gravest verdict on each line that says something."""
+    written = {}
+    for path, place in project.places.items():
+        if place.file.endswith("compose.yaml"):
+            written.setdefault(place.line, []).append(path)
+    fates = {}
+    with open(project.files[0]) as file:
+        for number, text in enumerate(file, 1):
+            if text.strip() and not text.strip().startswith("#"):
+                assert number in written, f"line {number} was lost: {text}"
+                found = [
+                    one for one in conversion.verdicts if any(covers(one, path, number) for path in written[number])
+                ]
+                fates[number] = max(found, key=lambda one: list(Fate).index(one.fate), default=None)
+                assert found or only_opens(project, written[number]), f"nothing is said of line {number}: {text}"
+    return fates
+
+
+def covers(verdict, path, number):
+    return path[: len(verdict.path)] == verdict.path or verdict.place.line == number
+
+
+def only_opens(project, paths):
+    """Return whether a line has no value of its own, as `ports:` has not."""
+    value = project.document
+    for key in max(paths, key=len):
+        value = value[key]
+    return isinstance(value, dict | list)
+
+
+@pytest.mark.parametrize("name", NAMES or ["none"])
+def test_each_line_of_a_public_file_has_its_fate(name, tmp_path, monkeypatch):
+    require_samples()
+    monkeypatch.setenv("HOME", str(tmp_path))
+    fates = list_fates(*convert_folder(lay_out(name, tmp_path)))
+    for number, verdict in fates.items():
+        print(f"{name}:{number}: " + (f"{verdict.fate.value}: {verdict.words}" if verdict else "opens what follows"))
+    others = {number: one.fate.value for number, one in fates.items() if one and one.fate is not Fate.HONOURED}
+    assert others == NOT_SIMPLY_HONOURED.get(name, {})
+
+
+def test_all_but_two_of_the_public_files_run_as_they_are():
+    require_samples()
+    stopped = [name for name, fates in NOT_SIMPLY_HONOURED.items() if {"refused", "ignored"} & set(fates.values())]
+    assert (len(NAMES), stopped) == (26, ["traefik-golang", "wasmedge-mysql-nginx"])

@@ -1,0 +1,125 @@
+"""Labels for Traefik become routes, and nothing that guards a site is lost on the way."""
+
+import json
+
+import pytest
+
+from cloudless.core.compose.convert.traefik.rules import Match, parse_rule
+from tests.unit.core.compose.converting import Converted
+
+RULE = "routers.web.rule=Host(`app.test`)"
+PORT = "services.web.loadbalancer.server.port=80"
+ROUTE = {"host": "app.test", "port": "tcp-80"}
+BCRYPT = "$$2y$$05$$" + "a" * 53
+TRAEFIK = {"image": "traefik:v3.1", "ports": ["80:80"], "volumes": ["/var/run/docker.sock:/var/run/docker.sock"]}
+
+
+@pytest.fixture
+def convert(tmp_path):
+    def convert(*labels, traefik=None, **facts):
+        services = {
+            "web": {"image": "web", "labels": ["traefik.enable=true", *(f"traefik.http.{one}" for one in labels)]}
+        }
+        if traefik:
+            services["proxy"] = traefik
+            services["web"]["depends_on"] = ["proxy"]
+        return Converted(tmp_path, json.dumps({"services": services}, indent=1), **facts)
+
+    return convert
+
+
+def test_a_plain_router_gets_https_too(convert):
+    made = convert(RULE, PORT)
+    assert made["web"]["ingress"] == [{**ROUTE, "allowHttp": True}]
+    assert made["web"]["ports"] == [{"name": "tcp-80", "containerPort": 80}]
+    assert "containerLabels" not in made["web"]
+
+
+@pytest.mark.parametrize(
+    "labels",
+    [
+        ["routers.web.tls.certResolver=le"],
+        ["routers.web.entrypoints=websecure"],
+        [
+            "routers.web.middlewares=up@docker",
+            "middlewares.up.redirectscheme.scheme=https",
+            "routers.safe.rule=Host(`app.test`)",
+            "routers.safe.tls=true",
+        ],
+    ],
+)
+def test_a_site_that_had_only_https_keeps_to_it(convert, labels):
+    assert convert(RULE, PORT, *labels)["web"]["ingress"] == [ROUTE]
+
+
+def test_the_clusters_proxy_takes_the_place_of_traefik(convert):
+    redirect = "--entrypoints.web.http.redirections.entrypoint.to=websecure"
+    made = convert(RULE, PORT, traefik={**TRAEFIK, "command": [redirect]})
+    assert (list(made.conversion.manifests), list(made.said("differs"))) == (["web"], ["services.proxy"])
+    assert made["web"]["ingress"] == [ROUTE]
+    assert "after" not in made["web"]
+
+
+def test_middlewares_become_fields_of_the_route(convert):
+    made = convert(
+        "routers.web.rule=Host(`app.test`) && PathPrefix(`/api`)",
+        "routers.web.tls=true",
+        "routers.web.middlewares=all",
+        "middlewares.all.chain.middlewares=strip, auth,safe,all",
+        "middlewares.strip.stripprefix.prefixes=/api",
+        f"middlewares.auth.basicauth.users=ann:{BCRYPT},bob:{BCRYPT}",
+        "middlewares.safe.headers.stsSeconds=60",
+        "middlewares.safe.headers.stsPreload=true",
+        "middlewares.safe.headers.customRequestHeaders.X-Team=shop",
+        "middlewares.idle.ratelimit.average=1",
+        "services.web.loadbalancer.server.scheme=h2c",
+        PORT,
+    )
+    assert made["web"]["ingress"] == [
+        {
+            **ROUTE,
+            "path": "/api",
+            "stripPath": True,
+            "protocol": "GRPC",
+            "basicAuth": "logins-auth",
+            "requestHeaders": {"X-Team": "shop"},
+            "responseHeaders": {"Strict-Transport-Security": "max-age=60; preload"},
+        }
+    ]
+    assert [line[:8] for line in made.needs.secrets["logins-auth"].text.splitlines()] == ["ann:$2y$", "bob:$2y$"]
+
+
+@pytest.mark.parametrize(
+    ("labels", "words"),
+    [
+        (["middlewares.guard.ipallowlist.sourcerange=10.0.0.0/8"], "is not supported"),
+        (["middlewares.guard.forwardauth.address=http://auth"], "is not supported"),
+        (["middlewares.guard.basicauth.users=ann:$$apr1$$x$$y"], "htpasswd -nB"),
+        ([], "no label of this project defines"),
+    ],
+)
+def test_a_guard_that_routes_lack_is_refused(convert, labels, words):
+    (said,) = convert(RULE, PORT, "routers.web.middlewares=guard", *labels).said("refused").values()
+    assert words in said
+
+
+def test_without_a_port_the_lowest_of_the_image_is_taken(convert):
+    assert convert(RULE, image_ports={"web": (3000, 80)})["web"]["ingress"][0]["port"] == "tcp-80"
+    assert "loadbalancer.server.port" in "".join(convert(RULE).said("refused").values())
+
+
+def test_a_rule_is_multiplied_out():
+    assert parse_rule('(Host(`A.test`) || Host("b.test")) && PathPrefix(`/x/`, `/y`) || Host(`c.test`)') == [
+        *(Match(host, path) for host in ("a.test", "b.test") for path in ("/x", "/y")),
+        Match("c.test"),
+    ]
+
+
+@pytest.mark.parametrize(
+    "rule",
+    ["", "PathPrefix(`/`)", "Host(`a`) && !PathPrefix(`/admin`)", "Host(`a`) && Path(`/`)", "(Host(`a`)", "(" * 5000],
+    ids=range(6),
+)
+def test_a_rule_that_no_route_keeps_is_refused(rule):
+    with pytest.raises(ValueError, match="a route"):
+        parse_rule(rule)
