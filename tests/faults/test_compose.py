@@ -12,7 +12,9 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
+from cloudless.cli.client.methods import LIST_TASKS
 from cloudless.core.compose.names import name_object
+from cloudless.rpc.v1.workload_pb2 import ListTasksRequest
 from tests import compose_samples as samples
 from tests.docker_engine import image_layer
 from tests.faults.compose import shop
@@ -82,7 +84,8 @@ def test_a_project_moves_from_docker_compose_to_three_nodes_with_its_data(trial,
 
 
 def list_tasks(cluster, service=""):
-    return [task for task in cluster.tasks(service, namespace="shop") if task.state == "RUNNING"]
+    tasks = cluster.call(LIST_TASKS, ListTasksRequest(namespace="shop", workload=service)).tasks
+    return [task for task in tasks if task.state == "RUNNING"]
 
 
 @scenario(71, needs=NEEDS, budget_s=2400)
