@@ -147,6 +147,13 @@ _ROWS: tuple[tuple[str, tuple[tuple[int, str, str], ...]], ...] = (
             (69, "node reboots with a damaged service map and no coordinator", "its tasks' ports stay closed"),
         ),
     ),
+    (
+        "Compose projects",
+        (
+            (70, "a running project moves in from Docker Compose, and is updated", "it has HTTPS and all its rows"),
+            (71, "public Compose files are spread over three nodes", "services reach each other and have their files"),
+        ),
+    ),
 )
 _WAITING: dict[int, str] = {}
 """What a fault without a test waits for, by its number."""

@@ -192,8 +192,8 @@ def _read_propagation(fields: Fields) -> str:
 
 def _read_path(fields: Fields, name: str, *, required: bool) -> str:
     value = fields.text(name, length_max=PATH_LENGTH_MAX)
-    if not value and not required:
-        return ""
+    if (not value and not required) or (name, value) == ("hostPath", "/"):  # exporters of metrics mount all of it
+        return value
     parts = value.split("/")
     if not value or parts[0] or any(part in ("", ".", "..") for part in parts[1:]):
         fields.problems.add(fields.at(name), f'must be an absolute path like "/data", not {quote(value)}')

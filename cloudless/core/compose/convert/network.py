@@ -57,7 +57,8 @@ def convert_networks(networks: Line, *, has_routes: bool) -> None:
         network["enable_ipv4"].allow(True, otherwise="is not supported: services have IPv4 addresses")
         network["enable_ipv6"].allow(False, otherwise="is not supported: services have IPv4 addresses")
         network["ipam"].allow({}, {"driver": "default"}, otherwise=_NO_ADDRESSES)
-        for key in ("name", "labels", "attachable"):
+        network["name"].honour("it is a network of the namespace")
+        for key in ("labels", "attachable"):
             network[key].pass_over("concerns only Docker's own list of networks")
 
 

@@ -7,7 +7,18 @@ from tests.compose_samples import NAMES, lay_out, require_samples
 from tests.unit.core.compose.converting import convert_folder
 
 NOT_SIMPLY_HONOURED = {
-    "logstash": {},
+    "elasticsearch-logstash-kibana": {25: "differs", 26: "differs"},  # files that may be written stay on one node
+    "nginx-flask-mongo": {5: "differs"},
+    "nginx-wsgi-flask": {6: "differs"},
+    "plex": {4: "no-effect", 10: "differs"},  # a name on the host's network; the media stay on their machine
+    "traefik-golang": {
+        **dict.fromkeys((2, 3, 4, 5, 7, 8, 10, 11, 12), "differs"),  # the cluster's proxy takes Traefik's place
+        16: "no-effect",
+        17: "refused",  # a rule without a host
+        18: "no-effect",
+    },
+    "wasmedge-mysql-nginx": {11: "refused", 20: "refused"},  # WebAssembly
+    "wireguard": {1: "no-effect", 20: "differs"},  # version; an absolute path
 }
 """By file and line. Every other line works as in Compose."""
 
