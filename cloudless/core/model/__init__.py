@@ -35,7 +35,15 @@ from cloudless.core.model.membership import (
     ReplacementRecord,
 )
 from cloudless.core.model.namespace import NamespaceRecord
-from cloudless.core.model.node import NodeInfo, NodePhase, NodeSpec, NodeStatus, Reachability
+from cloudless.core.model.node import (
+    HOSTNAME_LABEL,
+    NODE_LABEL,
+    NodeInfo,
+    NodePhase,
+    NodeSpec,
+    NodeStatus,
+    Reachability,
+)
 from cloudless.core.model.placement import (
     WEIGHT_MAX,
     NodeOperator,
@@ -125,8 +133,10 @@ Record = (
 __all__ = [
     "CAPABILITIES",
     "COST_LABEL",
+    "HOSTNAME_LABEL",
     "HOST_GATEWAY",
     "NETWORK_PENALTY_LABEL",
+    "NODE_LABEL",
     "RLIMIT_NAMES",
     "RLIMIT_UNLIMITED",
     "SIGNALS",

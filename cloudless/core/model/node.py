@@ -17,6 +17,9 @@ from cloudless.core.model.service import NodeNetwork
 from cloudless.core.model.taint import Taint
 from cloudless.core.model.volume import HeldVolume
 
+NODE_LABEL, HOSTNAME_LABEL = "cloudless.io/node", "cloudless.io/hostname"
+"""Every node has them, with its id and its name. They are not stored, so nodes of earlier releases have them too."""
+
 
 class NodePhase(Enum):
     """What a person sees.

@@ -2,7 +2,8 @@
 
 A cluster has thousands of nodes and few kinds of them. Nodes of one class agree in everything that no
 placement changes and that filters and scorers ask for; those look at a class, not at its nodes. Of a node's labels
-only those count that some request names (see `FreeCapacity.distinguish`): no two nodes have the same host name.
+only those count that some request names (see `FreeCapacity.distinguish`). Of the two that differ on every node, only
+the values that are named count: a workload that is kept on one node makes one more class, not one for each node.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
-from cloudless.core.model import COST_LABEL, NETWORK_PENALTY_LABEL, NodeInfo, Taint
+from cloudless.core.model import COST_LABEL, HOSTNAME_LABEL, NETWORK_PENALTY_LABEL, NODE_LABEL, NodeInfo, Taint
 from cloudless.core.scheduling.placement_request import PlacementRequest
 from cloudless.core.state.view import Node
 from cloudless.core.tasks.node_features import START
@@ -19,6 +20,9 @@ from cloudless.core.tasks.node_features import START
 MILLION = 1_000_000
 MEASURES: Mapping[str, float] = {COST_LABEL: 1e9, NETWORK_PENALTY_LABEL: 1.0}
 """Labels that are numbers, with the highest of each."""
+_UNIQUE = (NODE_LABEL, HOSTNAME_LABEL)
+_UNNAMED = "\0"
+"""Stands for every value of those that no request names; no manifest can have it."""
 _RELIABILITY_STEPS = 20
 """Reliability counts in twentieths: it differs a little from node to node, and each difference makes a class."""
 
@@ -54,7 +58,7 @@ class NodeClass(NamedTuple):
 
 
 def node_class_of(node: Node, info: NodeInfo, labels: Mapping[str, str], label_keys: tuple[str, ...]) -> NodeClass:
-    """Return a node's class; `labels` are all of its labels, `label_keys` those that count."""
+    """Return a node's class; `labels` are its stored labels, `label_keys` what counts, as `keys_of` has it."""
     spec = node.spec
     return NodeClass(
         node.status is not None,
@@ -67,7 +71,7 @@ def node_class_of(node: Node, info: NodeInfo, labels: Mapping[str, str], label_k
         info.region,
         info.zone,
         spec.taints,
-        tuple((key, _find(key, labels, info.devices)) for key in label_keys) if label_keys else (),
+        _tell_apart(node, info, labels, label_keys) if label_keys else (),
         _measure(labels, COST_LABEL),
         _measure(labels, NETWORK_PENALTY_LABEL),
         _unreliability(node),
@@ -80,11 +84,37 @@ def places_of(node_id: str, node_class: NodeClass) -> Places:
 
 
 def keys_of(request: PlacementRequest) -> frozenset[str]:
-    """Return the labels of nodes that a request names, and the paths of devices, which no label can be called."""
+    """Return the labels of nodes that a request names, and the paths of devices, which no label can be called.
+
+    Of a label that differs on every node, it also has KEY=VALUE for each value that is named.
+    """
     placement = request.placement
     if not placement.node_selector and not placement.node_affinity:
         return frozenset(request.devices)
-    return frozenset((*placement.node_selector, *(term.key for term in placement.node_affinity), *request.devices))
+    named = (*placement.node_selector.items(), *((t.key, one) for t in placement.node_affinity for one in t.values))
+    values = (f"{key}={value}" for key, value in named if key in _UNIQUE)
+    return frozenset((*placement.node_selector, *(t.key for t in placement.node_affinity), *values, *request.devices))
+
+
+def _tell_apart(
+    node: Node, info: NodeInfo, labels: Mapping[str, str], label_keys: tuple[str, ...]
+) -> tuple[tuple[str, str | None], ...]:
+    keys, values = _split(label_keys)
+    return tuple(
+        (key, _find_unique(key, node, values) if key in _UNIQUE else _find(key, labels, info.devices)) for key in keys
+    )
+
+
+@lru_cache(maxsize=256)
+def _split(label_keys: tuple[str, ...]) -> tuple[tuple[str, ...], frozenset[str]]:
+    """Return the keys, and the KEY=VALUE among them."""
+    values = frozenset(one for one in label_keys if one not in _UNIQUE and one.partition("=")[0] in _UNIQUE)
+    return tuple(one for one in label_keys if one not in values), values
+
+
+def _find_unique(key: str, node: Node, named: frozenset[str]) -> str:
+    value = node.labels[key]
+    return value if f"{key}={value}" in named else _UNNAMED
 
 
 def _find(key: str, labels: Mapping[str, str], devices: tuple[str, ...]) -> str | None:

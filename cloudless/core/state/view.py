@@ -12,6 +12,8 @@ from typing import NamedTuple, Protocol
 
 from cloudless.core.keys import Kind
 from cloudless.core.model import (
+    HOSTNAME_LABEL,
+    NODE_LABEL,
     AuthorityRecord,
     ClusterRecord,
     CoordinatorRecord,
@@ -58,8 +60,9 @@ class Node:
 
     @property
     def labels(self) -> Mapping[str, str]:
-        """The agent's own labels, overlaid by those a person set."""
-        return {**(self.info.labels if self.info else {}), **self.spec.labels}
+        """The agent's own labels, overlaid by those a person set. No agent can pass for another node's id."""
+        name, own = (self.info.name, self.info.labels) if self.info else ("", {})
+        return {HOSTNAME_LABEL: name or self.id, **own, NODE_LABEL: self.id, **self.spec.labels}
 
     def phase(self, live_tasks: int) -> NodePhase:
         """Return what a person should see of a node that holds `live_tasks` tasks not yet ended."""
