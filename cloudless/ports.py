@@ -14,7 +14,7 @@ from enum import Enum
 from pathlib import Path
 from typing import NamedTuple, Protocol, runtime_checkable
 
-from cloudless.core.model import Dns, Instance, TaskSpec
+from cloudless.core.model import Dns, Instance, Probe, TaskSpec
 from cloudless.core.tasks.gpus import Gpu
 from cloudless.core.tasks.usage import Usage
 from cloudless.errors import NotFound
@@ -424,6 +424,10 @@ class Executor(Protocol):
 
         Close it (`aclosing`) when done before its end: it holds files open. Raises NotFound.
         """
+        ...
+
+    async def find_healthcheck(self, task_id: str, attempt: int) -> Probe | None:
+        """Return how the attempt's image says that it is checked, if it does. Raises NotFound or ExecutorError."""
         ...
 
     def exec(self, request: ExecRequest) -> AbstractAsyncContextManager[Execution]:

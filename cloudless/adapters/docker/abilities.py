@@ -66,8 +66,8 @@ class Abilities:
 
 def begins_with_init(document: Mapping[str, Any], image: Mapping[str, Any]) -> bool:
     """Return whether the first program of a container is an init; `image` is the configuration of its image."""
-    entrypoint = document.get("Entrypoint") or image.get("Entrypoint") or ()
+    entrypoint = document.get("Entrypoint", image.get("Entrypoint")) or ()
     # An entrypoint of its own makes the engine forget the image's command.
     command = document.get("Cmd") or (() if document.get("Entrypoint") else image.get("Cmd")) or ()
-    words = [*entrypoint, *command]
+    words = [word for word in (*entrypoint, *command) if word]
     return bool(words) and PurePosixPath(str(words[0])).name in INITS

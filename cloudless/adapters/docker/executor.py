@@ -32,6 +32,7 @@ from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.execution import DockerExecution
 from cloudless.adapters.docker.faults import Refused, Unanswered, explain_start
 from cloudless.adapters.docker.filling import make_volumes
+from cloudless.adapters.docker.healthcheck import read_healthcheck, require_healthcheck
 from cloudless.adapters.docker.host_paths import HostPaths
 from cloudless.adapters.docker.images import Images
 from cloudless.adapters.docker.instance import Container, read_container, read_row, row_name, row_names
@@ -53,7 +54,7 @@ from cloudless.adapters.docker.request import (
 from cloudless.adapters.docker.stream import ask_stream, json_lines
 from cloudless.adapters.docker.tasklogs import ask_logs, read_frames, read_terminal
 from cloudless.adapters.host.memory_files import write_files
-from cloudless.core.model import Instance
+from cloudless.core.model import Instance, Probe
 from cloudless.core.tasks.usage import Usage
 from cloudless.errors import NotFound, Temporary
 from cloudless.ports import ExecRequest, LogChunk, LogQuery, StartRequest, no_output
@@ -220,6 +221,13 @@ class DockerExecutor:
         if number == 0:
             raise no_output(task_id, query)
 
+    async def find_healthcheck(self, task_id: str, attempt: int) -> Probe | None:
+        """Return the HEALTHCHECK that the attempt's container has of its image. Raises NotFound or ExecutorError."""
+        document = await self._inspect(container_name(task_id, attempt))
+        if document is None:
+            raise NotFound(f"task {task_id} has no attempt {attempt} here")
+        return read_healthcheck(document.get("Config") or {})
+
     @asynccontextmanager
     async def exec(self, request: ExecRequest) -> AsyncIterator[DockerExecution]:
         """Run a command inside a living attempt's container, as the container's user."""
@@ -268,6 +276,7 @@ class DockerExecutor:
         document = build_create(on_host, self._agent_id)
         if existing is None:
             await self._abilities.check_limits(request.spec.limits)
+            await require_healthcheck(self._engine, document["Image"], request.spec)
             if request.spec.init:
                 await self._abilities.add_init(document)
         await self._end_earlier(request)

@@ -39,6 +39,7 @@ CPU_PERIOD_US = 100_000
 CPU_QUOTA_MIN_US = 1_000
 """The kernel refuses less."""
 
+_ALL_SYSTEM_PATHS = "systempaths=unconfined"
 _TASK_ID = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,127}")
 
 
@@ -71,7 +72,9 @@ def build_create(request: StartRequest, agent_id: str) -> dict[str, Any]:
         "HostConfig": _host_config(request, agent_id),
     }
     # As with other orchestrators: `command` replaces the image's entrypoint, `args` what it is given.
-    if spec.command:
+    if spec.command == ("",) and not spec.args:
+        document["Entrypoint"] = []  # with [""] the engine would forget the image's command too
+    elif spec.command:
         document["Entrypoint"] = [fill_directories(fill_ports(word, variables), request.env) for word in spec.command]
     if spec.args:
         document["Cmd"] = [fill_directories(fill_ports(word, variables), request.env) for word in spec.args]
@@ -113,6 +116,7 @@ def _host_config(request: StartRequest, agent_id: str) -> dict[str, Any]:
         "Mounts": [_mount(volume, request, agent_id) for volume in spec.volumes],
         **_limits(spec.limits),
         **_settings(request),
+        **_confinement(security),
     }
     if security.privileged:
         config["Privileged"] = True
@@ -125,7 +129,7 @@ def _host_config(request: StartRequest, agent_id: str) -> dict[str, Any]:
             config["Mounts"].append({"Type": "bind", "Source": source, "Target": target, "ReadOnly": True})
     _add_gpus(config, request.gpus)
     if security.private_tmp:
-        config["Tmpfs"] = {"/tmp": "mode=1777"}
+        config["Tmpfs"] = {"/tmp": "mode=1777", **spec.container.tmpfs}
     return config
 
 
@@ -147,8 +151,19 @@ def _settings(request: StartRequest) -> dict[str, Any]:
         "Sysctls": dict(container.sysctls),
         "Devices": [_device(device) for device in container.devices],
         "NetworkMode": "host" if container.host_network else next(iter(request.networks), ""),
+        "PidMode": "host" if container.host_pid else "",
+        "IpcMode": "host" if container.host_ipc else "",
+        "Tmpfs": dict(container.tmpfs),
+        "GroupAdd": list(request.spec.security_context.supplemental_groups),
     }
     return {name: value for name, value in config.items() if value}
+
+
+def _confinement(security: SecurityContext) -> dict[str, Any]:
+    """Return the security options. One of them only Docker's client knows, which makes two empty lists of it."""
+    options = [option for option in security.options if option != _ALL_SYSTEM_PATHS]
+    unmasked: dict[str, Any] = {"MaskedPaths": [], "ReadonlyPaths": []} if _ALL_SYSTEM_PATHS in security.options else {}
+    return unmasked | ({"SecurityOpt": options} if options else {})
 
 
 def _device(device: Device) -> dict[str, str]:
@@ -165,7 +180,8 @@ def _add_gpus(config: dict[str, Any], gpus: Sequence[Gpu]) -> None:
         paths = sorted({path for gpu in others for path in gpu.devices})
         config["Devices"] = [*config.get("Devices", ()), *(_device(Device(path=path)) for path in paths)]
         # As numbers: the image may have no such groups, or others of these names.
-        config["GroupAdd"] = [str(group) for group in sorted({group for gpu in others for group in gpu.groups})]
+        groups = sorted({group for gpu in others for group in gpu.groups})
+        config["GroupAdd"] = [*config.get("GroupAdd", ()), *map(str, groups)]
 
 
 def _limits(limits: Limits) -> dict[str, Any]:
@@ -192,7 +208,8 @@ def exclusive_volumes(request: StartRequest) -> tuple[str, ...]:
 def _mount(volume: Volume, request: StartRequest, agent_id: str) -> dict[str, Any]:
     mount: dict[str, Any] = {"Target": volume.mount_path, "ReadOnly": volume.read_only}
     if volume.host_path:
-        return {**mount, "Type": "bind", "Source": volume.host_path}
+        passed_on = {"BindOptions": {"Propagation": volume.propagation}} if volume.propagation else {}
+        return {**mount, "Type": "bind", "Source": volume.host_path, **passed_on}
     if source := request.sources.get(volume.name) or request.volumes.get(volume.name):
         return {**mount, "Type": "bind", "Source": str(source)}
     no_copy = {"NoCopy": True} if volume.no_copy else {}
@@ -210,13 +227,12 @@ def _mount(volume: Volume, request: StartRequest, agent_id: str) -> dict[str, An
 
 
 def _user(security: SecurityContext) -> str:
+    group = security.run_as_group_name or security.run_as_group
     if not security.names_user:
-        if security.run_as_group is not None:
+        if group is not None:
             raise Permanent("runAsGroup needs runAsUser with the docker executor")
         return ""
-    return f"{security.run_as_user_name or security.run_as_user}" + (
-        "" if security.run_as_group is None else f":{security.run_as_group}"
-    )
+    return f"{security.run_as_user_name or security.run_as_user}" + ("" if group is None else f":{group}")
 
 
 def _labels(request: StartRequest, agent_id: str) -> dict[str, str]:

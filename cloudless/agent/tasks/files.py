@@ -2,9 +2,9 @@
 
 ::
 
-                 secrets                      files, written in the manifest or stored
-    processes    $CLOUDLESS_SECRETS/NAME      $CLOUDLESS_FILES/NAME
-    containers   /run/secrets/NAME            their own paths
+                 secrets                       files, written in the manifest or stored
+    processes    $CLOUDLESS_SECRETS/NAME       $CLOUDLESS_FILES/NAME
+    containers   /run/secrets/NAME, or `path`  their own paths
 """
 
 from __future__ import annotations
@@ -60,14 +60,15 @@ class TaskFiles:
         values = self.store.values_of(desired)
         uses = [use for use in spec.secrets if use.name in values]
         variables = {use.env: _to_text(use.name, values[use.name]) for use in uses if use.env}
-        secrets = {use.file: values[use.name] for use in uses if use.file}
+        as_files = {use.file or f"@{index}": use for index, use in enumerate(uses) if use.file or use.path}
+        secrets = {name: values[use.name] for name, use in as_files.items()}
         given: list[GivenFiles] = []
         env = dict(request.env)
         in_container = spec.executor is ExecutorKind.DOCKER
         if secrets:
             directory = self._get_directory("secrets", desired)
             env[SECRETS_VARIABLE] = SECRETS_IN_CONTAINERS if in_container else directory
-            given.append(GivenFiles(directory, secrets, {"": SECRETS_IN_CONTAINERS}))
+            given.append(GivenFiles(directory, secrets, _find_targets(as_files)))
         if spec.files:
             directory = self._get_directory("files", desired)
             if not in_container:
@@ -102,6 +103,16 @@ class TaskFiles:
             raise Permanent(f"this node cannot give tasks {what}: {self.fault}")
         kind = "container" if desired.spec.executor is ExecutorKind.DOCKER else "process"
         return str(self._memory_dir / f"{kind}-{what}" / desired.id)
+
+
+def _find_targets(uses: Mapping[str, SecretUse]) -> dict[str, str]:
+    """Return where a container finds its secrets, by their names on the node.
+
+    With a `path` each is mounted by itself: nothing could be mounted within the read-only directory of all.
+    """
+    if not any(use.path for use in uses.values()):
+        return {"": SECRETS_IN_CONTAINERS}
+    return {name: use.path or f"{SECRETS_IN_CONTAINERS}/{name}" for name, use in uses.items()}
 
 
 def add_options(volume: Volume, uses: Iterable[SecretUse], values: Mapping[str, bytes]) -> Volume:

@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Callable, Coroutine
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -26,7 +26,16 @@ from cloudless.adapters.http.asking import ask_http, ask_tcp
 from cloudless.agent.tasks.start_limiter import StartLimiter
 from cloudless.core.model import Probe, ProbeKind
 from cloudless.core.tasks.local_task import LocalTask, Probed, ProbePurpose
-from cloudless.core.tasks.probes import ProbeAnswer, ProbeCounts, count, first_try_s, judge, next_try_s, probes_of
+from cloudless.core.tasks.probes import (
+    ProbeAnswer,
+    ProbeCounts,
+    count,
+    first_try_s,
+    follow_image,
+    judge,
+    next_try_s,
+    probes_of,
+)
 from cloudless.errors import ExecutorError, NotFound, Permanent
 from cloudless.ports import Clock, ExecRequest, Executor, StartRequest
 
@@ -35,6 +44,8 @@ HELD_UP_S = 1.0
 """A time-out that is noticed so much too late was not the task's."""
 START_TIMEOUT_S = 60.0
 """A command whose executor has not even started it by then was not asked."""
+IMAGE_RETRY_S = 1.0
+"""Between asking an executor that is away for the image's check."""
 
 Try = tuple[ProbeAnswer, str]
 """What a try came to, and in words what was wrong ("": nothing)."""
@@ -102,6 +113,12 @@ class Prober:
 
     async def _probe(self, task: LocalTask, purpose: ProbePurpose, probe: Probe) -> None:
         """Try one probe of one attempt again and again, until cancelled."""
+        if probe.of_image:
+            check = await self._await_healthcheck(task)
+            if check is None:  # such a task is not started, but its image may have been replaced just then
+                self._tell(task.id, Probed(task.attempt, purpose, False, "its image has no HEALTHCHECK"))
+                return
+            probe = follow_image(probe, check, purpose)
         tally = ProbeCounts()
         starts = purpose is ProbePurpose.READINESS and not task.ready
         due_s = first_try_s(task, probe, self._clock.monotonic_s())
@@ -118,6 +135,14 @@ class Prober:
             now_s = self._clock.monotonic_s()
             hurries = starts and answer is ProbeAnswer.FAILURE
             due_s = next_try_s(probe, due_s, now_s, now_s - task.begun_s if hurries else None)
+
+    async def _await_healthcheck(self, task: LocalTask) -> Probe | None:
+        """Return the check of the attempt's image once its executor answers."""
+        while True:
+            if (where := self._find(task)) is not None:
+                with suppress(NotFound, ExecutorError):
+                    return await where.executor.find_healthcheck(task.id, task.attempt)
+            await self._clock.sleep(IMAGE_RETRY_S)
 
     async def _try(self, task: LocalTask, probe: Probe) -> Try:
         where = self._find(task)

@@ -17,7 +17,7 @@ once are spread over one period.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from zlib import crc32
 
@@ -74,6 +74,23 @@ def probes_of(task: LocalTask) -> Iterator[tuple[ProbePurpose, Probe]]:
         yield ProbePurpose.LIVENESS, spec.liveness_probe
     if spec.readiness_probe is not None:
         yield ProbePurpose.READINESS, spec.readiness_probe
+
+
+def follow_image(probe: Probe, check: Probe, purpose: ProbePurpose) -> Probe:
+    """Return a probe `of_image` with what it leaves to the image's `check`, whose delay is its start period.
+
+    That keeps a task from being ended while it starts, not from being found ready. Docker first asks after one period.
+    """
+    period_s = probe.period_s or check.period_s
+    grace_s = max(check.initial_delay_s, period_s) if purpose is ProbePurpose.LIVENESS else 0.0
+    return replace(
+        probe,
+        command=check.command,
+        initial_delay_s=probe.initial_delay_s or grace_s,
+        period_s=period_s,
+        timeout_s=probe.timeout_s or check.timeout_s,
+        failure_threshold=probe.failure_threshold or check.failure_threshold,
+    )
 
 
 def first_try_s(task: LocalTask, probe: Probe, now_s: float) -> float:

@@ -100,6 +100,8 @@ def test_a_cpu_limit_below_what_the_kernel_knows_is_raised_to_that() -> None:
         ({"Entrypoint": ["dumb-init", "web"]}, {}, True),
         ({"Cmd": ["-v"]}, {"Entrypoint": ["web"], "Cmd": ["init"]}, False),
         ({}, {}, False),
+        ({"Entrypoint": []}, {"Entrypoint": ["/init"], "Cmd": ["serve"]}, False),
+        ({"Entrypoint": [""], "Cmd": ["/init"]}, {"Entrypoint": ["sh"]}, True),
     ],
 )
 def test_an_image_that_begins_with_an_init_is_known(asked: Any, image: Any, own: bool) -> None:

@@ -202,7 +202,8 @@ def workload_term(**term: Any) -> dict[str, Any]:
         ),
         (
             process(volumes=[{"name": "a", "mountPath": "/x", "readOnly": True}]),
-            "spec.volumes[0].readOnly: requires hostPath, claim or folder: a read-only empty directory would be useless",
+            "spec.volumes[0].readOnly: requires hostPath, claim or folder: "
+            "a read-only empty directory would be useless",
         ),
         (process(volumes=["a"]), 'spec.volumes[0]: must be a mapping with name and mountPath, not "a"'),
         # resources
