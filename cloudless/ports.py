@@ -7,13 +7,15 @@ still kept. Its semantics are etcd's (v3 API); `cloudless.testing.MemoryStore` i
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
 from typing import NamedTuple, Protocol, runtime_checkable
 
+from cloudless.core.artifacts.encoding import Blob
+from cloudless.core.artifacts.index import Index
 from cloudless.core.model import Dns, Instance, Probe, TaskSpec
 from cloudless.core.tasks.gpus import Gpu
 from cloudless.core.tasks.usage import Usage
@@ -302,6 +304,26 @@ class StartRequest:
     gpus: tuple[Gpu, ...] = ()
     resolver: Dns | None = None
     networks: dict[str, tuple[str, ...]] = field(default_factory=dict)
+
+
+class Artifacts(Protocol):
+    """The images and folders that were pushed to the cluster, as one node has them."""
+
+    async def ensure(self, namespace: str, digest: str, say: Callable[[str], None]) -> Index:
+        """Make one whole on this node; `say` is told how far that has come. Raises ExecutorAway."""
+        ...
+
+    def blob_path(self, sha256: str) -> Path:
+        """Return where the content of one of its files is."""
+        ...
+
+    def read_blob(self, blob: Blob) -> Iterator[bytes]:
+        """Yield that content, verified; for a thread. Raises Temporary if it is damaged."""
+        ...
+
+    async def list_digests(self) -> set[str]:
+        """Return all that this node has not given up."""
+        ...
 
 
 @dataclass(frozen=True, slots=True)

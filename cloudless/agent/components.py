@@ -25,10 +25,12 @@ from cloudless.adapters.host.memory_files import find_memory_dir
 from cloudless.adapters.process import ProcessExecutor
 from cloudless.adapters.system import SystemClock
 from cloudless.adapters.watchdog import Watchdog
+from cloudless.agent.api.artifacts import AgentArtifacts
 from cloudless.agent.api.door import CoordinatorsOnly
 from cloudless.agent.api.server import start_server
 from cloudless.agent.api.volumes import AgentVolumes
 from cloudless.agent.config import AgentLimits, build_node_info, read_boot_id
+from cloudless.agent.coordinators.artifacts import ArtifactFetcher, ArtifactReporter
 from cloudless.agent.coordinators.assignments import Gate
 from cloudless.agent.coordinators.cluster_check import refuse_two_clusters
 from cloudless.agent.coordinators.contact import Contact
@@ -43,6 +45,7 @@ from cloudless.agent.network.map_files import MapFiles
 from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.agent.network.wiring import build_parts
 from cloudless.agent.sampling import Sources
+from cloudless.agent.state.artifacts import ArtifactStore
 from cloudless.agent.state.devices import DeviceWatch
 from cloudless.agent.state.disk_space import DiskWatch
 from cloudless.agent.state.drives import DriveWatch
@@ -89,6 +92,7 @@ class Components:
         self._on_changed = self._reports.changed.set
         self._hold = StartHold()
         self._door = CoordinatorsOnly()
+        self._agent_id = ""
         self._metrics = AgentMetrics()
         self._reach = Reachability(settings.node_id, self._on_changed)
         seeds = [parse_seed(seed) for seed in settings.coordinators]
@@ -121,6 +125,7 @@ class Components:
             self._disk_space.run(),
             self._devices.run(),
             self._drives.run(),
+            self._artifact_reporter.run(),
         ]
 
     async def say_goodbye(self) -> None:
@@ -138,6 +143,7 @@ class Components:
         self._files = TaskFiles(SecretStore(data_dir / "secrets", self._on_changed), data_dir)
         self._volumes = VolumeStore(data_dir, self._on_changed)
         self._mounts = TaskMounts(data_dir)
+        self._artifacts = ArtifactStore(data_dir, self._settings.disk_reserve_mb)
         self._logins = RegistryLogins(data_dir / "registry-logins")
 
     def _build_runner(self) -> None:
@@ -171,8 +177,16 @@ class Components:
     async def _serve(self) -> None:
         settings, credentials = self._settings, self._credentials
         copies = AgentVolumes(settings.data_dir, settings.disk_reserve_mb, self._volumes, self.runner)
+        pushed = AgentArtifacts(self._artifacts, lambda: self._agent_id, self._limits.artifact_copies_max)
         server, port = await start_server(
-            settings.listen_address, settings.node_id, self.runner, self._limits, credentials, self._door, copies
+            settings.listen_address,
+            settings.node_id,
+            self.runner,
+            self._limits,
+            credentials,
+            self._door,
+            copies,
+            pushed,
         )
         self._settings = _with_port(settings, port)
         self._stack.push_async_callback(server.stop, SERVER_STOP_S)
@@ -191,6 +205,8 @@ class Components:
         head = await begin_life(head, self._journal, self._clock.wall_ms(), secrets.token_hex(8))
         await self._volumes.load(head.agent_id)
         await self._mounts.load()
+        await self._artifacts.load()
+        self._agent_id = head.agent_id
         parts = await build_parts(
             self._settings, head.agent_id, self.runner.tasks, self._on_changed, lambda: self._gate.head.cluster_id
         )
@@ -201,7 +217,7 @@ class Components:
 
     async def _recover(self, head: Head, tasks: Sequence[LocalTask]) -> None:
         settings = self._settings
-        self._docker = DockerSupply(settings, head.agent_id, self.runner, self._on_changed)
+        self._docker = DockerSupply(settings, head.agent_id, self.runner, self._on_changed, self._artifacts)
         self._gate = Gate(head, self._journal, settings.node_id)
         self._door.find_enrolled = lambda: self._gate.head.enrolled
         watchdog = Watchdog(settings.data_dir / "tasks", settings.docker_host, head.agent_id)
@@ -240,6 +256,11 @@ class Components:
         settings = self._settings
         meter = UsageMeter(settings.node_id, settings.data_dir, partial(measure_tasks, self.runner), self._clock)
         self._links = Links(self._seeds, self._build_session_parts(meter))
+        node_id, store, dialler = settings.node_id, self._artifacts, Dialler(self._credentials)
+        store.fetch = ArtifactFetcher(node_id, store, self._links, dialler, self._clock).fetch
+        self._artifact_reporter = ArtifactReporter(
+            node_id, store, self._links, self._gate, self.runner.tasks, dialler, self._clock
+        )
         sources = Sources(
             self._node.start,
             self.runner,

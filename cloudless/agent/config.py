@@ -66,6 +66,7 @@ class AgentLimits:
     log_streams_max: int = 64
     execs_max: int = 64
     volume_copies_max: int = 8
+    artifact_copies_max: int = 16
     exit_first_wait_s: float = 1.0
     last_reports_wait_s: float = 1.5
     exit_margin_s: float = 15.0

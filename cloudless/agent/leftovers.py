@@ -1,7 +1,8 @@
 """Clear away what an agent that has ended for good leaves on its host, and find the tasks that run on without it.
 
-The keys of routes always go, as do the containers of tasks that have ended. Secrets and registry logins go unless tasks
-run on. An agent that is installed again asks for them anew. Journal, identity and volumes stay.
+The keys of routes always go, as do the containers of tasks that have ended. Secrets, registry logins and the images
+it has loaded go unless tasks run on. An agent that is installed again gets them anew. Journal, identity and volumes
+stay.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from contextlib import closing
 from dataclasses import dataclass
 
 from cloudless.adapters.docker import DockerExecutor, Engine
+from cloudless.adapters.docker.pushed_images import list_tags, remove_tags
 from cloudless.agent.network.map_files import SECRETS_DIRECTORY
 from cloudless.agent.state.journal import Journal
 from cloudless.core.network.kernel.own_tasks import LIVING
@@ -54,4 +56,6 @@ async def _remove_ended_containers(engine: Engine, agent_id: str) -> set[str]:
         running = {one.task_id for one in found if one.running}
         for task_id in sorted({one.task_id for one in found} - running):
             await executor.remove(task_id)
+    if not running:
+        await remove_tags(engine, await list_tags(engine, agent_id))
     return running

@@ -68,6 +68,8 @@ _COMMANDS = {
         "cloudless.cli.commands.config:config",
         "Manage configuration files of tasks: set, list, get, delete.",
     ),
+    "image": ("cloudless.cli.commands.artifacts:image", "Run images without a registry: push, list, delete."),
+    "folder": ("cloudless.cli.commands.artifacts:folder", "Manage folders that tasks mount: push, list, delete."),
     "ingress": ("cloudless.cli.commands.ingress:ingress", "Show HTTP routes and why one fails: list, explain."),
     "network": (
         "cloudless.cli.commands.network:network",
@@ -111,7 +113,7 @@ _ALIASES = {
     "coordinators": "cluster", "contexts": "context", "tokens": "token", "identities": "identity",
     "certificates": "certificate", "cert": "certificate", "certs": "certificate",
     "namespaces": "namespace", "ns": "namespace", "secrets": "secret", "volumes": "volume",
-    "registries": "registry", "configs": "config",
+    "registries": "registry", "configs": "config", "images": "image", "folders": "folder",
 }  # fmt: skip
 
 

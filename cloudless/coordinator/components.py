@@ -48,6 +48,9 @@ from cloudless.coordinator.api.secrets.certificates import Certificates
 from cloudless.coordinator.api.secrets.configs import Configs
 from cloudless.coordinator.api.secrets.registries import RegistryLogins
 from cloudless.coordinator.api.secrets.service import Secrets
+from cloudless.coordinator.api.storage.artifact_pushes import ArtifactPushes
+from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfers
+from cloudless.coordinator.api.storage.artifacts import Artifacts
 from cloudless.coordinator.api.storage.transfers import VolumeTransfers
 from cloudless.coordinator.api.storage.volumes import Volumes
 from cloudless.coordinator.api.tasks import Tasks
@@ -55,6 +58,7 @@ from cloudless.coordinator.api.upgrade import UpgradeCalls
 from cloudless.coordinator.api.usage import UsageCalls
 from cloudless.coordinator.api.workloads import Workloads
 from cloudless.coordinator.bootstrap.formation import Formation
+from cloudless.coordinator.controllers.artifact_keeper import ArtifactKeeper
 from cloudless.coordinator.controllers.autopilot import Autopilot
 from cloudless.coordinator.controllers.backups import BackupController
 from cloudless.coordinator.controllers.certificate_authorities import CertificateController
@@ -166,6 +170,7 @@ class Components:
             on_placed=metrics.observer("placing_seconds"),
         )
         self.transfers = VolumeTransfers(self.replica.machine, own.dialler)
+        self.artifact_transfers = ArtifactTransfers(self.replica.machine, own.dialler, self._ask_store_id)
         self.services = self._build_services()
 
     # --- what runs ---
@@ -282,6 +287,7 @@ class Components:
             BackupController(own_id, self.backups, replica, events, clock, ids),
             RouteCertificateController(ledger, self.set_aside, self.map_progress.wait_applied),
             VolumeMover(replica, self.transfers, clock),
+            ArtifactKeeper(replica, self.artifact_transfers, clock),
         )
 
     async def leave(self) -> None:
@@ -457,6 +463,7 @@ class Components:
             "certificates": (Certificates(access, self.issuer),),
             "usage": (UsageCalls(access, usage),),
             "volumes": (Volumes(access, self.transfers),),
+            "artifacts": (Artifacts(access, self.artifact_transfers), ArtifactPushes(access, self.artifact_transfers)),
             "events": (Events(access),),
             "sessions": (self.sessions,),
             "peers": (self.peers,),
@@ -478,6 +485,9 @@ class Components:
             lease_id,
             is_held=lambda: self.leadership.lease_id == lease_id,
         )
+
+    async def _ask_store_id(self) -> str:
+        return f"{(await self.admin.status()).cluster_id:x}"
 
     async def _describe(self) -> CoordinatorRecord:
         status = await self.admin.status()

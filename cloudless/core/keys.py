@@ -58,6 +58,7 @@ class Kind(Enum):
     OWN_CERTIFICATE = "own-certificate"
     CERTIFICATE_ISSUER = "certificate-issuer"
     VOLUME = "volume"
+    ARTIFACT = "artifact"
     CLAIMS = "claims"
     NETWORK = "network"
     SERVICE_ADDRESS = "service-address"
@@ -97,6 +98,7 @@ WORKLOADS = PREFIX + "workloads/"
 REVISIONS = PREFIX + "revisions/"
 ROLLOUTS = PREFIX + "rollouts/"
 VOLUMES = PREFIX + "volumes/"
+ARTIFACTS = PREFIX + "artifacts/"
 TASKS = PREFIX + "tasks/"
 EVENTS = PREFIX + "events/"
 SECRETS = PREFIX + "secrets/"
@@ -156,6 +158,15 @@ def rollout(namespace: str, name: str) -> str:
 
 def volume(namespace: str, name: str) -> str:
     return f"{VOLUMES}{namespace}/{name}"
+
+
+def artifact(namespace: str, kind: str, name: str) -> str:
+    return ARTIFACTS + "/".join(artifact_parts(namespace, kind, name))
+
+
+def artifact_parts(namespace: str, kind: str, name: str) -> tuple[str, str, str]:
+    """`kind` is `image` or `folder`. An image's name may have `/` and never has `+`."""
+    return namespace, kind, name.replace("/", "+")
 
 
 def service_address(namespace: str, name: str) -> str:
@@ -299,6 +310,8 @@ def parse(key: str) -> Key | None:
             return Key(Kind.REGISTRY_LOGIN, (namespace, registry))
         case ["volumes", namespace, name]:
             return Key(Kind.VOLUME, (namespace, name))
+        case ["artifacts", namespace, kind, name]:
+            return Key(Kind.ARTIFACT, (namespace, kind, name))
         case ["certificates", "issued", host]:
             return Key(Kind.ISSUED_CERTIFICATE, (host,))
         case ["certificates", "own", namespace, name]:

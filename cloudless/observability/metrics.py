@@ -57,6 +57,7 @@ SERVICES = (
     "RegistryService",
     "CertificateService",
     "VolumeService",
+    "ArtifactService",
     "WorkloadService",
     "TaskService",
     "EventService",

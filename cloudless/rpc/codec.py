@@ -26,8 +26,9 @@ from google.protobuf.message import DecodeError, Message
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from cloudless.core.identity.names import kind_of
-from cloudless.core.keys import Key, Kind
+from cloudless.core.keys import Key, Kind, artifact_parts
 from cloudless.core.model import (
+    ArtifactRecord,
     AuthorityRecord,
     AutopilotRecord,
     AutopilotStatus,
@@ -329,6 +330,7 @@ _ARMS: dict[str, tuple[type[Any], Any]] = {
     "certificate_issuer": (CertificateIssuer, pb.CertificateIssuer),
     "registry_login": (RegistryLogin, pb.RegistryLogin),
     "volume": (VolumeRecord, pb.VolumeRecord),
+    "artifact": (ArtifactRecord, pb.ArtifactRecord),
 }
 _ARM_OF_CLASS = {value_class: (arm, message_class) for arm, (value_class, message_class) in _ARMS.items()}
 _ARM_OF_KIND: dict[Kind, str] = {
@@ -365,6 +367,7 @@ _ARM_OF_KIND: dict[Kind, str] = {
     Kind.CONFIG: "config",
     Kind.REGISTRY_LOGIN: "registry_login",
     Kind.VOLUME: "volume",
+    Kind.ARTIFACT: "artifact",
     Kind.CLAIMS: "claims",
     Kind.NETWORK: "network",
     Kind.SERVICE_ADDRESS: "service_address",
@@ -427,6 +430,8 @@ def _check_names(key: Key, record: Record) -> None:
             names = (record.id,)
         case WorkloadRecord() | SecretRecord() | OwnCertificate() | VolumeRecord() | ServiceAddress():
             names = (record.namespace, record.name)
+        case ArtifactRecord():
+            names = artifact_parts(record.namespace, record.kind.value, record.name)
         case RegistryLogin():
             names = (record.namespace, record.registry)
         case IssuedCertificate():

@@ -24,13 +24,24 @@ class Said:
     text: str
 
 
-def run_cli(cluster: LocalCluster, *words: str | Path, of: str = "", tree: Path = ROOT, **settings: str | Path) -> Said:
-    """Run `cloudless WORDS`; `of`: with the settings of that coordinator, as on its host; `tree`: of that release."""
+def run_cli(
+    cluster: LocalCluster,
+    *words: str | Path,
+    of: str = "",
+    tree: Path = ROOT,
+    docker_host: str = "",
+    **settings: str | Path,
+) -> Said:
+    """Run `cloudless WORDS`; `of`: with the settings of that coordinator, as on its host; `tree`: of that release.
+
+    `docker_host` is the person's own engine, for commands that ask one.
+    """
     environment = {k: v for k, v in os.environ.items() if k in _KEPT_VARIABLES or k.startswith("XDG_")}
     given = {"COORDINATORS": ",".join(cluster.api_addresses()), "ETCD_BIN": str(cluster.etcd_binary)}
     given |= cluster.trust.cli_settings()
     given |= cluster.processes[of].settings if of else {}
     environment |= {f"CLOUDLESS_{name}": str(value) for name, value in {**given, **settings}.items()}
+    environment |= {"DOCKER_HOST": docker_host} if docker_host else {}
     if tree == ROOT:
         return Said(*run_mixed(*map(str, words), environment=environment, timeout_s=TIMEOUT_S))
     done = subprocess.run(

@@ -34,12 +34,13 @@ from cloudless.adapters.docker.faults import Refused, Unanswered, explain_start
 from cloudless.adapters.docker.filling import make_volumes
 from cloudless.adapters.docker.healthcheck import read_healthcheck, require_healthcheck
 from cloudless.adapters.docker.host_paths import HostPaths
-from cloudless.adapters.docker.images import Images
+from cloudless.adapters.docker.images import Images, Say
 from cloudless.adapters.docker.instance import Container, read_container, read_row, row_name, row_names
 from cloudless.adapters.docker.measuring import measure
 from cloudless.adapters.docker.mount_points import make_mount_points
 from cloudless.adapters.docker.networks import join_networks
 from cloudless.adapters.docker.preparing import fetch_image, until_engine_answers
+from cloudless.adapters.docker.pushed_images import PushedImages, tag_of
 from cloudless.adapters.docker.request import (
     LABEL_AGENT,
     LABEL_ATTEMPT,
@@ -56,8 +57,8 @@ from cloudless.adapters.docker.tasklogs import ask_logs, read_frames, read_termi
 from cloudless.adapters.host.memory_files import write_files
 from cloudless.core.model import Instance, Probe
 from cloudless.core.tasks.usage import Usage
-from cloudless.errors import NotFound, Temporary
-from cloudless.ports import ExecRequest, LogChunk, LogQuery, StartRequest, no_output
+from cloudless.errors import ImageMissing, NotFound, Temporary
+from cloudless.ports import Artifacts, ExecRequest, LogChunk, LogQuery, StartRequest, no_output
 
 ATTEMPTS_KEPT = 2
 LIVING = ("running", "paused", "restarting")
@@ -74,11 +75,19 @@ class DockerExecutor:
 
     name = "docker"
 
-    def __init__(self, engine: Engine, agent_id: str, *, tell: Tell = lambda task_id, attempt, words: None) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        agent_id: str,
+        *,
+        tell: Tell = lambda task_id, attempt, words: None,
+        artifacts: Artifacts | None = None,
+    ) -> None:
         self._engine = engine
         self._agent_id = agent_id
         self._tell = tell
         self._images = Images(engine)
+        self._pushed = PushedImages(engine, agent_id, artifacts) if artifacts is not None else None
         self._abilities = Abilities(engine)
         self._host_paths = HostPaths(engine)
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -103,10 +112,10 @@ class DockerExecutor:
             say = functools.partial(self._tell, request.task_id, request.attempt)
             await until_engine_answers(self._engine, say, stopped)
             if request.spec.image and await self._own(name) is None:
-                await fetch_image(self._images, request, say, stopped)
+                await fetch_image(self._ensure_image(request, say), stopped)
                 security = request.spec.security_context
                 if security.run_as_non_root and not security.names_user:
-                    await self._images.refuse_root(request.spec.image)
+                    await self._images.refuse_root(request.spec.image, self._as_loaded(request).spec.image)
 
     async def start(self, request: StartRequest) -> Instance:
         """Start an attempt; asked again, return the same one. Raises ExecutorError."""
@@ -114,7 +123,7 @@ class DockerExecutor:
         async with self._lock(request.task_id):
             self._doomed.pop(name, None)
             with self._beginning(name):
-                return await self._start(request, name)
+                return await self._start(self._as_loaded(request), name)
 
     async def stop(self, task_id: str, attempt: int, *, grace_s: float) -> None:
         """End the attempt within the grace; returns at once. What is only now being fetched is not begun."""
@@ -246,6 +255,8 @@ class DockerExecutor:
                 group.create_task(self._engine.run())
                 group.create_task(self._follow_events())
                 group.create_task(self._list_now_and_then())
+                if self._pushed is not None:
+                    group.create_task(self._pushed.run())
         finally:
             self.close()
 
@@ -266,6 +277,20 @@ class DockerExecutor:
             yield stopped
         finally:
             self._starting.pop(name, None)
+
+    async def _ensure_image(self, request: StartRequest, say: Say) -> None:
+        spec = request.spec
+        if not spec.image_digest:
+            await self._images.ensure(spec.image, spec.image_pull_policy, say, request.login)
+        elif self._pushed is None:
+            raise ImageMissing(f"image {spec.image} was pushed to the cluster, and this node keeps none")
+        else:
+            await self._pushed.ensure(request.labels["namespace"], spec.image, spec.image_digest, say)
+
+    def _as_loaded(self, request: StartRequest) -> StartRequest:
+        """Return the request with the name that its image has in the engine."""
+        digest = request.spec.image_digest
+        return replace(request, spec=replace(request.spec, image=tag_of(self._agent_id, digest))) if digest else request
 
     async def _start(self, request: StartRequest, name: str) -> Instance:
         existing = await self._own(name)

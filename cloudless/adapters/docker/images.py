@@ -21,6 +21,8 @@ from cloudless.ports import ImageLogin
 
 Say = Callable[[str], None]
 ROOT = ("", "0", "root")
+PUSHED = "cloudless.invalid/"
+"""How the tags begin that agents give pushed images. No registry can have that name."""
 
 
 class Images:
@@ -59,9 +61,9 @@ class Images:
                 pull.task.cancel()
                 self._pulls.pop((image, login), None)
 
-    async def refuse_root(self, image: str) -> None:
-        """Raise Permanent if an image that is here names no user but root."""
-        document = await self._engine.call(lambda client: client.inspect_image(image))
+    async def refuse_root(self, image: str, tag: str = "") -> None:
+        """Raise Permanent if an image that is here, perhaps under another `tag`, names no user but root."""
+        document = await self._engine.call(lambda client: client.inspect_image(tag or image))
         user = str((document.get("Config") or {}).get("User") or "").partition(":")[0]
         if user in ROOT:
             raise Permanent(
@@ -70,13 +72,14 @@ class Images:
             )
 
     async def _is_here(self, image: str) -> bool:
-        try:
-            await self._engine.call(lambda client: client.inspect_image(image))
-        except Refused as refused:
-            if refused.status == 404:
-                return False
-            raise
-        return True
+        """Raises ImageMissing for one that a namespace has pushed, named by an agent's tag or by its id."""
+        document = await inspect_image(self._engine, image)
+        tags = (document or {}).get("RepoTags") or ()
+        if image.startswith(PUSHED) or (tags and "@" not in image and all(tag.startswith(PUSHED) for tag in tags)):
+            raise ImageMissing(
+                f"image {image} is only for the namespace that has pushed it", hint="name it as it was pushed"
+            )
+        return document is not None
 
     async def _run(self, pull: _Pull) -> None:
         try:
@@ -104,6 +107,17 @@ class Images:
                 if loop.time() - said_s >= limits.progress_period_s:
                     said_s = loop.time()
                     pull.tell()
+
+
+async def inspect_image(engine: Engine, image: str) -> dict[str, Any] | None:
+    """Return what the engine says of an image, None if it has none. Raises Unanswered or Refused."""
+    try:
+        document: dict[str, Any] = await engine.call(lambda client: client.inspect_image(image))
+    except Refused as refused:
+        if refused.status == 404:
+            return None
+        raise
+    return document
 
 
 class _Pull:

@@ -6,12 +6,13 @@ Both may take long; a task that is stopped meanwhile waits for neither.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Coroutine
 from contextlib import suppress
+from typing import Any
 
 from cloudless.adapters.docker.engine import Engine
-from cloudless.adapters.docker.images import Images, Say
+from cloudless.adapters.docker.images import Say
 from cloudless.errors import Temporary
-from cloudless.ports import StartRequest
 
 ENGINE_WAIT_S = 60.0
 """A start waits so long for an engine that is away before it counts as failed."""
@@ -29,10 +30,9 @@ async def until_engine_answers(engine: Engine, say: Say, stopped: asyncio.Event)
                 await stopped.wait()
 
 
-async def fetch_image(images: Images, request: StartRequest, say: Say, stopped: asyncio.Event) -> None:
+async def fetch_image(ensure: Coroutine[Any, Any, None], stopped: asyncio.Event) -> None:
     """Have the image at hand. Raises Temporary if the task is stopped meanwhile, ImageMissing if it cannot be had."""
-    spec = request.spec
-    fetching = asyncio.create_task(images.ensure(spec.image, spec.image_pull_policy, say, request.login))
+    fetching = asyncio.create_task(ensure)
     stopping = asyncio.create_task(stopped.wait())
     try:
         await asyncio.wait({fetching, stopping}, return_when=asyncio.FIRST_COMPLETED)

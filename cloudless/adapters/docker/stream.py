@@ -116,6 +116,7 @@ def ask_stream(
     params: Mapping[str, object],
     headers: Mapping[str, str] | None = None,
     silence_s: float | None = None,
+    body: Iterable[bytes] | None = None,
 ) -> Any:
     """Return the response to a request whose answer is long; `silence_s` without a byte end it (None: never)."""
     import docker.errors
@@ -126,6 +127,7 @@ def ask_stream(
         f"{client.base_url}/v{client.api_version}{path}",
         params=params,
         headers=headers,
+        data=body,
         stream=True,
         timeout=(client.timeout, silence_s),
     )

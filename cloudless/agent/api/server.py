@@ -9,6 +9,8 @@ from typing import Any
 
 from cloudless.adapters.grpc.server import GrpcServer
 from cloudless.adapters.system import SystemClock
+from cloudless.agent.api.artifacts import SERVICE as ARTIFACT_SERVICE
+from cloudless.agent.api.artifacts import AgentArtifacts
 from cloudless.agent.api.door import CoordinatorsOnly
 from cloudless.agent.api.exec import SERVICE as EXEC_SERVICE
 from cloudless.agent.api.exec import AgentExec, explain_absence
@@ -73,6 +75,7 @@ async def start_server(
     credentials: CredentialSource | None = None,
     door: CoordinatorsOnly | None = None,
     volumes: AgentVolumes | None = None,
+    artifacts: AgentArtifacts | None = None,
 ) -> tuple[GrpcServer, int]:
     """Serve on `address` (host:port; port 0: any) and return the server and its port. Raises PortInUse.
 
@@ -81,7 +84,10 @@ async def start_server(
     server = GrpcServer(
         address,
         node_id,
-        rpcs_at_once_max=limits.log_streams_max + limits.execs_max + limits.volume_copies_max,
+        rpcs_at_once_max=limits.log_streams_max
+        + limits.execs_max
+        + limits.volume_copies_max
+        + limits.artifact_copies_max,
         credentials=credentials,
         door=(door or CoordinatorsOnly()) if credentials else None,
     )
@@ -90,6 +96,8 @@ async def start_server(
     server.add(PORT_SERVICE, functools.partial(getattr, AgentPorts(runner)))
     if volumes is not None:
         server.add(VOLUME_SERVICE, functools.partial(getattr, volumes))
+    if artifacts is not None:
+        server.add(ARTIFACT_SERVICE, functools.partial(getattr, artifacts))
     port = await server.start()
     await server.set_serving(True)
     return server, port

@@ -25,6 +25,7 @@ from cloudless.adapters.docker.drives import find_drivers
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.errors import ExecutorError
+from cloudless.ports import Artifacts
 from cloudless.settings import AgentSettings
 
 LOOK_PERIOD_S = 5.0
@@ -42,7 +43,12 @@ class DockerSupply:
     """
 
     def __init__(
-        self, settings: AgentSettings, agent_id: str, runner: TaskRunner, on_change: Callable[[], None]
+        self,
+        settings: AgentSettings,
+        agent_id: str,
+        runner: TaskRunner,
+        on_change: Callable[[], None],
+        artifacts: Artifacts | None = None,
     ) -> None:
         self.offered = False
         self.runtimes: frozenset[str] = frozenset()
@@ -52,6 +58,7 @@ class DockerSupply:
         self._host = settings.docker_host
         self._agent_id = agent_id
         self._runner = runner
+        self._artifacts = artifacts
         self._on_change = on_change
         self._engine: Engine | None = None
         self._executor: DockerExecutor | None = None
@@ -99,7 +106,7 @@ class DockerSupply:
         if not await engine.probe():
             self._say(engine.fault)
             return
-        executor = DockerExecutor(engine, self._agent_id, tell=self._runner.tell)
+        executor = DockerExecutor(engine, self._agent_id, tell=self._runner.tell, artifacts=self._artifacts)
         running = asyncio.create_task(executor.run(), name="docker-executor")
         try:
             await self._runner.add_executor(executor)

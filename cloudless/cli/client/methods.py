@@ -12,6 +12,7 @@ from typing import Generic, TypeVar
 from google.protobuf.message import Message
 
 from cloudless.rpc.v1 import (
+    artifact_pb2,
     backup_pb2,
     certificate_pb2,
     cluster_pb2,
@@ -59,7 +60,7 @@ def _method(
 
 _c, _n, _w, _e, _i, _b = cluster_pb2, node_pb2, workload_pb2, event_pb2, identity_pb2, backup_pb2
 _m, _x, _na = maintenance_pb2, exec_pb2, names_pb2
-_s, _v = secret_pb2, volume_pb2
+_s, _v, _a = secret_pb2, volume_pb2, artifact_pb2
 
 GET_STATUS = _method("ClusterService/GetStatus", _c.GetStatusRequest, _c.GetStatusResponse)
 LIST_MEMBERS = _method("ClusterService/ListMembers", _c.ListMembersRequest, _c.ListMembersResponse, attempt_s=4.0)
@@ -150,6 +151,9 @@ LIST_ROUTES = _method("NetworkService/ListRoutes", network_pb2.ListRoutesRequest
 EXPLAIN_ROUTE = _method(
     "NetworkService/ExplainRoute", network_pb2.ExplainRouteRequest, network_pb2.ExplainRouteResponse, attempt_s=10.0
 )
+PUSH_ARTIFACT = _method("ArtifactService/PushArtifact", _a.PushArtifactRequest, _a.PushArtifactResponse)
+LIST_ARTIFACTS = _method("ArtifactService/ListArtifacts", _a.ListArtifactsRequest, _a.ListArtifactsResponse)
+DELETE_ARTIFACT = _method("ArtifactService/DeleteArtifact", _a.DeleteArtifactRequest, _a.DeleteArtifactResponse)
 SET_CONFIG = _method("ConfigService/SetConfig", _s.SetConfigRequest, _s.SetConfigResponse, attempt_s=10.0)
 LIST_CONFIGS = _method("ConfigService/ListConfigs", _s.ListConfigsRequest, _s.ListConfigsResponse)
 GET_CONFIG = _method("ConfigService/GetConfig", _s.GetConfigRequest, _s.GetConfigResponse)

@@ -7,6 +7,7 @@ may not see an object is not told its name.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -61,6 +62,8 @@ TOKEN = Name("token")
 BACKUP = Name("backup")
 SECRET = Name("secret")
 CONFIG = Name("config")
+IMAGE = Name("image")
+FOLDER = Name("folder")
 CERTIFICATE = Name("certificate")
 REGISTRY = Name("registry")
 
@@ -201,6 +204,16 @@ def _configs(client: Client, options: Options) -> Iterable[str]:
     return (found.name for found in listed)
 
 
+def _artifacts(kind: str, client: Client, options: Options) -> Iterable[str]:
+    from cloudless.cli.client.methods import LIST_ARTIFACTS
+    from cloudless.rpc.v1.artifact_pb2 import ListArtifactsRequest
+    from cloudless.rpc.v1.objects_pb2 import ArtifactKind
+
+    request = ListArtifactsRequest(read=_stale(), namespace=options.namespace or "default")
+    request.kind = ArtifactKind.Value(f"ARTIFACT_KIND_{kind.upper()}")
+    return (found.name for found in client.call(LIST_ARTIFACTS, request).artifacts)
+
+
 def _certificates(client: Client, options: Options) -> Iterable[str]:
     from cloudless.cli.client.methods import LIST_CERTIFICATES
     from cloudless.rpc.v1.certificate_pb2 import ListCertificatesRequest
@@ -234,6 +247,8 @@ _LISTS: dict[str, Callable[[Client, Options], Iterable[str]]] = {
     BACKUP.kind: _backups,
     SECRET.kind: _secrets,
     CONFIG.kind: _configs,
+    IMAGE.kind: partial(_artifacts, IMAGE.kind),
+    FOLDER.kind: partial(_artifacts, FOLDER.kind),
     CERTIFICATE.kind: _certificates,
     REGISTRY.kind: _registries,
 }

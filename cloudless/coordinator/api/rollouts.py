@@ -12,6 +12,7 @@ from cloudless.coordinator.api.workloads import find_workload, write_manifest
 from cloudless.coordinator.identity.caller import current_actor, may_see, require_allowed
 from cloudless.coordinator.workers.plans import MakePlan, plan_here
 from cloudless.core import keys
+from cloudless.core.artifacts.uses import describe_pins, pinning, require_pushed
 from cloudless.core.exposure.claims import claiming
 from cloudless.core.identity.privileges import judge_change
 from cloudless.core.manifest import diff_fields
@@ -82,6 +83,7 @@ class Rollouts:
             require_allowed(lambda caller: judge_change(view, caller, held.record, changed.record))
             if request.action == pb.ROLLOUT_ACTION_UNDO:
                 require_kept(view, changed.record)
+                require_pushed(view, changed.record)
             record = replace(changed.record, updated_at_ms=self._access.clock.wall_ms())
             key = keys.workload(record.namespace, record.name)
             restarting = request.action == pb.ROLLOUT_ACTION_RESTART
@@ -94,6 +96,7 @@ class Rollouts:
             )
             change = claiming(view, change, [(held.record, record)], may_see)
             change = relying(view, change, [(held.record, record)])
+            change = pinning(view, change, [(held.record, record)])
             subject = f"workload/{record.namespace}/{record.name}"
             return Decided(with_puts(change, self._access.event("RolloutUpdated", subject, what)), {})
 
@@ -140,12 +143,12 @@ def _describe(record: WorkloadRecord, generation: int, specs: Mapping[int, Workl
     older = max((one for one in specs if one < generation), default=0)
     before = specs[older] if older else spec
     fields = diff_fields(replace(with_template(spec, before), service=spec.service), spec)
-    versions = list_versions(spec)
-    newer = [one for one in versions if one not in list_versions(before)]
+    versions = list_versions(spec) + describe_pins(spec)
+    newer = [one for one in versions if one not in list_versions(before) + describe_pins(before)]
     return {
         "generation": generation,
         "manifest": write_manifest(replace(record, spec=spec)),
-        "changes": [*(field for field in fields if not field.endswith("[].version")), *newer],
+        "changes": [*(field for field in fields if not field.endswith(("[].version", "(pushed)"))), *newer],
         "versions": versions,
     }
 

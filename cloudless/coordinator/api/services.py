@@ -9,6 +9,7 @@ from google.protobuf.descriptor import ServiceDescriptor
 
 from cloudless.rpc.v1 import (
     agent_pb2,
+    artifact_pb2,
     backup_pb2,
     certificate_pb2,
     cluster_pb2,
@@ -35,6 +36,7 @@ SERVICES: dict[str, ServiceDescriptor] = {
     "backups": backup_pb2.DESCRIPTOR.services_by_name["BackupService"],
     "identity": identity_pb2.DESCRIPTOR.services_by_name["IdentityService"],
     "volumes": volume_pb2.DESCRIPTOR.services_by_name["VolumeService"],
+    "artifacts": artifact_pb2.DESCRIPTOR.services_by_name["ArtifactService"],
     "names": names_pb2.DESCRIPTOR.services_by_name["NameService"],
     "network": network_pb2.DESCRIPTOR.services_by_name["NetworkService"],
     "secrets": secret_pb2.DESCRIPTOR.services_by_name["SecretService"],

@@ -31,6 +31,7 @@ _WITHOUT_EFFECT = frozenset(
         *(Kind.ISSUED_CERTIFICATE, Kind.OWN_CERTIFICATE, Kind.CERTIFICATE_ISSUER),
         *(Kind.AUTOPILOT, Kind.AUTOPILOT_STATUS, Kind.SCHEDULER, Kind.JOIN, Kind.REPLACEMENT),
         Kind.CLAIMS,
+        Kind.ARTIFACT,
     )
 )
 

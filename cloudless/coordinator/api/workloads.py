@@ -26,6 +26,8 @@ from cloudless.coordinator.identity.caller import current_actor, may_see, only_l
 from cloudless.coordinator.workers.manifests import Manifests, ReadManifests, read_here, read_once
 from cloudless.coordinator.workers.plans import MakePlan, plan_here, refuse_many
 from cloudless.core import keys
+from cloudless.core.artifacts.holders import tell_unheld
+from cloudless.core.artifacts.uses import pin_newest, pinning
 from cloudless.core.exposure.changes import diff_defaults, tell_interruptions
 from cloudless.core.exposure.claims import claiming
 from cloudless.core.identity.privileges import judge_change
@@ -114,7 +116,7 @@ class Workloads:
             return pb.ExplainWorkloadResponse(
                 header=header,
                 workload=to_workload(view, find_workload(view, namespace, name)),
-                verdict="\n".join(explained.lines),
+                verdict="\n".join((*explained.lines, *tell_unheld(view, find_workload(view, namespace, name).record))),
                 unplaced=to_diagnoses((slot, why) for why, slots in explained.unplaced for slot in slots),
                 waiting=list(explained.waiting),
                 exposure=self._exposures(view).find(workload.record),
@@ -225,7 +227,7 @@ class Workloads:
         change = Change(puts=tuple(puts), deletes=tuple(deletes), preconditions=tuple(preconditions), reason="apply")
         change = claiming(view, in_order(view, change, changes), changes, may_see)
         by_name = {(after.namespace, after.name): (before, after) for before, after in changes}
-        return Decided(relying(view, change, changes), {"results": results}), by_name
+        return Decided(pinning(view, relying(view, change, changes), changes), {"results": results}), by_name
 
     def _apply_one(
         self, view: View, held: Workload | None, manifest: WorkloadManifest, defaults_level: str
@@ -367,7 +369,7 @@ def _complete(
     before, level = held.record if held else None, feature_level_of(view)
     spec = settle_env(restore_env(manifest.spec, before.spec if before else None), before, level)
     made = complete_spec(spec, manifest.left_open, before, level, renew=new_defaults)
-    settled = settle_secrets(view, manifest.namespace, made.spec, before)
+    settled = settle_secrets(view, manifest.namespace, pin_newest(view, manifest.namespace, made.spec), before)
     annotations = restore_annotations(manifest.annotations, before.annotations if before else {})
     return held, replace(manifest, spec=settled, annotations=annotations), made.defaults_level
 

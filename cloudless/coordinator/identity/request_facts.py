@@ -24,7 +24,7 @@ def _member(request: Any) -> RequestFacts:
     return RequestFacts(speaks_for=(request.coordinator_id,))
 
 
-def _joiner(request: Any) -> RequestFacts:
+def _node(request: Any) -> RequestFacts:
     return RequestFacts(speaks_for=(request.node_id,))
 
 
@@ -44,6 +44,10 @@ def _one(request: Any) -> RequestFacts:
 
 def _list(request: Any) -> RequestFacts:
     return RequestFacts(namespaces=(request.namespace,) if request.namespace else None)
+
+
+def _push(message: Any) -> RequestFacts:
+    return _one(message.begin) if message.HasField("begin") else NO_FACTS
 
 
 def _usage(request: Any) -> RequestFacts:
@@ -71,7 +75,7 @@ def _logs(request: Any) -> RequestFacts:
 
 
 _FACTS: dict[str, Callable[[Any], RequestFacts]] = {
-    "ClusterService/JoinRaftCluster": _joiner,
+    "ClusterService/JoinRaftCluster": _node,
     "ClusterService/UpdateMember": _member,
     "ClusterService/ListNamespaces": _list,
     "AgentService/Session": _session,
@@ -117,6 +121,11 @@ _FACTS: dict[str, Callable[[Any], RequestFacts]] = {
     "VolumeService/DeleteVolume": _one,
     "VolumeService/MoveVolume": _one,
     "VolumeService/CancelVolumeMove": _one,
+    "ArtifactService/PushArtifact": _push,
+    "ArtifactService/ListArtifacts": _list,
+    "ArtifactService/DeleteArtifact": _one,
+    "ArtifactService/FetchArtifact": _node,
+    "ArtifactService/ReportArtifacts": _node,
     "UsageService/ReadTaskUsage": _usage,
 }
 MANIFESTS = frozenset(PACKAGE + method for method, find in _FACTS.items() if find is _manifest)

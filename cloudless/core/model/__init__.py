@@ -5,6 +5,7 @@ record has exactly one kind of writer, which is why one object may be spread ove
 There is one exception: an automatic rollback by the leader puts a template back into the spec, as `rollout undo` does.
 """
 
+from cloudless.core.model.artifact import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
 from cloudless.core.model.backup import BackupSettings, BackupStatus
 from cloudless.core.model.certificate import (
     CertificateChain,
@@ -124,6 +125,7 @@ Record = (
     | OwnCertificate
     | CertificateIssuer
     | VolumeRecord
+    | ArtifactRecord
     | ClaimsMark
     | NetworkRecord
     | ServiceAddress
@@ -141,6 +143,10 @@ __all__ = [
     "RLIMIT_UNLIMITED",
     "SIGNALS",
     "WEIGHT_MAX",
+    "ArtifactHolder",
+    "ArtifactKind",
+    "ArtifactRecord",
+    "ArtifactVersion",
     "AuthorityPhase",
     "AuthorityPurpose",
     "AuthorityRecord",

@@ -1,0 +1,95 @@
+"""Images and folders on their way: this agent takes one in or sends one, and a coordinator hands the bytes on."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from cloudless.agent.state.artifact_files import Ref
+from cloudless.agent.state.artifacts import ArtifactStore, read_next
+from cloudless.core import keys
+from cloudless.core.artifacts.chunks import rechunk
+from cloudless.core.artifacts.encoding import DIGEST_PATTERN, decode_index, list_blobs, measure_index, require_few
+from cloudless.core.artifacts.index import EntryKind
+from cloudless.errors import InvalidSpec, NotFound, Problem, Temporary, Unavailable
+from cloudless.rpc.v1 import artifact_pb2 as pb
+
+SERVICE = pb.DESCRIPTOR.services_by_name["AgentArtifactService"]
+Receipt = pb.ReceiveArtifactResponse
+
+
+class AgentArtifacts:
+    """Implements AgentArtifactService, for `at_once_max` calls. `find_agent_id` returns "" while the agent starts."""
+
+    def __init__(self, store: ArtifactStore, find_agent_id: Callable[[], str], at_once_max: int) -> None:
+        self._store = store
+        self._find_agent_id = find_agent_id
+        self._at_once_max = at_once_max
+        self._under_way = 0
+
+    async def ReceiveArtifact(
+        self, requests: AsyncIterator[pb.ReceiveArtifactRequest], context: Any
+    ) -> AsyncGenerator[Receipt, None]:
+        with self._counted():
+            begin = (await anext(requests, pb.ReceiveArtifactRequest())).begin
+            ref = _read_ref(begin.artifact)
+            require_few(0, begin.index_bytes)
+            chunks = (request.data async for request in requests)
+            encoded = bytearray()
+            while len(encoded) < begin.index_bytes:
+                encoded += await read_next(chunks)
+            arrival = await self._store.begin(ref, bytes(encoded))
+            missing = pb.BlobList(positions=arrival.missing)
+            yield Receipt(missing=Receipt.Missing(blobs=missing, size_bytes=arrival.size_bytes))
+            await self._store.finish(arrival, chunks, begin.store_id)
+            files = sum(entry.kind is EntryKind.FILE for entry in arrival.index)
+            size_bytes = measure_index(arrival.index)
+            yield Receipt(stored=Receipt.Stored(agent_id=self._find_agent_id(), size_bytes=size_bytes, files=files))
+
+    async def SendArtifact(
+        self, request: pb.SendArtifactRequest, context: Any
+    ) -> AsyncGenerator[pb.ArtifactData, None]:
+        with self._counted():
+            chunks = rechunk(self._read(_read_ref(request.artifact), request))
+            try:
+                while chunk := await asyncio.to_thread(next, chunks, b""):
+                    yield pb.ArtifactData(data=chunk)
+            except OSError as error:
+                raise Temporary(f"its disk cannot be read: {error.strerror or error}") from error
+            except (Temporary, NotFound):
+                self._store.changed.set()  # the records say more of this node than is true
+                raise
+
+    def _read(self, ref: Ref, request: pb.SendArtifactRequest) -> Iterator[bytes]:
+        """Yield the index, or blobs; only those that it lists can be asked for."""
+        encoded = self._store.files.read_index(ref)
+        if encoded is None:
+            raise NotFound("the node does not have it")
+        if not request.HasField("blobs"):
+            yield encoded
+            return
+        blobs, positions = list_blobs(decode_index(encoded)), list(request.blobs.positions)
+        if positions != sorted(set(positions)) or max(positions, default=-1) >= len(blobs):
+            raise InvalidSpec([Problem("blobs.positions", f"must be ascending, and below {len(blobs)}")])
+        for position in positions:
+            yield from self._store.read_blob(blobs[position])
+
+    @contextmanager
+    def _counted(self) -> Iterator[None]:
+        if not self._find_agent_id():
+            raise Unavailable("its agent is starting")
+        if self._under_way >= self._at_once_max:
+            raise Unavailable(f"it sends or takes {self._at_once_max} images and folders already")
+        self._under_way += 1
+        try:
+            yield
+        finally:
+            self._under_way -= 1
+
+
+def _read_ref(ref: pb.ArtifactRef) -> Ref:
+    if not keys.NAME_PATTERN.fullmatch(ref.namespace) or not DIGEST_PATTERN.fullmatch(ref.digest):
+        raise InvalidSpec([Problem("artifact", "must name a namespace and a SHA-256")])
+    return Ref(ref.namespace, ref.digest)

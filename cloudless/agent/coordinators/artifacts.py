@@ -1,0 +1,163 @@
+"""What an agent asks of coordinators about images and folders: to fetch one, and which of its own are on record.
+
+Both are calls of their own, beside the sessions: gigabytes must not stand before a heartbeat.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable, Mapping
+from contextlib import aclosing, suppress
+from typing import Any
+
+import grpc.aio
+from loguru import logger
+
+from cloudless.adapters.grpc.channel import Dialler
+from cloudless.adapters.grpc.status import find_detail, from_rpc_error
+from cloudless.agent.coordinators.assignments import Gate
+from cloudless.agent.coordinators.links import Links
+from cloudless.agent.state.artifact_files import Ref
+from cloudless.agent.state.artifacts import SILENCE_S, ArtifactStore
+from cloudless.core.artifacts.encoding import require_few
+from cloudless.core.artifacts.index import Index
+from cloudless.core.artifacts.uses import list_pins
+from cloudless.core.tasks.local_task import LocalTask
+from cloudless.errors import CloudlessError, Denied, Temporary, Unavailable
+from cloudless.ports import Clock
+from cloudless.rpc.v1 import artifact_pb2 as pb
+from cloudless.rpc.v1.artifact_pb2_grpc import ArtifactServiceStub
+from cloudless.rpc.v1.common_pb2 import ReadOptions
+
+TRIES_MAX = 8
+PAUSE_S = 0.2
+FETCHES_AT_ONCE_MAX = 4
+PROGRESS_PERIOD_S = 2.0
+REPORT_PERIOD_S = 30.0
+REPORT_PAUSE_S = 1.0
+REPORT_TIMEOUT_S = 10.0
+
+OnProgress = Callable[[int, int], None]
+
+
+class ArtifactFetcher:
+    """Gets artifacts from other nodes into the store. Another holder, or coordinator, goes on where one has failed."""
+
+    def __init__(self, node_id: str, store: ArtifactStore, links: Links, dialler: Dialler, clock: Clock) -> None:
+        self._node_id = node_id
+        self._store = store
+        self._links = links
+        self._dialler = dialler
+        self._clock = clock
+        self._places = asyncio.Semaphore(FETCHES_AT_ONCE_MAX)
+
+    async def fetch(self, ref: Ref, on_progress: OnProgress) -> Index:
+        """Return the index when all is here. Raises what the last try has failed with."""
+        on_progress(0, 0)
+        primary = self._links.primary
+        addresses = list(dict.fromkeys([*([primary.address] if primary else []), *self._links.addresses()]))
+        fault: CloudlessError = Unavailable("no coordinator is known")
+        holders_failed = coordinators_failed = 0
+        async with self._places:
+            for _ in range(TRIES_MAX if addresses else 0):
+                request = pb.FetchArtifactRequest(node_id=self._node_id, failures=holders_failed)
+                request.wanted.artifact.CopyFrom(pb.ArtifactRef(namespace=ref.namespace, digest=ref.digest))
+                try:
+                    return await self._try(addresses[coordinators_failed % len(addresses)], request, on_progress)
+                except grpc.aio.AioRpcError as error:
+                    fault = from_rpc_error(error)
+                    # One that denies it may not have heard of the task yet.
+                    if find_detail(error) is None or isinstance(fault, Denied):
+                        coordinators_failed += 1
+                    else:
+                        holders_failed += 1
+                except Temporary as error:
+                    fault = error
+                    holders_failed += 1
+                await self._clock.sleep(PAUSE_S)
+        raise fault
+
+    async def _try(self, address: str, request: pb.FetchArtifactRequest, on_progress: OnProgress) -> Index:
+        ref = Ref(request.wanted.artifact.namespace, request.wanted.artifact.digest)
+        async with self._dialler.open(address) as channel:
+            stub = ArtifactServiceStub(channel)  # type: ignore[no-untyped-call]
+            encoded = bytearray()
+            async for part in stub.FetchArtifact(request, timeout=SILENCE_S):
+                encoded += part.data
+                require_few(0, len(encoded))
+            arrival = await self._store.begin(ref, bytes(encoded))
+            request.wanted.blobs.CopyFrom(pb.BlobList(positions=arrival.missing))
+            async with aclosing(self._read_blobs(stub, request, arrival.size_bytes, on_progress)) as chunks:
+                await self._store.finish(arrival, chunks)
+            return arrival.index
+
+    async def _read_blobs(
+        self, stub: Any, request: pb.FetchArtifactRequest, total_bytes: int, on_progress: OnProgress
+    ) -> AsyncGenerator[bytes, None]:
+        done_bytes, said_s = 0, self._clock.monotonic_s()
+        async for part in stub.FetchArtifact(request):
+            done_bytes += len(part.data)
+            if self._clock.monotonic_s() - said_s >= PROGRESS_PERIOD_S:
+                said_s = self._clock.monotonic_s()
+                on_progress(done_bytes, total_bytes)
+            yield part.data
+
+
+class ArtifactReporter:
+    """Tells the cluster what this node holds, and has the store give up what neither a record nor a task names."""
+
+    def __init__(
+        self,
+        node_id: str,
+        store: ArtifactStore,
+        links: Links,
+        gate: Gate,
+        tasks: Mapping[str, LocalTask],
+        dialler: Dialler,
+        clock: Clock,
+    ) -> None:
+        self._node_id = node_id
+        self._store = store
+        self._links = links
+        self._gate = gate
+        self._tasks = tasks
+        self._dialler = dialler
+        self._clock = clock
+
+    async def run(self) -> None:
+        """Report at the start and after each change, and now and then while anything is here; until cancelled."""
+        due = True
+        while True:
+            await self._clock.sleep(REPORT_PAUSE_S)
+            if (primary := self._links.primary) is None:
+                continue
+            due = due or self._store.changed.is_set()
+            self._store.changed.clear()
+            try:
+                holds = bool(await self._store.list_digests())
+                if due or holds:
+                    due = True
+                    await self._report(primary.address)
+                due = holds
+            except (grpc.aio.AioRpcError, CloudlessError, OSError) as error:
+                logger.debug("images and folders are not reported: {}", error)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(REPORT_PERIOD_S):
+                    await self._store.changed.wait()
+
+    async def _report(self, address: str) -> None:
+        asked_at_s, head = self._clock.wall_ms() / 1000, self._gate.head
+        held = await self._store.list_held()
+        request = pb.ReportArtifactsRequest(
+            read=ReadOptions(min_revision=head.revision_seen),
+            node_id=self._node_id,
+            agent_id=head.agent_id,
+            held=[pb.ArtifactRef(namespace=ref.namespace, digest=ref.digest) for ref in held],
+        )
+        async with self._dialler.open(address) as channel:
+            stub = ArtifactServiceStub(channel)  # type: ignore[no-untyped-call]
+            answer = await stub.ReportArtifacts(request, timeout=REPORT_TIMEOUT_S)
+        unknown = {Ref(one.namespace, one.digest) for one in answer.unknown}.intersection(held)
+        desired = [task.desired for task in self._tasks.values()]
+        named = {Ref(one.namespace, pin.digest) for one in desired for pin in list_pins(one.spec)}
+        await self._store.settle(set(held) - unknown, unknown - named, answer.store_id, asked_at_s)

@@ -1,0 +1,49 @@
+"""How pushed images and folders look in tables and as plain values."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from cloudless.cli.options.durations import format_age
+from cloudless.cli.output.formats import Column, Listing
+from cloudless.cli.output.plain import to_plain
+from cloudless.cli.output.views import now_ms, qualified
+from cloudless.core.artifacts.names import shorten
+from cloudless.rpc.v1.artifact_pb2 import Artifact
+
+
+def format_size(size_bytes: int) -> str:
+    """Return an amount rounded, in the units that Docker shows."""
+    for unit, factor in (("GB", 1e9), ("MB", 1e6), ("kB", 1e3)):
+        if size_bytes >= factor:
+            return f"{size_bytes / factor:.1f} {unit}"
+    return f"{size_bytes} B"
+
+
+def _listing(kind: str, name: Callable[[Artifact], str], detail: Column[Artifact]) -> Listing[Artifact]:
+    return Listing(
+        kind=kind,
+        name=name,
+        plain=to_plain,
+        columns=[
+            Column("NAMESPACE", lambda a: a.namespace),
+            Column("NAME", lambda a: a.name),
+            Column("CONTENT", lambda a: shorten(a.digest)),
+            Column("SIZE", lambda a: format_size(a.size_bytes)),
+            Column("PUSHED", lambda a: format_age(a.pushed_at_ms, now_ms())),
+            Column("NODES", lambda a: ", ".join(a.node_ids) or "none reachable"),
+            Column("USED BY", lambda a: ", ".join(a.used_by) or "-"),
+            detail,
+            Column("VERSIONS", lambda a: str(a.versions), wide=True),
+            Column("PUSHED BY", lambda a: a.pushed_by or "-", wide=True),
+        ],
+    )
+
+
+# An image's name may have slashes of its own, so it never comes with its namespace.
+IMAGES = _listing(
+    "image", lambda a: a.name, Column("IMAGE ID", lambda a: shorten(a.image_id.removeprefix("sha256:")), wide=True)
+)
+FOLDERS = _listing(
+    "folder", lambda a: qualified(a.namespace, a.name), Column("FILES", lambda a: str(a.files), wide=True)
+)

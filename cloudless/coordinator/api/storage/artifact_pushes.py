@@ -1,0 +1,165 @@
+"""ArtifactService.PushArtifact: from a person to one node, onto the record, then to a second node.
+
+A version is recorded only when a node has all of it on its disk, so a push that breaks off changes nothing that anybody
+sees. If it breaks off after that, the leader makes the second copy.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any
+
+from cloudless.coordinator.api.access import Access, Decided, with_puts
+from cloudless.coordinator.api.secrets.sealing import require_level
+from cloudless.coordinator.api.storage.artifact_transfers import SILENCE_S, ArtifactTransfers
+from cloudless.coordinator.api.storage.artifacts import read_kind, to_artifact
+from cloudless.coordinator.identity.caller import current_actor
+from cloudless.core.artifacts.encoding import DIGEST_PATTERN, require_few
+from cloudless.core.artifacts.holders import COPIES, list_lasting, note_holder, rank_targets, with_holder
+from cloudless.core.artifacts.names import read_name, shorten
+from cloudless.core.artifacts.records import LEVEL, Stored, add_version, find_artifact, require_place
+from cloudless.core.artifacts.uses import find_uses, map_uses
+from cloudless.core.model import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
+from cloudless.core.state import View
+from cloudless.errors import CloudlessError, Conflict, Denied, InvalidSpec, Problem, TooLarge, Unauthenticated
+from cloudless.rpc.v1 import artifact_pb2 as pb
+from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
+
+SECOND_TRIES_MAX = 3
+IMAGE_ID_LENGTH_MAX = 160
+Answer = pb.PushArtifactResponse
+
+
+@dataclass(frozen=True, slots=True)
+class _Push:
+    """What is pushed, checked."""
+
+    namespace: str
+    kind: ArtifactKind
+    name: str
+    digest: str
+    image_id: str
+
+    def find(self, view: View) -> Stored:
+        """Return its record; one without versions if there is none."""
+        empty = Stored(ArtifactRecord(namespace=self.namespace, kind=self.kind, name=self.name), 0)
+        return find_artifact(view, self.namespace, self.kind, self.name) or empty
+
+
+class ArtifactPushes:
+    """Takes pushes."""
+
+    def __init__(self, access: Access, transfers: ArtifactTransfers) -> None:
+        self._access = access
+        self._transfers = transfers
+
+    async def PushArtifact(
+        self, requests: AsyncIterator[pb.PushArtifactRequest], context: Any
+    ) -> AsyncGenerator[Answer, None]:
+        begin = await _read_begin(requests)
+        push = _check(begin)
+        view = await self._access.settle(ReadOptions(), context)
+        accepted = _accept(view, push, set(begin.avoided_node_ids))
+        yield Answer(accepted=accepted)
+        ref = pb.ArtifactRef(namespace=push.namespace, digest=push.digest)
+        chunks = (request.data async for request in requests)
+        try:
+            async with self._transfers.deliver(accepted.node_id, ref, begin.index_bytes) as delivery:
+                missing = await delivery.send_index(chunks)
+                yield Answer(missing=missing.blobs)
+                stored = await delivery.send_blobs(chunks, missing.size_bytes)
+        except (InvalidSpec, TooLarge, Denied, Unauthenticated):
+            raise
+        except CloudlessError as error:  # another node may do better
+            yield Answer(fault=str(error))
+            return
+        await self._access.write(WriteOptions(), b"", partial(self._record, push, accepted.node_id, stored), None)
+        async with aclosing(self._copy_again(push, accepted.node_id)) as answers:
+            async for answer in answers:
+                yield answer
+
+    def _record(self, push: _Push, node_id: str, got: pb.ReceiveArtifactResponse.Stored, view: View) -> Decided:
+        require_place(view, push.namespace, push.kind, push.name)
+        stored, holder = push.find(view), ArtifactHolder(node_id=node_id, agent_id=got.agent_id)
+        version = stored.find(push.digest)
+        if version is not None and version is stored.newest:
+            return Decided(note_holder(view, stored, push.digest, holder), {})
+        version = replace(
+            version or ArtifactVersion(digest=push.digest, size_bytes=got.size_bytes, files=got.files),
+            pushed_at_ms=self._access.clock.wall_ms(),
+            pushed_by=current_actor(),
+            image_id=push.image_id,
+        )
+        needed = {use.digest for use in find_uses(map_uses(view), stored)}
+        change = add_version(stored, with_holder(view, version, holder), needed)
+        subject = f"{push.kind.value}/{push.namespace}/{push.name}"
+        event = self._access.event(f"{push.kind.value.title()}Pushed", subject, f"pushed as {shorten(push.digest)}")
+        return Decided(with_puts(change, event), {})
+
+    async def _copy_again(self, push: _Push, source: str) -> AsyncGenerator[Answer, None]:
+        """Have it on a second node, and say how the push has ended. One that is on record as a holder is asked, too."""
+        view, faults = self._access.view, []
+        targets = [node_id for node_id in rank_targets(view, push.find(view), push.digest) if node_id != source]
+        for target in targets[:SECOND_TRIES_MAX]:
+            yield Answer(copying_to=target)
+            try:
+                holder = await self._transfers.copy(push.namespace, push.digest, source, target)
+            except CloudlessError as error:
+                faults.append(f"node {target}: {error.message}")
+            else:
+                await self._access.write(WriteOptions(), b"", partial(_note, push, holder), None)
+                break
+        stored = push.find(view)
+        version = stored.find(push.digest)
+        if version is None:
+            raise Conflict(f"{stored.title} was deleted while it was being pushed", hint="push it again")
+        warning = ""
+        if len(view.nodes) > 1 and (len(faults) == len(targets) or len(list_lasting(view, version)) < COPIES):
+            why = "; ".join(faults) or "no other node is reachable, not drained and of this version"
+            warning = f"{stored.title} is only on node {source} ({why}); it is copied as soon as another can take it"
+        yield Answer(pushed=Answer.Pushed(artifact=to_artifact(view, stored, map_uses(view)), warning=warning))
+
+
+def _note(push: _Push, holder: ArtifactHolder, view: View) -> Decided:
+    return Decided(note_holder(view, push.find(view), push.digest, holder), {})
+
+
+async def _read_begin(requests: AsyncIterator[pb.PushArtifactRequest]) -> pb.PushArtifactRequest.Begin:
+    with suppress(TimeoutError, StopAsyncIteration):
+        async with asyncio.timeout(SILENCE_S):
+            if (first := await anext(requests)).HasField("begin"):
+                return first.begin
+    raise InvalidSpec([Problem("begin", "must be the first message")])
+
+
+def _check(begin: pb.PushArtifactRequest.Begin) -> _Push:
+    namespace, kind = begin.namespace or "default", read_kind(begin.kind)
+    name = read_name(kind, namespace, begin.name)
+    checks = (
+        (DIGEST_PATTERN.fullmatch(begin.digest), "digest", "must be the SHA-256 of the index, in hex"),
+        (begin.index_bytes > 0, "index_bytes", "must be the length of the index"),
+        (len(begin.image_id) <= IMAGE_ID_LENGTH_MAX, "image_id", f"has at most {IMAGE_ID_LENGTH_MAX} characters"),
+    )
+    if problems := [Problem(field, message) for holds, field, message in checks if not holds]:
+        raise InvalidSpec(problems)
+    require_few(0, begin.index_bytes)
+    return _Push(namespace, kind, name, begin.digest, begin.image_id)
+
+
+def _accept(view: View, push: _Push, avoided: set[str]) -> Answer.Accepted:
+    """Return where it goes first. Raises Conflict."""
+    require_level(view, "pushed images and folders", LEVEL)
+    require_place(view, push.namespace, push.kind, push.name)
+    stored = push.find(view)
+    targets = [node_id for node_id in rank_targets(view, stored, push.digest) if node_id not in avoided]
+    if not targets:
+        raise Conflict(
+            f"no node can take {stored.title}",
+            hint=f"it needs one that is reachable, not drained, and has an agent of {LEVEL}: see `cloudless node list`",
+        )
+    previous = stored.newest.digest if stored.record.versions else ""
+    return Answer.Accepted(node_id=targets[0], previous_digest=previous, has_others=len(targets) > 1)

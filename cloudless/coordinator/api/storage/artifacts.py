@@ -1,0 +1,139 @@
+"""ArtifactService but for pushes: people list and delete images and folders, agents fetch and report them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
+from itertools import islice
+from typing import Any
+
+from cloudless.coordinator.api.access import Access, Decided, check_revision, content_of, not_found, with_puts
+from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfers
+from cloudless.core import keys
+from cloudless.core.artifacts.holders import is_replicated, list_reachable, list_sources, note_report
+from cloudless.core.artifacts.names import read_name
+from cloudless.core.artifacts.records import Stored, find_artifact, list_artifacts, require_readable
+from cloudless.core.artifacts.uses import Uses, list_users, map_uses, may_fetch
+from cloudless.core.model import ArtifactHolder, ArtifactKind
+from cloudless.core.plan import Change, Precondition
+from cloudless.core.state import View
+from cloudless.errors import CloudlessError, Conflict, Denied, InvalidSpec, NoSpace, Problem, Unavailable
+from cloudless.rpc.v1 import artifact_pb2 as pb
+from cloudless.rpc.v1 import objects_pb2
+from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
+
+RECORDS_PER_REPORT_MAX = 16
+"""Changed in one transaction; the next report goes on."""
+_KINDS = {ArtifactKind.IMAGE: objects_pb2.ARTIFACT_KIND_IMAGE, ArtifactKind.FOLDER: objects_pb2.ARTIFACT_KIND_FOLDER}
+
+
+class Artifacts:
+    """See the module."""
+
+    def __init__(self, access: Access, transfers: ArtifactTransfers) -> None:
+        self._access = access
+        self._transfers = transfers
+
+    async def ListArtifacts(self, request: pb.ListArtifactsRequest, context: Any) -> pb.ListArtifactsResponse:
+        kind = read_kind(request.kind) if request.kind else None
+        view = await self._access.settle(request.read, context)
+        found = [one for one in list_artifacts(view, request.namespace) if kind in (None, one.record.kind)]
+        uses = map_uses(view) if found else {}
+        shown = [to_artifact(view, stored, uses) for stored in found]
+        return pb.ListArtifactsResponse(header=self._access.header(), artifacts=shown)
+
+    async def DeleteArtifact(self, request: pb.DeleteArtifactRequest, context: Any) -> pb.DeleteArtifactResponse:
+        namespace, kind = request.namespace or "default", read_kind(request.kind)
+        name = read_name(kind, namespace, request.name)
+
+        def decide(view: View) -> Decided:
+            require_readable(view, namespace, kind, name)
+            stored = find_artifact(view, namespace, kind, name)
+            if stored is None:
+                raise not_found(kind.value, f"{name} in namespace {namespace}")
+            check_revision(stored.mod_revision, request.options, stored.title)
+            if users := list_users(map_uses(view), stored):
+                raise Conflict(
+                    f"{stored.title} is used by workload {', '.join(users[:5])}",
+                    hint=f"delete the workload, or give it another {kind.value} and wait until that is rolled out",
+                )
+            kept = Precondition(stored.key, stored.mod_revision)
+            change = Change(deletes=(stored.key,), preconditions=(kept,), reason=f"{stored.title} is deleted")
+            event = self._access.event(f"{kind.value.title()}Deleted", f"{kind.value}/{namespace}/{name}", "deleted")
+            return Decided(with_puts(change, event), {})
+
+        written = await self._access.write(request.options, content_of(request), decide, context, makes_room=True)
+        return pb.DeleteArtifactResponse(header=self._access.header(written.revision))
+
+    async def FetchArtifact(
+        self, request: pb.FetchArtifactRequest, context: Any
+    ) -> AsyncGenerator[pb.ArtifactData, None]:
+        """Answered from the state at hand, as assignments are: it works without a quorum."""
+        view, ref = self._access.view, request.wanted.artifact
+        if not may_fetch(view, request.node_id, ref.namespace, ref.digest):
+            raise Denied(f"no task of node {request.node_id[:63]} names it")
+        sources = list_sources(view, ref.namespace, ref.digest, request.node_id)
+        if not sources:
+            raise Unavailable("no reachable node has it", hint="see `cloudless workload explain`")
+        source = sources[request.failures % len(sources)]
+        try:
+            async with aclosing(self._transfers.read(source, request.wanted)) as chunks:
+                async for chunk in chunks:
+                    yield pb.ArtifactData(data=chunk)
+        except CloudlessError as error:
+            raise Unavailable(f"node {source}: {error.message}") from error
+
+    async def ReportArtifacts(self, request: pb.ReportArtifactsRequest, context: Any) -> pb.ReportArtifactsResponse:
+        holder = ArtifactHolder(node_id=request.node_id, agent_id=request.agent_id)
+        held = {(one.namespace, one.digest) for one in request.held}
+
+        def decide(view: View) -> Decided:
+            changes = list(islice(note_report(view, holder, held), RECORDS_PER_REPORT_MAX))
+            joined = Change(
+                puts=tuple(put for one in changes for put in one.puts),
+                preconditions=tuple(kept for one in changes for kept in one.preconditions),
+                reason=f"the images and folders of node {holder.node_id}",
+                routine=True,
+            )
+            return Decided(joined if changes else None, {})
+
+        store_id = await self._transfers.get_store_id()
+        # Always the newest state: the agent deletes by this answer.
+        view = await self._access.settle(ReadOptions(min_revision=request.read.min_revision), context)
+        if decide(view).change is not None:
+            with suppress(NoSpace):
+                await self._access.write(WriteOptions(), b"", decide, context)
+        known = {(one.record.namespace, each.digest) for one in list_artifacts(view) for each in one.record.versions}
+        unreadable = {key.split("/")[-3] for key in view.quarantined if key.startswith(keys.ARTIFACTS)}
+        unknown = [pb.ArtifactRef(namespace=place, digest=digest) for place, digest in sorted(held - known)]
+        return pb.ReportArtifactsResponse(
+            unknown=[ref for ref in unknown if ref.namespace not in unreadable], store_id=store_id
+        )
+
+
+def read_kind(number: int) -> ArtifactKind:
+    """Raises InvalidSpec."""
+    kind = next((kind for kind, its_number in _KINDS.items() if its_number == number), None)
+    if kind is None:
+        raise InvalidSpec([Problem("kind", "must be IMAGE or FOLDER")])
+    return kind
+
+
+def to_artifact(view: View, stored: Stored, uses: Uses) -> pb.Artifact:
+    record, newest = stored.record, stored.newest
+    return pb.Artifact(
+        namespace=record.namespace,
+        kind=_KINDS[record.kind],
+        name=record.name,
+        digest=newest.digest,
+        size_bytes=newest.size_bytes,
+        files=newest.files,
+        pushed_at_ms=newest.pushed_at_ms,
+        pushed_by=newest.pushed_by,
+        node_ids=sorted(list_reachable(view, newest)),
+        replicated=is_replicated(view, newest),
+        versions=len(record.versions),
+        used_by=list_users(uses, stored),
+        image_id=newest.image_id,
+        revision=stored.mod_revision,
+    )

@@ -1,0 +1,49 @@
+"""What images and folders are called in the cluster."""
+
+from __future__ import annotations
+
+from cloudless.core import keys
+from cloudless.core.manifest.names import PLAIN_NAME, PLAIN_WORDS
+from cloudless.core.model import ArtifactKind
+from cloudless.core.tasks.image_name import find_fault
+from cloudless.errors import InvalidSpec, Problem
+
+IMAGE_NAME_LENGTH_MAX = 255
+DIGEST_SHOWN = 12
+
+
+def normalise_image(image: str) -> str:
+    """Return the one name of all that Docker takes for the same: `web` and `docker.io/library/web` are `web:latest`."""
+    name = image.removeprefix("docker.io/")
+    if name.count("/") == 1:
+        name = name.removeprefix("library/")
+    return name if ":" in name.rpartition("/")[2] else f"{name}:latest"
+
+
+def read_name(kind: ArtifactKind, namespace: str, name: str) -> str:
+    """Return the name as it is recorded. Raises InvalidSpec."""
+    problems = []
+    if not keys.NAME_PATTERN.fullmatch(namespace):
+        problems.append(Problem("namespace", "must be 1 to 63 of a-z, 0-9, '-' and '.'"))
+    if fault := _find_image_fault(name) if kind is ArtifactKind.IMAGE else _find_folder_fault(name):
+        problems.append(Problem("name", fault))
+    if problems:
+        raise InvalidSpec(problems)
+    return normalise_image(name) if kind is ArtifactKind.IMAGE else name
+
+
+def shorten(digest: str) -> str:
+    """Return a digest as people are shown it."""
+    return digest[:DIGEST_SHOWN]
+
+
+def _find_image_fault(name: str) -> str:
+    if len(name) > IMAGE_NAME_LENGTH_MAX:
+        return f"must have at most {IMAGE_NAME_LENGTH_MAX} characters"
+    if "@" in name or name.startswith("sha256:"):
+        return "must be a name with a tag, not a digest: give it one with `docker tag`"
+    return find_fault(name)
+
+
+def _find_folder_fault(name: str) -> str:
+    return "" if PLAIN_NAME.fullmatch(name) else f"must be {PLAIN_WORDS}"

@@ -1,0 +1,109 @@
+"""An image goes from a person's Docker to tasks without a registry, and two nodes have it whatever becomes of one."""
+
+import io
+import tarfile
+from contextlib import closing
+
+import pytest
+
+from cloudless.cli.client.methods import LIST_ARTIFACTS
+from cloudless.rpc.v1.artifact_pb2 import ListArtifactsRequest
+from tests.docker_engine import IMAGE
+from tests.integration.cloudless_cli import run_cli
+from tests.integration.cluster import LocalCluster, manifest_of
+
+pytestmark = pytest.mark.integration
+AGENTS = ("agent-1", "agent-2", "agent-3")
+WEB = "team/web:latest"
+
+
+@pytest.fixture
+def cluster(tmp_path, binary, docker_daemon):
+    """Three nodes that share one engine with the person, as those of a dev cluster do."""
+    made = LocalCluster(tmp_path / "cluster", binary.path)
+    made.root.mkdir(exist_ok=True)
+    try:
+        made.add_coordinators()
+        made.found_together()
+        for name in AGENTS:
+            made.add_agent(name)
+            made.processes[name].settings |= {"DOCKER_ENABLED": "true", "DOCKER_HOST": docker_daemon.host}
+        made.start(*made.processes)
+        made.wait_ready()
+        yield made
+    finally:
+        made.close()
+
+
+def build(daemon, words):
+    """Build WEB as one more layer on busybox, and return its id."""
+    content = io.BytesIO()
+    with tarfile.open(fileobj=content, mode="w") as archive:
+        entry = tarfile.TarInfo("says")
+        entry.size = len(words)
+        archive.addfile(entry, io.BytesIO(words.encode()))
+    with closing(daemon.client()) as client:
+        container = client.create_container(IMAGE, ["true"], network_disabled=True)
+        client.put_archive(container, "/data", content.getvalue())
+        built = client.commit(container, *WEB.split(":"))["Id"]
+        client.remove_container(container)
+    return built
+
+
+def test_a_pushed_image_is_rolled_out_and_back_and_outlives_its_holders(cluster, docker_daemon, tmp_path):
+    def cloudless(*words, code=0):
+        said = run_cli(cluster, *words, docker_host=docker_daemon.host)
+        assert said.code == code, said
+        return said.text
+
+    def holders(name=WEB):
+        found = cluster.call(LIST_ARTIFACTS, ListArtifactsRequest()).artifacts
+        return next(set(one.node_ids) for one in found if one.name == name)
+
+    def apply(node):
+        placement = {"nodeSelector": {"cloudless.io/node": node}}
+        command = ["sh", "-c", "cat /data/says; exec sleep 1000000"]
+        manifest = manifest_of("web", executor="docker", image="team/web", command=command, placement=placement)
+        return cluster.apply(manifest).results[0]
+
+    def wait_for(image_id):
+        def runs():
+            return [row["ImageID"] for row in docker_daemon.containers() if row["State"] == "running"] == [image_id]
+
+        cluster.until(runs, f"{image_id} runs", 60.0)
+
+    first = build(docker_daemon, "one")
+    assert "pushed" in cloudless("image", "push", "team/web")
+    (third,) = set(AGENTS) - holders()
+    apply(third)
+    wait_for(first)
+    cluster.until(lambda: holders() == set(AGENTS), "who has fetched it holds it")
+    assert apply(third).action == "unchanged"
+
+    # Only the new layer is sent, and only an apply rolls it out.
+    second = build(docker_daemon, "two")
+    assert " kB of " in cloudless("image", "push", "team/web")
+    assert list(apply(third).changed_fields) == ["image (pushed)"]
+    wait_for(second)
+    assert "image team/web:latest: " in cloudless("workload", "history", "web")
+    cloudless("workload", "rollout", "undo", "web")
+    wait_for(first)
+    with closing(docker_daemon.client()) as client:
+        assert client.inspect_image(WEB)["Id"] == second
+    assert "used by workload web" in cloudless("image", "delete", "team/web", code=5)
+
+    site = tmp_path / "site"
+    site.mkdir()
+    for number in range(10_000):
+        (site / f"{number}.txt").write_text(str(number))
+    print(cloudless("folder", "push", "site", site))
+    again = cloudless("folder", "push", "site", site)
+    assert "unchanged" in again
+    assert "0 B of" in again
+    print(again, cloudless("folder", "list"), cloudless("image", "list", "-o", "wide"))
+
+    # A holder dies: the leader has another node take its place.
+    dead = min(holders("site"))
+    cluster.kill(dead)
+    cluster.until(lambda: holders("site") == set(AGENTS) - {dead}, "two hold it again", 90.0)
+    cloudless("folder", "delete", "site")
