@@ -12,7 +12,7 @@ _DATABASE = re.compile(r"(.*/)?(postgres|postgis|mysql|mariadb|mongo|influxdb|co
 
 
 def list_warnings(drafts: Mapping[str, Draft], unused_ignores: Sequence[str]) -> Iterator[str]:
-    awaited = {one["workload"] for draft in drafts.values() for one in _list_awaited(draft)}
+    awaited = {str(one.get("workload")) for draft in drafts.values() for one in _list_awaited(draft)}
     once = [
         service
         for service, draft in drafts.items()
@@ -35,4 +35,5 @@ def list_warnings(drafts: Mapping[str, Draft], unused_ignores: Sequence[str]) ->
 def _list_awaited(draft: Draft) -> list[dict[str, str]]:
     """Return the jobs that a service waits for."""
     after = draft.spec.get("after")
-    return [one for one in after or () if isinstance(one, dict) and one.get("condition") == "COMPLETED"]
+    listed = after if isinstance(after, list) else []  # x-cloudless may have put anything there
+    return [one for one in listed if isinstance(one, dict) and one.get("condition") == "COMPLETED"]
