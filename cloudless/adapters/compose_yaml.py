@@ -31,8 +31,8 @@ _VALUE_TAGS = tuple(_YAML + kind for kind in ("int", "float", "bool", "null", "m
 _Loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
-def parse_documents(text: str, file: str, findings: Findings) -> list[Node]:
-    """Return the documents of a file; none if it cannot be read, which is then among the findings."""
+def parse_documents(text: str, file: str, findings: Findings) -> list[Node] | None:
+    """Return the documents of a file; None if it cannot be read, which is then among the findings."""
     try:
         documents = _Builder(yaml.parse(text, Loader=_Loader), file, findings).build_documents()
     except yaml.YAMLError as error:
@@ -42,17 +42,17 @@ def parse_documents(text: str, file: str, findings: Findings) -> list[Node]:
         problem = getattr(error, "problem", None) or getattr(error, "reason", "")
         cure = cause or "check the indentation, and put a value that has `: `, ` #` or begins with a sign in quotes"
         findings.refuse(Place(file, line), (), f"is not readable as YAML: {problem}; {cure}")
-        return []
-    except _Excess as error:
+        return None
+    except _Unreadable as error:
         findings.refuse(error.args[0], (), error.args[1])
-        return []
+        return None
     if any(isinstance(one.value, str) for one in documents) and (cause := find_cause(text)):
         findings.refuse(Place(file, 0), (), cause)
-        return []
+        return None
     return documents
 
 
-class _Excess(ValueError):
+class _Unreadable(ValueError):
     """A place, and why nothing after it is read."""
 
 
@@ -78,7 +78,7 @@ class _Builder:
     def _build(self, event: Any, path: KeyPath) -> Node:
         place = Place(self._file, event.start_mark.line + 1)
         if isinstance(event, yaml.AliasEvent):
-            return self._follow(event.anchor, place, path)
+            return self._follow(str(event.anchor), place, path)
         values, deepest, self._deepest = self._values, self._deepest, 0
         self._count(1 + len(getattr(event, "value", "")) // _CHARACTERS_A_VALUE, len(path), place)
         if event.tag and event.tag not in (*_MARKS, *_TEXT_TAGS, *_VALUE_TAGS):
@@ -105,12 +105,10 @@ class _Builder:
             name, inner = key.written, (*path, key.written)
             node = replace(self._build(next(self._events), inner), place=key.place)
             if isinstance(key.value, dict | list):
-                self._findings.refuse(
-                    key.place, path, "has a key that is no text: fill in a {{ template }}, or use quotes"
-                )
-            elif strange := find_invisible(name[:1]):
-                self._findings.refuse(key.place, path, f"is indented with {strange}")
-            elif name in entries:
+                raise _Unreadable(key.place, "has a key that is no text: fill in a {{ template }}, or use quotes")
+            if strange := find_invisible(name[:1]):
+                raise _Unreadable(key.place, f"is indented with {strange}")
+            if name in entries:
                 cure = "write `<<: [*a, *b]`" if name == _MERGE else "keep one"
                 self._findings.refuse(key.place, inner, f"is given in line {entries[name].place.line} already: {cure}")
             else:
@@ -128,7 +126,7 @@ class _Builder:
 
     def _follow(self, anchor: str, place: Place, path: KeyPath) -> Node:
         if anchor not in self._anchors:
-            raise _Excess(place, "has an alias whose &anchor does not end above it: if the * is text, use quotes")
+            raise _Unreadable(place, "has an alias whose &anchor does not end above it: if the * is text, use quotes")
         anchored = self._anchors[anchor]
         self._count(anchored.values, len(path) + anchored.height, place)
         return anchored.node
@@ -141,6 +139,6 @@ class _Builder:
         self._values += values
         self._deepest = max(self._deepest, depth)
         if self._values > VALUES_MAX:
-            raise _Excess(place, f"comes to more than {VALUES_MAX} values with its aliases: use fewer")
+            raise _Unreadable(place, f"comes to more than {VALUES_MAX} values with its aliases: use fewer")
         if depth > DEPTH_MAX:
-            raise _Excess(place, f"is nested deeper than {DEPTH_MAX} levels: use fewer")
+            raise _Unreadable(place, f"is nested deeper than {DEPTH_MAX} levels: use fewer")

@@ -7,6 +7,7 @@ from cloudless.core.compose.resolve.tree import Node
 
 _SHELL = "for a shell to read it, write sh -c '…'"
 _CLOSERS = {"`": "`", "(": ")"}
+_ESCAPES = {"n": "\n", "t": "\t"}
 _TESTS = ("CMD", "CMD-SHELL", "NONE")
 
 
@@ -39,7 +40,7 @@ def _split(line: str) -> tuple[list[str], str]:
         if char == "\\" and quote != "'":
             if (escaped := next(chars, None)) is None:
                 raise ValueError("ends with a backslash: take it out, or double it")
-            word = (word or "") + escaped
+            word = (word or "") + _ESCAPES.get(escaped, escaped)
         elif char in "'\"" and quote in ("", char) and closer != ")":
             word, quote = word or "", "" if quote else char
         elif quote or closer:

@@ -10,7 +10,7 @@ from cloudless.core.compose.resolve.tree import Node
 
 _KEPT_WHOLE = frozenset(
     "additional_contexts annotations args aux_addresses command content driver_opts entrypoint environment labels "
-    "options storage_opt sysctls test".split()
+    "options storage_opt sysctls test x-cloudless".split()
 )
 """In these an empty text is a value."""
 _BY_NAME = ("depends_on", "networks")
@@ -104,9 +104,9 @@ def _drop_empty(node: Node) -> Node:
     for key, entry in node.value.items():
         if key in _BY_NAME:
             entry = _map_entries(node, key, lambda _, one: _drop_empty(one))[key]
-        elif key not in _KEPT_WHOLE and not key.startswith("x-"):
+        elif key not in _KEPT_WHOLE and not entry.is_unknown:
             entry = _drop_empty(entry)
-        if entry.value not in ("", [], {}) or key in _MEANT_EMPTY:
+        if entry.value not in ("", [], {}) or key in _MEANT_EMPTY or entry.is_unknown:
             kept[key] = entry
     return node.having(kept)
 

@@ -48,8 +48,10 @@ def read_dotenv(
     found = dict(earlier or {})
     own = {name: node.value for name, node in found.items()}
     variables = ChainMap(dict(outside), own)
-    for place, name, template in _list_entries(text.replace("\r\n", "\n"), file, findings):
-        value = outside.get(name) if template is None else fill_in(template, variables, findings, place, (name,))
+    for place, name, template in _list_entries(_unify_line_ends(text), file, findings):
+        value = outside.get(name)
+        if template is not None:
+            value = fill_in(Node(template, place), variables, findings, (name,), is_secret=True)
         if value is not None:
             own[name], found[name] = value, Node(value, place)
     return found
@@ -58,8 +60,8 @@ def read_dotenv(
 def read_raw(text: str, file: str, outside: Mapping[str, str], findings: Findings) -> dict[str, Node]:
     """Read `format: raw`, as `docker run --env-file` does: a value is all that follows the first `=`."""
     found = {}
-    for number, line in enumerate(text.split("\n"), 1):
-        name, sign, value = line.removesuffix("\r").lstrip().partition("=")
+    for number, line in enumerate(_unify_line_ends(text).split("\n"), 1):
+        name, sign, value = line.lstrip().partition("=")
         if name.startswith("#") or not (name or sign):
             continue
         if not name or re.search(r"\s", name):
@@ -67,6 +69,10 @@ def read_raw(text: str, file: str, outside: Mapping[str, str], findings: Finding
         elif sign or name in outside:
             found[name] = Node(value if sign else outside[name], Place(file, number))
     return found
+
+
+def _unify_line_ends(text: str) -> str:
+    return text.replace("\r\n" if "\n" in text else "\r", "\n")
 
 
 def _list_entries(text: str, file: str, findings: Findings) -> Iterator[tuple[Place, str, str | None]]:

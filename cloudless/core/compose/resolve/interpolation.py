@@ -17,7 +17,7 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from cloudless.core.compose.project import KeyPath, Place
+from cloudless.core.compose.project import KeyPath
 from cloudless.core.compose.resolve.findings import Findings
 from cloudless.core.compose.resolve.tree import Mark, Node
 
@@ -27,6 +27,7 @@ LENGTH_MAX = 1 << 20
 
 _NAME = r"[A-Za-z_][A-Za-z0-9_]*"
 _DOLLAR = re.compile(rf"\$(?:(?P<escaped>\$)|(?P<bare>{_NAME})|\{{(?:(?P<name>{_NAME})(?P<sign>\}}|:?[-+?]))?)")
+_DOLLAR_IN_VALUE = "has a $ before a name that is not set, and both are left out: single quotes keep them"
 _BRACE = re.compile(r"[{}]")
 _MALFORMED = (
     "has a ${ that is no variable: write ${NAME} or ${NAME:-default}, and $$ for a $ that the container is to see"
@@ -43,15 +44,21 @@ def interpolate(node: Node, variables: Mapping[str, str], findings: Findings, pa
         return node.having([interpolate(one, variables, findings, (*path, at)) for at, one in enumerate(node.value)])
     if not isinstance(node.value, str) or "$" not in node.value:
         return node
-    filled = fill_in(node.value, variables, findings, node.place, path)
+    filled = fill_in(node, variables, findings, path)
     return replace(node, mark=Mark.RESET) if filled is None else node.having(filled)
 
 
-def fill_in(text: str, variables: Mapping[str, str], findings: Findings, place: Place, path: KeyPath) -> str | None:
-    """Return the text with its variables filled in, None if it is refused."""
+def fill_in(
+    node: Node, variables: Mapping[str, str], findings: Findings, path: KeyPath, *, is_secret: bool = False
+) -> str | None:
+    """Return a text with its variables filled in, None if it is refused."""
+    text, place = node.value, node.place
 
     def warn(name: str) -> None:
-        findings.warn(place, (), f"the variable {name} is not set, so nothing is filled in for it")
+        if is_secret and f"${{{name}}}" not in text:  # the name may be the end of `pa$sword`
+            findings.warn(place, path, _DOLLAR_IN_VALUE)
+        else:
+            findings.warn(place, (), f"the variable {name} is not set, so nothing is filled in for it")
 
     try:
         return _substitute(text, variables, warn, DEPTH_MAX)

@@ -30,7 +30,8 @@ def merge(base: Node, over: Node, path: KeyPath = ()) -> Node:
         laid = {key: merge(base[key], one, (*path, key)) if key in base else one for key, one in over.value.items()}
         return base.having({**base.value, **laid})
     if isinstance(base.value, list) and isinstance(over.value, list) and path[-1] not in _REPLACED:
-        return base.having([*base.value, *over.value])
+        # The very same lines come twice from a file that two others include.
+        return base if base.value == over.value else base.having([*base.value, *over.value])
     return over
 
 
@@ -60,7 +61,7 @@ def _identify(key: str | int, item: Node) -> str:
         case "ports":
             address = item["host_ip"].value or "0.0.0.0"
             return f"{address} {item['published'].value} {target} {item['protocol'].value}"
-        case "volumes" | "devices" | "configs":
+        case "volumes" | "devices" | "configs" if source or target:
             return str(target or f"/{source}")
         case "secrets":
             return str(target or f"/run/secrets/{source}")

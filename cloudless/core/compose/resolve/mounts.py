@@ -13,6 +13,13 @@ _PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
 _WITHOUT_EFFECT = ("rw", "cached", "delegated", "consistent", "")
 _OF_WINDOWS = re.compile(r"[A-Za-z]:(\\|/[^:]*:/)|\\\\")
 
+
+def _tmpfs_mode(node: Node, context: Context) -> Node:
+    if isinstance(node.value, str):  # whether it is meant as octal cannot be known
+        raise ValueError("must be a number without quotes, like 0o1777")
+    return count(node, context)
+
+
 _MOUNT = record(
     {
         "type": choice("bind", "volume", "tmpfs", "cluster", "npipe", "image"),
@@ -27,7 +34,7 @@ _MOUNT = record(
             }
         ),
         "volume": record({"nocopy": flag, "subpath": text, "labels": pairs()}),
-        "tmpfs": record({"size": size, "mode": count}),
+        "tmpfs": record({"size": size, "mode": _tmpfs_mode}),
         "image": record({"subpath": text}),
     },
     needs=("type", "target"),

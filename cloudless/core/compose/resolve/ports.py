@@ -10,6 +10,7 @@ from cloudless.core.compose.resolve.tree import Node
 
 PORT_MAX = 65535
 _RANGE = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?")
+_EXPOSED = re.compile(r"[0-9]{1,5}([-:][0-9]{1,5})?(/(tcp|udp|sctp))?", re.IGNORECASE)
 _PROTOCOLS = ("tcp", "udp", "sctp")
 _FORM = f"must be like 80, 8080:80, 127.0.0.1:8080:80 or 5000-5009:5000-5009/udp, with numbers up to {PORT_MAX}"
 
@@ -18,11 +19,9 @@ def ports(node: Node, context: Context) -> Node:
     return node.having([port for item in list_of(_read_item)(node, context).items for port in item.items])
 
 
-def exposed(node: Node, _context: Context) -> Node:
-    numbers, _, protocol = str(node.value).partition("/")
-    if protocol.lower() not in ("", *_PROTOCOLS) or not _RANGE.fullmatch(numbers):
+def exposed(node: Node, _: Context) -> Node:
+    if not _EXPOSED.fullmatch(str(node.value)):
         raise ValueError("must be a port of the container, like 80, 53/udp or 5000-5009")
-    _read_range(numbers)
     return node.having(str(node.value))
 
 

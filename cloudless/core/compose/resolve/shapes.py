@@ -163,9 +163,11 @@ def record(fields: Mapping[str, Shape], *, needs: tuple[str, ...] = (), may_be_n
     """A mapping with known keys. Others are kept as they are, for the conversion to refuse by name."""
 
     def read_field(key: str, node: Node, context: Context) -> Node:
-        if key in fields and node.value is None and node.mark is not Mark.RESET:
+        if key not in fields:
+            return replace(node, is_unknown=True)
+        if node.value is None and node.mark is not Mark.RESET:
             return replace(node, mark=Mark.RESET if key in may_be_null or node.mark else Mark.BLANK)
-        return context.read(fields.get(key, anything), node, key)
+        return context.read(fields[key], node, key)
 
     def read(node: Node, context: Context) -> Node:
         if not isinstance(node.value, dict):

@@ -27,7 +27,7 @@ class Machine:
     environment: Mapping[str, str] = field(repr=False)
     read: Callable[[str], bytes]
     is_file: Callable[[str], bool]
-    parse: Callable[[str, str, Findings], list[Node]]
+    parse: Callable[[str, str, Findings], list[Node] | None]
 
 
 class Sources:

@@ -33,6 +33,7 @@ class Node:
 
     `written`: a scalar as it was typed. Messages quote only this, because `value` may be that of a variable.
     `is_plain`: it was typed without quotes. `relative`: what a path was before it was made absolute.
+    `is_unknown`: the schema does not have its key, so it is passed on as it is.
     """
 
     value: Any
@@ -41,6 +42,7 @@ class Node:
     is_plain: bool = False
     mark: Mark | None = None
     relative: str = ""
+    is_unknown: bool = False
 
     def __getitem__(self, key: str) -> Node:
         """Return an entry; one that is not there has the value None."""
