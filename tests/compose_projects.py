@@ -1,0 +1,30 @@
+"""Compose projects written as one text, and loading them as a person in their directory would."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import textwrap
+from pathlib import Path
+from unittest import mock
+
+from cloudless.cli.compose.loading import load_project
+
+HOME = "/home/someone"
+
+
+def write_project(directory: Path, text: str) -> Path:
+    """A line `== NAME` begins a file; what comes before the first is compose.yaml."""
+    first, *rest = re.split(r"^== (\S+)\n", textwrap.dedent(text).lstrip("\n"), flags=re.MULTILINE)
+    files = ({"compose.yaml": first} if first else {}) | dict(zip(rest[::2], rest[1::2], strict=True))
+    for name, content in files.items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(content, encoding="utf-8")
+    return directory
+
+
+def load_in(within: Path, files=(), *, env=None, **options):
+    """Load a project with no variables but HOME and `env`."""
+    with contextlib.chdir(within), mock.patch.dict(os.environ, {"HOME": HOME, **(env or {})}, clear=True):
+        return load_project(files, **options)
