@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
@@ -22,6 +22,20 @@ def find_listeners(pid: int = 0) -> tuple[frozenset[HostPort], frozenset[HostPor
         frozenset(port for port, address in found if not address.is_loopback),
         frozenset(port for port, address in found if address.is_loopback),
     )
+
+
+def find_container_listeners(pid: int, addresses: Sequence[str]) -> frozenset[HostPort]:
+    """Return the ports in use for other hosts in the container that has this process and these addresses.
+
+    Raises OSError if the process is in another network: it has ended, or the agent has pids of its own.
+    """
+    if not addresses:
+        raise OSError("Docker has not told its container's address")
+    listening, _ = find_listeners(pid)
+    routes = Path("/proc", str(pid), "net/fib_trie").read_text(encoding="ascii").split()
+    if set(addresses).isdisjoint(routes):
+        raise OSError("the agent does not see the processes of its host")
+    return listening
 
 
 def _read(protocol: str, table: Path) -> Iterator[tuple[HostPort, IPv4Address | IPv6Address]]:

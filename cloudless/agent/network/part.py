@@ -7,8 +7,9 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from cloudless.agent.tasks.hooks import StartHook
-from cloudless.core.model import NodeNetwork
+from cloudless.core.model import NodeNetwork, Port
 from cloudless.core.network.service_map import ProxySecrets, ServiceMap
+from cloudless.core.tasks.local_task import LocalTask
 
 
 class NetworkPart(Protocol):
@@ -31,6 +32,14 @@ class NetworkPart(Protocol):
         ...
 
 
+class PortLeader(Protocol):
+    """What discovered ports need: see `TaskHooks`."""
+
+    async def list_listening(self, task: LocalTask) -> list[Port]: ...
+
+    async def after_discovery(self) -> None: ...
+
+
 @dataclass(slots=True)
 class NetworkParts:
     """The parts that a node has. `start_hooks` are called in their order.
@@ -41,6 +50,7 @@ class NetworkParts:
     kernel: NetworkPart | None = None
     names: NetworkPart | None = None
     proxy: NetworkPart | None = None
+    port_leader: PortLeader | None = None
     start_hooks: list[StartHook] = field(default_factory=list)
     begin_without_map: Callable[[bool], None] = lambda was_damaged: None
 

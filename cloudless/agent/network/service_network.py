@@ -24,7 +24,7 @@ from cloudless.agent.network.held_map import Arrived, HeldMap
 from cloudless.agent.network.map_files import MapFiles
 from cloudless.agent.network.part import NetworkParts
 from cloudless.agent.tasks.hooks import TaskHooks
-from cloudless.core.model import Instance, NodeNetwork, TaskDesired
+from cloudless.core.model import Instance, NodeNetwork, Port, TaskDesired
 from cloudless.core.network.kernel.forwards import list_published
 from cloudless.core.network.map.own_tasks import derive_own_entry
 from cloudless.core.tasks.local_task import LocalTask
@@ -134,6 +134,19 @@ class ServiceNetwork(TaskHooks):
                 await hook.after_start(desired, instance)
             except Exception as error:  # the attempt runs, and has to be known
                 logger.opt(exception=error).error("task {task}: its network is not fully set up", task=desired.id)
+
+    def can_discover_ports(self) -> bool:
+        return self._parts.port_leader is not None
+
+    async def list_listening(self, task: LocalTask) -> list[Port]:
+        return await self._parts.port_leader.list_listening(task) if self._parts.port_leader else []
+
+    async def after_discovery(self) -> None:
+        try:
+            if self._parts.port_leader is not None:
+                await self._parts.port_leader.after_discovery()
+        except Exception as error:  # as in the applier, which tries again
+            logger.opt(exception=error).error("discovered ports cannot be led to their containers")
 
     def after_step(self, task: LocalTask) -> None:
         if self.held.assembly.take_own(task.id, derive_own_entry(task, self._host)):

@@ -35,5 +35,6 @@ async def build_parts(
     parts.start_hooks.append(names)
     if rules is not None:
         parts.start_hooks.append(rules)  # last: it has to find the bridge that another hook has made
+        parts.port_leader = rules
         parts.begin_without_map = rules.begin_without_map
     return parts

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from cloudless.core.model import Instance, TaskDesired
+from cloudless.core.model import Instance, Port, TaskDesired
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.ports import StartRequest
 
@@ -27,6 +27,17 @@ class TaskHooks(StartHook):
     def list_reserved_ports(self) -> set[int]:
         """Return the numbers that are not to be chosen for a task, though nobody listens on them."""
         return set()
+
+    def can_discover_ports(self) -> bool:
+        """Return whether this node can lead a port of its own to a container that runs already."""
+        return False
+
+    async def list_listening(self, task: LocalTask) -> list[Port]:
+        """Return the ports on which a running container listens for others, as discovered ones. Raises OSError."""
+        return []
+
+    async def after_discovery(self) -> None:
+        """Return when the ports that the node's tasks have now lead to them."""
 
     def after_step(self, task: LocalTask) -> None:
         """Take in a task that has changed, or was found in the journal."""

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter, defaultdict
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 from typing import Any
@@ -69,7 +69,10 @@ class _Loops:
 
 
 class Prober:
-    """See the module. `find` returns where a task can be asked, None if nowhere; `tell` takes what became of it."""
+    """See the module. `find` returns where a task can be asked, None if nowhere; `tell` takes what became of it.
+
+    `before_ready` is awaited before a task is told that its readiness probe has passed.
+    """
 
     def __init__(
         self,
@@ -78,7 +81,9 @@ class Prober:
         find: Callable[[LocalTask], Surroundings | None],
         tell: Callable[[str, Probed], None],
         spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
+        before_ready: Callable[[str], Awaitable[None]] | None = None,
     ) -> None:
+        self._before_ready = before_ready
         self._clock = clock
         self._find = find
         self._tell = tell
@@ -130,6 +135,8 @@ class Prober:
             if answer is ProbeAnswer.UNKNOWN:
                 logger.debug("task {task}: its {} probe cannot be tried: {}", purpose.value, words, task=task.id)
             else:
+                if self._before_ready and purpose is ProbePurpose.READINESS and judge(probe, tally):
+                    await self._before_ready(task.id)
                 self._tell(task.id, Probed(task.attempt, purpose, judge(probe, tally), words))
             starts = starts and not judge(probe, tally)
             now_s = self._clock.monotonic_s()

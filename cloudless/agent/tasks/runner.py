@@ -35,6 +35,7 @@ from cloudless.agent.tasks.gpu_use import GpuUse
 from cloudless.agent.tasks.hooks import TaskHooks
 from cloudless.agent.tasks.log import StepLog
 from cloudless.agent.tasks.mounts import TaskMounts
+from cloudless.agent.tasks.port_discovery import PortDiscovery
 from cloudless.agent.tasks.ports import ResolvePorts, resolve_ports
 from cloudless.agent.tasks.probes import Prober, Surroundings
 from cloudless.agent.tasks.reports import ReportBook
@@ -143,7 +144,12 @@ class TaskRunner:
             mounts,
         )
         self._background: set[asyncio.Task[None]] = set()
-        self.probes = Prober(clock, limits.probe_starts_max, self.surroundings_of, self._tell, self._spawn)
+        self._discovery = PortDiscovery(
+            clock, self._tasks, self._hooks, self._starter.choose_more, self._feed, self._spawn
+        )
+        self.probes = Prober(
+            clock, limits.probe_starts_max, self.surroundings_of, self._tell, self._spawn, self._discovery.before_ready
+        )
         self._failed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._leaving = False
         self._ending = False
@@ -377,6 +383,7 @@ class TaskRunner:
                 self._carry_out(after, action)
             if self.find_executor(task_id) is not None:
                 self.probes.follow(after)
+            self._discovery.follow(after)
 
     async def _save(self, task: LocalTask) -> bool:
         try:

@@ -6,7 +6,7 @@ Between any two of these the task may be stopped, or the node lose what it needs
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 
@@ -23,7 +23,7 @@ from cloudless.agent.tasks.ports import ResolvePorts, resolve_ports
 from cloudless.agent.tasks.start_limiter import StartLimiter
 from cloudless.agent.tasks.start_request import build_request
 from cloudless.agent.tasks.volume_use import LENT, VolumeUse
-from cloudless.core.model import TaskState
+from cloudless.core.model import Port, TaskState
 from cloudless.core.tasks.local_task import LocalTask, Started, StartFailed, StartFault
 from cloudless.errors import ExecutorAway, ExecutorError, Permanent, PortTaken, Temporary
 from cloudless.observability import tracing
@@ -75,6 +75,12 @@ class Starter:
             outcome = await self._try_start(task, attempt)
             note_outcome(span, outcome)
         return outcome
+
+    def choose_more(self, task: LocalTask, ports: Sequence[Port]) -> dict[str, int]:
+        """Return numbers for further ports of a running attempt. Raises PortTaken."""
+        chosen = self._resolve(ports, {}, self._list_taken(task) | set(task.ports.values()), self._limits)
+        self._ports[task.id] = {**task.ports, **chosen}
+        return chosen
 
     def forget(self, task_id: str) -> None:
         """Give up the ports of a task that is gone."""
@@ -131,11 +137,12 @@ class Starter:
             await self._volumes.open(task.desired)
 
     def _resolve_ports(self, task: LocalTask) -> dict[str, int]:
+        return self._resolve(task.desired.spec.ports, task.ports, self._list_taken(task), self._limits)
+
+    def _list_taken(self, task: LocalTask) -> set[int]:
         # Also what tasks that are only now being started were given: nobody listens there yet.
         held = (self._ports.get(other.id, other.ports) for other in self._tasks.values() if other.id != task.id)
-        others = {number for ports in held for number in ports.values()}
-        others |= self._hook.list_reserved_ports()
-        return self._resolve(task.desired.spec.ports, task.ports, others, self._limits)
+        return {number for ports in held for number in ports.values()} | self._hook.list_reserved_ports()
 
 
 def fault_of(error: Exception) -> StartFault:

@@ -8,6 +8,7 @@ from ipaddress import ip_address
 
 from cloudless.agent.state.volumes import data_path
 from cloudless.core.model import TaskDesired, TaskSpec, Volume
+from cloudless.core.tasks.discovered_ports import keep_declared
 from cloudless.core.tasks.network_drives import fill_slot, name_for_engine
 from cloudless.core.volumes.names import name_lock
 from cloudless.ports import StartRequest
@@ -30,7 +31,7 @@ def build_request(
             "CLOUDLESS_NODE_ID": settings.node_id,
             "CLOUDLESS_ZONE": settings.zone,
         },
-        ports=dict(ports),
+        ports=keep_declared(ports),
         labels={
             "namespace": desired.namespace,
             "workload": desired.workload,

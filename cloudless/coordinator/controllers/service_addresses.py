@@ -15,6 +15,7 @@ from cloudless.core.model import Record, Severity, WorkloadRecord
 from cloudless.core.network.addresses import Ref, plan_addresses
 from cloudless.core.network.settings import network_of
 from cloudless.core.state import Applied, Transition
+from cloudless.core.tasks.discovered_ports import has_ports
 from cloudless.ports import Clock
 
 WATCHED = frozenset({Kind.SERVICE_ADDRESS, Kind.NETWORK, Kind.CLUSTER, None})
@@ -65,4 +66,4 @@ def _changes_need(transition: Transition) -> bool:
 
 
 def _has_ports(record: Record | None) -> bool:
-    return isinstance(record, WorkloadRecord) and bool(record.spec.ports)
+    return isinstance(record, WorkloadRecord) and has_ports(record.spec)

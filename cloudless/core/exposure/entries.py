@@ -10,6 +10,7 @@ from cloudless.core.exposure.nodes import NAMED_MAX, NetworkNode
 from cloudless.core.exposure.routes import build_url, routes_of
 from cloudless.core.model import ExecutorKind, Port, PortProtocol, WorkloadRecord, WorkloadSpec
 from cloudless.core.network.names.domains import full_name
+from cloudless.core.tasks.discovered_ports import discovers_ports
 
 
 class Entry(NamedTuple):
@@ -57,6 +58,9 @@ def _list_names(record: WorkloadRecord, nodes: Sequence[NetworkNode], domain: st
         elif spec.executor is ExecutorKind.DOCKER and port.container_port:
             note = "for containers on the same machine"
             yield Entry("name", _write_address(record.name, port.container_port, port), port.name, note)
+    if discovers_ports(spec):
+        where = f"also {others}" if by_kernel else "for containers on the same machine"
+        yield Entry("name", record.name, "", f"at every port that it listens on; {where}")
 
 
 def _has_rules(node: NetworkNode) -> bool:

@@ -10,6 +10,7 @@ from cloudless.core.exposure.route_checks import Verdict, check_firewalls, check
 from cloudless.core.model import ExecutorKind, RouteTls, ServiceSpec, WorkloadRecord, WorkloadSpec
 from cloudless.core.network.certificates.status import CertificateState, CertificateStatus
 from cloudless.core.network.settings import LEVEL
+from cloudless.core.tasks.discovered_ports import discovers_ports
 from cloudless.core.versions import has_reached
 
 
@@ -43,7 +44,7 @@ def _tell_unnumbered(spec: WorkloadSpec) -> Iterator[str]:
     used = {one.name for one in service.ports} | {route.port for route in service.routes}
     used |= {probe.port for probe in (spec.liveness_probe, spec.readiness_probe) if probe is not None}
     names = [port.name for port in spec.ports if not number_of(spec, port)]
-    aliases_lead_nowhere = bool(service.aliases) and len(names) == len(spec.ports)
+    aliases_lead_nowhere = bool(service.aliases) and len(names) == len(spec.ports) and not discovers_ports(spec)
     for name in names if service != ServiceSpec() else ():
         if aliases_lead_nowhere or name not in used:
             yield f"spec.ports: {name} has no number to use with the workload's name; give it one by `port`"

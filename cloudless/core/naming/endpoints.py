@@ -27,6 +27,7 @@ from enum import IntEnum
 
 from cloudless.core.model import Port, PortProtocol, TaskState
 from cloudless.core.state.view import Node, Task, View
+from cloudless.core.tasks.discovered_ports import list_discovered
 
 
 class Distance(IntEnum):
@@ -139,12 +140,13 @@ def _endpoints_of(view: View, task: Task, asker: Asker, here: Node | None) -> It
 
 
 def _ports_of(task: Task) -> Iterator[Port]:
-    """Return the ports that the agent has given a number; one without a name if the task declares none."""
+    """Return the ports that the agent has given a number; one without a name if the task has none."""
     observed = task.observed
     assert observed is not None
-    if not task.desired.spec.ports:
+    ports = (*task.desired.spec.ports, *list_discovered(observed.ports))
+    if not ports:
         yield Port(name="")
-    for port in task.desired.spec.ports:
+    for port in ports:
         if observed.ports.get(port.name):
             yield port
 

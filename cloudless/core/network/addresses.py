@@ -19,6 +19,7 @@ from cloudless.core.model import ServiceAddress
 from cloudless.core.network.settings import LEVEL, network_of
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.view import View, feature_level_of
+from cloudless.core.tasks.discovered_ports import has_ports
 from cloudless.core.versions import has_reached
 
 REST_MS = 3_600_000
@@ -78,7 +79,7 @@ def _list_held(view: View) -> list[ServiceAddress]:
 
 def _needs_address(view: View, namespace: str, name: str) -> bool:
     workload = view.workloads.get((namespace, name))
-    return bool(workload.record.spec.ports) if workload else keys.workload(namespace, name) in view.quarantined
+    return has_ports(workload.record.spec) if workload else keys.workload(namespace, name) in view.quarantined
 
 
 def _plan_new(view: View, refs: list[Ref], pool: range, taken: set[int]) -> Iterator[Change]:

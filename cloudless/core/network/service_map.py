@@ -32,7 +32,10 @@ class MappedPort(Evolving):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MappedService(Evolving):
-    """A workload as others reach it. `address` "": it has none. `open_ports`: anybody may connect to its tasks."""
+    """A workload as others reach it. `address` "": it has none. `open_ports`: anybody may connect to its tasks.
+
+    With `discovers_ports` its `ports` include those that its tasks were seen to listen on.
+    """
 
     namespace: str
     name: str
@@ -42,6 +45,7 @@ class MappedService(Evolving):
     tasks: tuple[MappedTask, ...] = ()
     routes: tuple[Route, ...] = ()
     open_ports: bool = False
+    discovers_ports: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,6 +9,7 @@ from ipaddress import IPv4Network, ip_address, ip_network
 from cloudless.core.manifest.names import LABEL_LENGTH_MAX, LABEL_WORDS, is_label_name
 from cloudless.core.model import NetworkRecord
 from cloudless.core.state.view import View
+from cloudless.core.tasks.discovered_ports import has_ports
 from cloudless.core.text.fields import quote
 from cloudless.core.text.urls import split_url
 from cloudless.errors import Problem
@@ -36,7 +37,7 @@ def check_network(view: View, held: NetworkRecord, wanted: NetworkRecord) -> lis
 
 def count_services(view: View) -> int:
     """Return how many workloads need a service address."""
-    return sum(bool(one.record.spec.ports) and not one.record.deleted_at_ms for one in view.workloads.values())
+    return sum(has_ports(one.record.spec) and not one.record.deleted_at_ms for one in view.workloads.values())
 
 
 def _check_service_range(view: View, written: str) -> Iterator[str]:

@@ -22,6 +22,7 @@ from cloudless.core.scheduling.node_groups import NodeCapacity, NodeGroup, NodeG
 from cloudless.core.scheduling.placement_request import HostPort, PlacementRequest
 from cloudless.core.scheduling.settings import scheduler_of
 from cloudless.core.state.view import Task, View
+from cloudless.core.tasks.discovered_ports import list_discovered
 
 SpreadKey = tuple[str, str, int]
 
@@ -193,7 +194,8 @@ def held_by(tasks: Iterable[Task]) -> tuple[Resources, set[HostPort]]:
 
 def ports_of(task: Task) -> Iterable[HostPort]:
     """Yield the ports of its node that a task has: the fixed ones, and those its agent chose."""
-    declared = {port.name: port for port in task.desired.spec.ports}
-    yield from ((port.host_port, port.protocol) for port in declared.values() if port.host_port)
-    for name, number in task.observed.ports.items() if task.observed is not None else ():
-        yield number, declared[name].protocol if name in declared else PortProtocol.TCP
+    numbers = task.observed.ports if task.observed is not None else {}
+    known = {port.name: port for port in (*task.desired.spec.ports, *list_discovered(numbers))}
+    yield from ((port.host_port, port.protocol) for port in known.values() if port.host_port)
+    for name, number in numbers.items():
+        yield number, known[name].protocol if name in known else PortProtocol.TCP

@@ -172,7 +172,27 @@ class Probed:
     words: str = ""
 
 
-Event = Assigned | StopWanted | Unlisted | Started | StartFailed | Exited | BackoffOver | Noted | Probed | Adopted
+@dataclass(frozen=True, slots=True)
+class Discovered:
+    """The attempt listens on more ports than were known. `ports` has their numbers on the node, by name."""
+
+    attempt: int
+    ports: Mapping[str, int]
+
+
+Event = (
+    Assigned
+    | StopWanted
+    | Unlisted
+    | Started
+    | StartFailed
+    | Exited
+    | BackoffOver
+    | Noted
+    | Probed
+    | Discovered
+    | Adopted
+)
 
 
 # --- actions ------------------------------------------------------------------------------------

@@ -20,11 +20,13 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.core.model import Desired, Instance, RestartCondition, TaskDesired, TaskObserved, TaskState
+from cloudless.core.tasks.discovered_ports import keep_declared
 from cloudless.core.tasks.local_task import (
     Action,
     Adopted,
     Assigned,
     BackoffOver,
+    Discovered,
     Event,
     Exited,
     LocalTask,
@@ -187,8 +189,8 @@ def _begin(task: LocalTask, now: Moment) -> Outcome:
 
 def _as_new(task: LocalTask) -> LocalTask:
     """Forget what the probes and the executor said of an earlier attempt."""
-    ready = _ready_at_first(task.desired)
-    return replace(task, ready=ready, ready_since_ms=0, unhealthy="", unready="", note="", begun_s=0.0)
+    ready, ports = _ready_at_first(task.desired), keep_declared(task.ports)
+    return replace(task, ports=ports, ready=ready, ready_since_ms=0, unhealthy="", unready="", note="", begun_s=0.0)
 
 
 def _ready_at_first(desired: TaskDesired) -> bool:
@@ -259,7 +261,7 @@ def _ended(task: LocalTask, instance: Instance, now: Moment) -> Outcome:
         pid=0,
         exit_code=instance.exit_code,
         signal=instance.signal,
-        ports=dict(instance.ports) or task.ports,
+        ports=dict(instance.ports) or keep_declared(task.ports),
         started_at_ms=instance.started_at_ms or task.started_at_ms,
         finished_at_ms=instance.finished_at_ms or now.wall_ms,
     )
@@ -302,6 +304,14 @@ def _noted(task: LocalTask, event: Noted, now: Moment) -> Outcome:
         return task, ()
     after = _say(replace(task, note=event.message))
     return after, (Report(),) if after.message != task.message else ()
+
+
+def _discovered(task: LocalTask, event: Discovered, now: Moment) -> Outcome:
+    """Add ports; one that is known keeps its number."""
+    ports = {**event.ports, **task.ports}
+    if event.attempt != task.attempt or ports == task.ports:
+        return task, ()
+    return replace(task, ports=ports), (Report(),)
 
 
 def _say(task: LocalTask) -> LocalTask:
@@ -376,7 +386,7 @@ def _adopted_running(task: LocalTask, event: Adopted, now: Moment) -> Outcome:
     task = replace(
         task,
         pid=instance.pid,
-        ports=dict(instance.ports),
+        ports={**task.ports, **instance.ports},
         started_at_ms=instance.started_at_ms,
         note="",
         begun_s=now.monotonic_s - instance.ran_s,
@@ -427,7 +437,7 @@ def describe_end(instance: Instance) -> str:
 
 Handler = Callable[[LocalTask, Any, Moment], Outcome]
 
-# What is not listed is `_keep`: noted, not acted on.
+# What is not listed is `_keep`: noted, not acted on. Discovered counts only in RUNNING.
 #
 #            Assigned   StopWanted  Unlisted  Started     StartFailed  Exited   BackoffOver  Noted  Probed      Adopted
 # ACCEPTED   start      STOPPED     STOPPED                                                                     start
@@ -455,6 +465,7 @@ _TABLE: dict[tuple[TaskState, type[Any]], Handler] = {
     (_S.RUNNING, Exited): _exited,
     (_S.RUNNING, Noted): _noted,
     (_S.RUNNING, Probed): _probed,
+    (_S.RUNNING, Discovered): _discovered,
     (_S.RUNNING, Adopted): _adopted_running,
     (_S.BACKOFF, Assigned): _assigned,
     (_S.BACKOFF, StopWanted): _stop_wanted,

@@ -337,10 +337,12 @@ class MappedService(_message.Message):
     TASKS_FIELD_NUMBER: _builtins.int
     ROUTES_FIELD_NUMBER: _builtins.int
     OPEN_PORTS_FIELD_NUMBER: _builtins.int
+    DISCOVERS_PORTS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     address: _builtins.str
     open_ports: _builtins.bool
+    discovers_ports: _builtins.bool
     @_builtins.property
     def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -360,10 +362,11 @@ class MappedService(_message.Message):
         tasks: _abc.Iterable[Global___MappedTask] | None = ...,
         routes: _abc.Iterable[_objects_pb2.Route] | None = ...,
         open_ports: _builtins.bool = ...,
+        discovers_ports: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "aliases", b"aliases", "name", b"name", "namespace", b"namespace", "open_ports", b"open_ports", "ports", b"ports", "routes", b"routes", "tasks", b"tasks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "aliases", b"aliases", "discovers_ports", b"discovers_ports", "name", b"name", "namespace", b"namespace", "open_ports", b"open_ports", "ports", b"ports", "routes", b"routes", "tasks", b"tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

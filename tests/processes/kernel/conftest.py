@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import shutil
+import tempfile
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
+from tests.docker_engine import DockerDaemon, find_lack
 from tests.faults.rig import sandbox
 from tests.processes.kernel.lan import Lan
 
@@ -23,3 +26,17 @@ def _namespaces():
 def lan(_namespaces, tmp_path):
     with ExitStack() as stack:
         yield Lan(tmp_path, stack)
+
+
+@pytest.fixture
+def engine(lan):
+    if lack := find_lack():
+        pytest.skip(lack)
+    daemon = DockerDaemon(Path(tempfile.mkdtemp(prefix="cldocker-")))
+    daemon.network_flags = ()
+    lan.stack.callback(lan.a.do, daemon.discard)
+    lan.a.do(daemon.start)
+    daemon.load_image()
+    lan.a.docker_host = daemon.host
+    lan.a.start_agent(check_s=0.3)
+    return daemon

@@ -2,35 +2,17 @@
 
 from __future__ import annotations
 
-import tempfile
 from contextlib import closing
 from dataclasses import replace
-from pathlib import Path
-
-import pytest
 
 from cloudless.adapters.docker.request import LABEL_AGENT, LABEL_ATTEMPT, LABEL_TASK
 from cloudless.core.model import ExecutorKind, Instance, TaskSpec
-from tests.docker_engine import IMAGE, DockerDaemon, find_lack
+from tests.docker_engine import IMAGE
 from tests.processes.kernel.lan import NAMES, PORTS, PROTOCOLS, SILENCE_S, WEB, Machine, eventually, web
 
 SPEC = TaskSpec(executor=ExecutorKind.DOCKER, ports=tuple(replace(port, container_port=90) for port in PORTS))
 FAR = "10.218.0.3"
 BRIDGE_FILTER = "/proc/sys/net/bridge/bridge-nf-call-iptables"
-
-
-@pytest.fixture
-def engine(lan):
-    if lack := find_lack():
-        pytest.skip(lack)
-    daemon = DockerDaemon(Path(tempfile.mkdtemp(prefix="cldocker-")))
-    daemon.network_flags = ()
-    lan.stack.callback(lan.a.do, daemon.discard)
-    lan.a.do(daemon.start)
-    daemon.load_image()
-    lan.a.docker_host = daemon.host
-    lan.a.start_agent(check_s=0.3)
-    return daemon
 
 
 def start_container(lan, engine, name, port, network="bridge"):

@@ -19,11 +19,12 @@ from loguru import logger
 
 from cloudless.adapters.nftables import links
 from cloudless.adapters.nftables.footprint import has_footprint, read_footprint, remove_rules
+from cloudless.adapters.nftables.listeners import find_container_listeners
 from cloudless.agent.config import AgentLimits, read_boot_id
 from cloudless.agent.network.kernel.inquiries import Inquiries
 from cloudless.agent.network.kernel.mode import advertised_host
 from cloudless.agent.network.kernel.writer import RuleWriter
-from cloudless.core.model import ExecutorKind, Instance, NodeNetwork, TaskDesired
+from cloudless.core.model import ExecutorKind, Instance, NodeNetwork, Port, PortProtocol, TaskDesired
 from cloudless.core.network.kernel.faults import find_port_faults, list_faults, list_openings
 from cloudless.core.network.kernel.firewall import Opening, list_cures
 from cloudless.core.network.kernel.host import list_host_names, read_network
@@ -31,6 +32,7 @@ from cloudless.core.network.kernel.inner_ports import list_inner_openings
 from cloudless.core.network.kernel.own_tasks import LIVING, TaskPort, attempt_key, list_closed, list_task_ports
 from cloudless.core.network.kernel.stand_in import build_stand_in, list_admitted, list_left_open
 from cloudless.core.network.service_map import ProxySecrets, ServiceMap
+from cloudless.core.tasks.discovered_ports import build_discovered, has_ports
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.errors import ExecutorAway
 from cloudless.ports import StartRequest
@@ -120,9 +122,18 @@ class KernelRules:
         return request
 
     async def after_start(self, desired: TaskDesired, instance: Instance) -> None:
-        if self._services is not None and desired.spec.executor is ExecutorKind.DOCKER and desired.spec.ports:
+        if self._services is not None and desired.spec.executor is ExecutorKind.DOCKER and has_ports(desired.spec):
             await self._inquiries.ask_docker()
             await self._write()
+
+    async def list_listening(self, task: LocalTask) -> list[Port]:
+        """Return the ports on which a running container listens for others. Raises OSError."""
+        addresses = self._footprint.containers.get(attempt_key(task.id, task.attempt), ())
+        found = await asyncio.to_thread(find_container_listeners, task.pid, addresses)
+        return [build_discovered(PortProtocol(port.protocol), port.number) for port in found]
+
+    async def after_discovery(self) -> None:
+        await self._write()
 
     async def run(self) -> None:
         try:

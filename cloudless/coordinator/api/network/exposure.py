@@ -12,6 +12,7 @@ from cloudless.core.network.addresses import find_address
 from cloudless.core.network.certificates.status import CertificateStatus, list_certificate_statuses
 from cloudless.core.network.settings import LEVEL
 from cloudless.core.state.view import View, feature_level_of
+from cloudless.core.tasks.discovered_ports import has_ports
 from cloudless.core.versions import has_reached
 from cloudless.rpc.v1 import network_pb2 as pb
 
@@ -26,7 +27,7 @@ class Exposures:
 
     def find(self, record: WorkloadRecord | None) -> pb.Exposure | None:
         """Return None for a workload that nobody can connect to."""
-        if record is None or record.deleted_at_ms or not (record.spec.ports or record.spec.service.routes):
+        if record is None or record.deleted_at_ms or not (has_ports(record.spec) or record.spec.service.routes):
             return None
         if not has_reached(feature_level_of(self._view), LEVEL):
             return None

@@ -33,12 +33,18 @@ def list_faults(services: ServiceMap, host: Host) -> Iterator[str]:
 def find_port_faults(services: ServiceMap, host: Host, own: Sequence[TaskPort]) -> dict[str, str]:
     """Return why published ports do not answer here. A service's own task may well be what listens."""
     holders = {port.port: port.service for port in own if port.fixed}
-    return {
+    published = list_published(services)
+    taken = {
+        str(port.port): f"task {port.task_id} was given this port before it was published; restart that task"
+        for port in own
+        if port.discovered and port.port in published
+    }
+    return taken | {
         str(port): (
             f"another program listens on this port, so it does not lead to {service.namespace}/{service.name} on this "
             "node; stop that program, or publish another port"
         )
-        for port, service in list_published(services).items()
+        for port, service in published.items()
         if port in host.listening and holders.get(port) != (service.namespace, service.name)
     }
 
@@ -50,7 +56,7 @@ def list_openings(services: ServiceMap, host: Host, own: Sequence[TaskPort], cho
     """
     if host.firewall is not None and host.firewall.name == UFW:
         yield from (Opening(port.protocol, port.number, port.number, public=True) for port in list_published(services))
-    processes = [port for port in own if not port.container]
+    processes = [port for port in own if not port.container and not port.discovered]
     yield from (Opening(one.port.protocol, one.port.number, one.port.number) for one in processes if one.fixed)
     trusted = (network for network in list_trusted(services, host) if isinstance(network, IPv4Network))
     others = [network for network in trusted if str(network) != f"{host.address}/32"]

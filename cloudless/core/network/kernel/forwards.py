@@ -27,12 +27,20 @@ class Target(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Forward:
-    """New connections to `port` of `address` ("": of this node) go to `targets`. Flows may stay with any `usable`."""
+    """New connections to `port` of `address` ("": of this node) go to `targets`. Flows may stay with any `usable`.
+
+    `discovered`: the node's port is not a published one, but that of one container.
+    """
 
     address: str
     port: HostPort
     targets: tuple[Target, ...]
     usable: frozenset[Target]
+    discovered: bool = False
+
+    @property
+    def published(self) -> bool:
+        return not self.address and not self.discovered
 
 
 class _Distance(IntEnum):
@@ -44,9 +52,9 @@ class _Distance(IntEnum):
 
 
 def plan_forwards(services: ServiceMap, host: Host, own: Sequence[TaskPort]) -> list[Forward]:
-    """Return one forward for each port of a service address, and for each published port that is free here."""
+    """Return one forward for each port of a service address, each discovered port, and each published one free here."""
     places = _Places(services, host, own)
-    found: dict[tuple[str, HostPort], Forward] = {}
+    found = {("", port.port): _lead_inside(port) for port in own if port.discovered}
     for service in services.services:
         for port in service.ports:
             targets = places.find_targets(service, port)
@@ -72,6 +80,15 @@ def _list_fronts(service: MappedService, port: MappedPort, host: Host) -> Iterat
         yield "", published
 
 
+def _lead_inside(port: TaskPort) -> Forward:
+    targets = _list_inside(port)[:1]
+    return Forward(address="", port=port.port, targets=targets, usable=frozenset(targets), discovered=True)
+
+
+def _list_inside(port: TaskPort) -> tuple[Target, ...]:
+    return tuple(Target(address, port.inside) for address in port.container if ":" not in address)
+
+
 def _build_forward(address: str, port: HostPort, targets: dict[Target, _Distance]) -> Forward:
     near = max(min(targets.values(), default=_Distance.NODE), _Distance.ZONE if address else _Distance.NODE)
     usable = max(near, _Distance.FAR)
@@ -90,22 +107,22 @@ class _Places:
         here = next((node for node in services.nodes if node.id == host.node_id), MappedNode(id="", host=""))
         hosts = {task.host for service in services.services for task in service.tasks}
         self._host = host
-        self._own = {(port.task_id, port.name): port for port in own}
+        self._own = {(port.task_id, port.port): port for port in own}
         self._distances = {node.id: _measure(here, node) for node in services.nodes}
         self._addresses = {text: find_ipv4(text, host) for text in sorted(hosts)}
 
     def find_targets(self, service: MappedService, port: MappedPort) -> dict[Target, _Distance]:
-        located = (self._locate(task, port.name) for task in service.tasks)
+        located = (self._locate(task, port) for task in service.tasks)
         return {target: distance for target, distance in located if target.address and target.port in PORTS}
 
-    def _locate(self, task: MappedTask, name: str) -> tuple[Target, _Distance]:
-        number = task.ports.get(name, 0)
+    def _locate(self, task: MappedTask, port: MappedPort) -> tuple[Target, _Distance]:
+        number = task.ports.get(port.name, 0)
         if task.node_id != self._host.node_id:
             distance = _Distance.DOUBTFUL if task.doubtful else self._distances.get(task.node_id, _Distance.FAR)
             return Target(self._addresses[task.host], number), distance
         # A connection's destination is changed only once, so Docker's rule for the host port would not follow ours.
-        own = self._own.get((task.id, name))
-        inside = [Target(address, own.inside) for address in own.container if ":" not in address] if own else []
+        own = self._own.get((task.id, HostPort(port.protocol.value, number)))
+        inside = _list_inside(own) if own else ()
         return inside[0] if inside else Target(self._host.address, number), _Distance.NODE
 
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from cloudless.core.model import TaskState
 from cloudless.core.network.kernel.host import HostPort
 from cloudless.core.network.service_map import ServiceMap
+from cloudless.core.tasks.discovered_ports import is_discovered, list_discovered
 from cloudless.core.tasks.local_task import LocalTask
 
 LIVING = (TaskState.STARTING, TaskState.RUNNING, TaskState.STOPPING)
@@ -25,6 +26,11 @@ class TaskPort:
     container: tuple[str, ...] = ()
     inside: int = 0
 
+    @property
+    def discovered(self) -> bool:
+        """Whether only our rules lead from it to the container: Docker knows nothing of it."""
+        return is_discovered(self.name)
+
 
 def attempt_key(task_id: str, attempt: int) -> str:
     return f"{task_id}/{attempt}"
@@ -37,7 +43,7 @@ def list_task_ports(
     found = []
     for task in (task for task in tasks if task.state in LIVING):
         key = attempt_key(task.id, task.attempt)
-        numbers = chosen.get(key, {} if task.state is TaskState.STARTING else task.ports)
+        numbers = {**({} if task.state is TaskState.STARTING else task.ports), **chosen.get(key, {})}
         found += [
             TaskPort(
                 task_id=task.id,
@@ -48,7 +54,7 @@ def list_task_ports(
                 container=containers.get(key, ()),
                 inside=port.container_port or numbers[port.name],
             )
-            for port in task.desired.spec.ports
+            for port in (*task.desired.spec.ports, *list_discovered(numbers))
             if port.name in numbers
         ]
     return found
@@ -57,4 +63,4 @@ def list_task_ports(
 def list_closed(services: ServiceMap, ports: Iterable[TaskPort]) -> list[TaskPort]:
     """Return the ports that outsiders do not reach: also those of a service that the map does not know yet."""
     left_open = {(service.namespace, service.name) for service in services.services if service.open_ports}
-    return [port for port in ports if not port.fixed and port.service not in left_open]
+    return [port for port in ports if port.discovered or not (port.fixed or port.service in left_open)]

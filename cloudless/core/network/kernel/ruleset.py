@@ -45,13 +45,14 @@ def build_table(services: ServiceMap, host: Host, own: Sequence[TaskPort], forwa
     ours = " ".join([in_range, *(f"ip daddr != {network}" for network in find_overlaps(services, host))])
     served = [forward for forward in forwards if forward.targets]
     to_published = f"meta nfproto ipv4 {_PORT} @published_ports fib daddr type local"
+    to_discovered = f"meta nfproto ipv4 {_PORT} @discovered fib daddr type local goto to_published"
+    inward = [to_discovered] if any(forward.discovered for forward in served) else []
+    arriving = [f"iifname @bridges {in_range} goto to_service", *inward, f"{to_published} goto admit"]
     chains = {
         "guard": _hook("filter", "prerouting", -150, _guard(host, ours)),
         "only_trusted": Chain(tuple(_only_trusted(services, host))),
-        "steer_arriving": _hook(
-            "nat", "prerouting", -110, [f"iifname @bridges {in_range} goto to_service", f"{to_published} goto admit"]
-        ),
-        "steer_own": _hook("nat", "output", -110, _steer_own(ours, to_published)),
+        "steer_arriving": _hook("nat", "prerouting", -110, arriving),
+        "steer_own": _hook("nat", "output", -110, _steer_own(ours, to_published, inward)),
         "admit": Chain(tuple(_admit(host, served))),
         "to_service": Chain(tuple(_to_service(services, host))),
         "to_published": Chain((f"{_PORT} vmap @published",)),
@@ -82,11 +83,12 @@ def _only_trusted(services: ServiceMap, host: Host) -> Iterator[str]:
     yield "counter drop"
 
 
-def _steer_own(ours: str, to_published: str) -> Iterator[str]:
+def _steer_own(ours: str, to_published: str, inward: Iterable[str]) -> Iterator[str]:
     yield f"{ours} goto to_service"
     yield "ip saddr 127.0.0.0/8 return"
     yield f"ip daddr 127.0.0.1 {_PORT} @localhost goto to_published"
     yield f"ip daddr != 127.0.0.0/8 {to_published} goto to_published"
+    yield from (f"ip daddr != 127.0.0.0/8 {rule}" for rule in inward)
 
 
 def _admit(host: Host, served: Iterable[Forward]) -> Iterator[str]:
@@ -97,7 +99,7 @@ def _admit(host: Host, served: Iterable[Forward]) -> Iterator[str]:
         yield "goto to_published"
         return
     yield "iifname @bridges goto to_published"
-    for port in (forward.port for forward in served if not forward.address):
+    for port in (forward.port for forward in served if forward.published):
         for rule in host.firewall.rules_for(*port):
             link = f' iifname "{rule.link}"' if rule.link else ""
             match = f"{port.protocol} dport {port.number} ip saddr {rule.source} ip daddr {rule.destination}{link}"
@@ -160,7 +162,7 @@ def _localhost_chains(host: Host) -> dict[str, Chain]:
 
 def _steering_lookups(host: Host, own: Sequence[TaskPort], forwards: Sequence[Forward]) -> dict[str, Lookup]:
     goto = {(one.address, _key(one.port)): f"goto {_chain_name(one)}" for one in forwards if one.targets}
-    published = [forward.port for forward in forwards if not forward.address]
+    published = [forward.port for forward in forwards if forward.published]
     # An ephemeral port may be that of a client, whose answers the untracked rules for localhost would take for calls.
     at_localhost = (port for port in published if port not in host.loopback_only and port.number < _EPHEMERAL_LOWEST)
     containers = (address for port in own for address in port.container if ":" not in address)
@@ -170,6 +172,7 @@ def _steering_lookups(host: Host, own: Sequence[TaskPort], forwards: Sequence[Fo
         ),
         "published": Lookup(f"{_PORT_TYPE} : verdict", {port: to for (at, port), to in goto.items() if not at}),
         "published_ports": _set(_PORT_TYPE, map(_key, published)),
+        "discovered": _set(_PORT_TYPE, (_key(one.port) for one in forwards if one.discovered)),
         "localhost": _set(_PORT_TYPE, map(_key, at_localhost)),
         "bridges": _set("ifname", (f'"{bridge.name}"' for bridge in host.bridges)),
         "hairpins": _set("ipv4_addr . ipv4_addr", (f"{address} . {address}" for address in containers)),

@@ -11,9 +11,9 @@ from dataclasses import replace
 
 from cloudless.core.network.map.derive import derive_entry, list_keys
 from cloudless.core.network.map.entries import COORDINATORS, NODES, SERVICES, SETTINGS, TASKS, MapEntry
+from cloudless.core.network.map.task_ports import add_discovered, fit_ports
 from cloudless.core.network.service_map import MappedService, MappedTask, ServiceMap
 from cloudless.core.state.view import View
-from cloudless.core.tasks.renamed_ports import match_ports
 
 
 class MapAssembly:
@@ -116,6 +116,7 @@ class MapAssembly:
         if entry is None or entry.service is None:
             return self._services.pop(key, None) is not None
         service = replace(entry.service, tasks=self._list_tasks(entry))
+        service = add_discovered(service) if service.discovers_ports else service
         if service == self._services.get(key):
             return False
         self._services[key] = service
@@ -132,8 +133,7 @@ class MapAssembly:
     def _fit(self, task: MappedTask, entry: MapEntry, service: MapEntry) -> MappedTask:
         """Return the task with what is known of its node, and its ports by the names that the service has for them."""
         if entry.declared_ports != service.declared_ports:
-            names = match_ports(service.declared_ports, entry.declared_ports)
-            task = replace(task, ports={name: task.ports[own] for name, own in names.items() if own in task.ports})
+            task = replace(task, ports=fit_ports(task.ports, entry.declared_ports, service))
         return replace(task, doubtful=True) if task.node_id in self._silent and entry.key not in self._own else task
 
 

@@ -28,6 +28,7 @@ from cloudless.core.network.map.entries import COORDINATORS, NODES, SERVICES, SE
 from cloudless.core.network.service_map import MappedNode, MappedPort, MappedService, MappedTask, ServiceMap
 from cloudless.core.network.settings import LEVEL, is_proxy_node, network_of
 from cloudless.core.state.view import View
+from cloudless.core.tasks.discovered_ports import discovers_ports, list_discovered
 from cloudless.core.versions import has_reached
 
 _PREFIX_OF_KIND = {
@@ -83,7 +84,8 @@ def build_task_entry(desired: TaskDesired, host: str, ports: Mapping[str, int]) 
     """Return the entry of a ready task, from where its agent says that it listens."""
     if not (host := find_host(host)):
         return MapEntry(key=TASKS + desired.id)
-    numbers = {port.name: ports[port.name] for port in desired.spec.ports if 0 < ports.get(port.name, 0) <= PORT_MAX}
+    known = (*desired.spec.ports, *(list_discovered(ports) if discovers_ports(desired.spec) else ()))
+    numbers = {port.name: ports[port.name] for port in known if 0 < ports.get(port.name, 0) <= PORT_MAX}
     return MapEntry(
         key=TASKS + desired.id,
         task=MappedTask(id=desired.id, node_id=desired.node_id, host=host, ports=numbers),
@@ -168,6 +170,7 @@ def _derive_service(view: View, namespace: str, name: str) -> MapEntry:
             ports=map_ports(record.spec),
             routes=record.spec.service.routes,
             open_ports=not has_reached(record.defaults_level, LEVEL),
+            discovers_ports=discovers_ports(record.spec),
         ),
         workload_uid=record.uid,
         generation=trial.stable_generation if trial else 0,

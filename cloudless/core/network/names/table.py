@@ -24,6 +24,7 @@ from cloudless.core.network.names.bridges import bridge_name
 from cloudless.core.network.names.domains import full_name, namespace_domain
 from cloudless.core.network.names.upstreams import address_name, upstream_name
 from cloudless.core.network.service_map import MappedNode, MappedService, MappedTask, ServiceMap
+from cloudless.core.tasks.discovered_ports import is_discovered
 
 TTL_S = 5
 UPSTREAMS_MAX = 500
@@ -130,13 +131,15 @@ def _workload_names(node: _Viewpoint, service: MappedService, tasks: Sequence[Ma
     name, hosts = full_name(node.domain, service.namespace, service.name), node.host_records(tasks)
     yield _svc_name(node, service), hosts
     yield namespace_domain(node.domain, service.namespace), ()
-    yield name, (_address_record(service.address),) if service.address else hosts
+    # No host stands in for an address that is about to come: nginx would keep it for good.
+    without_address = () if service.discovers_ports else hosts
+    yield name, (_address_record(service.address),) if service.address else without_address
     if service.address:
         yield ip_address(service.address).reverse_pointer, (f"{TTL_S} PTR {name}",)
 
 
 def _port_names(node: _Viewpoint, service: MappedService, tasks: Sequence[MappedTask]) -> _Entries:
-    for port in service.ports:
+    for port in (one for one in service.ports if not is_discovered(one.name)):
         serving = [task for task in tasks if task.ports.get(port.name)]
         by_task = (node.srv_record(task, port.name, _task_name(node, service, task), TTL_S) for task in serving)
         yield f"_{port.name}._{port.protocol.value}.{_svc_name(node, service)}", tuple(by_task)[:SERVICES_MAX]

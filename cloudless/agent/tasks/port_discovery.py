@@ -1,0 +1,111 @@
+"""Watch which ports the node's containers listen on, and give each new one a port of the node.
+
+::
+
+    look ─► choose numbers ─► the task's event `Discovered` ─► journal, report ─► the kernel's rules
+
+`core.tasks.discovered_ports` says which ports count, and how often to look. Other tasks cost nothing here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from loguru import logger
+
+from cloudless.agent.tasks.hooks import TaskHooks
+from cloudless.core.model import Port, PortProtocol
+from cloudless.core.tasks.discovered_ports import find_pause_s, is_watched, plan_new_ports
+from cloudless.core.tasks.local_task import Discovered, LocalTask
+from cloudless.errors import PortTaken
+from cloudless.ports import Clock
+
+SECOND_LOOK_S = 0.15
+"""A UDP socket has to last so long: some resolvers ask from any number, not only from an ephemeral one."""
+FAULT_TOLD_AFTER_S = 10.0
+"""A container that is just ending cannot be looked at either."""
+
+
+@dataclass(slots=True)
+class _Watch:
+    attempt: int
+    loop: asyncio.Task[None] | None = None
+    looking: asyncio.Lock = field(default_factory=asyncio.Lock)
+    well_at_s: float = 0.0
+    has_warned: bool = False
+
+
+class PortDiscovery:
+    """Of the node's `tasks`, which others change meanwhile. `choose` returns free numbers, or raises PortTaken."""
+
+    def __init__(
+        self,
+        clock: Clock,
+        tasks: Mapping[str, LocalTask],
+        hooks: TaskHooks,
+        choose: Callable[[LocalTask, Sequence[Port]], Mapping[str, int]],
+        feed: Callable[[str, Discovered], Coroutine[Any, Any, None]],
+        spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
+    ) -> None:
+        self._clock = clock
+        self._tasks = tasks
+        self._hooks = hooks
+        self._choose = choose
+        self._feed = feed
+        self._spawn = spawn
+        self._watches: dict[str, _Watch] = {}
+
+    def follow(self, task: LocalTask) -> None:
+        """Watch the task as it is now: begin, go on, or end."""
+        wanted = is_watched(task) and self._hooks.can_discover_ports()
+        watch = self._watches.get(task.id)
+        if watch is not None and watch.loop is not None and not (wanted and watch.attempt == task.attempt):
+            watch.loop.cancel()
+            del self._watches[task.id]
+        if wanted and task.id not in self._watches:
+            watch = self._watches[task.id] = _Watch(task.attempt, well_at_s=self._clock.monotonic_s())
+            watch.loop = self._spawn(self._run(task, watch))
+
+    async def before_ready(self, task_id: str) -> None:
+        """Return when all ports that a task listens on lead to it, if it is about to become ready."""
+        if (watch := self._watches.get(task_id)) and not self._tasks[task_id].ready:
+            await self._look(task_id, watch)
+
+    async def _run(self, task: LocalTask, watch: _Watch) -> None:
+        while True:
+            await self._look(task.id, watch)
+            await self._clock.sleep(find_pause_s(self._clock.monotonic_s() - task.begun_s))
+
+    async def _look(self, task_id: str, watch: _Watch) -> None:
+        async with watch.looking:
+            try:
+                if chosen := await self._find_new(task_id, watch):
+                    # Shielded: a step that is cut off would leave the journal half written.
+                    await asyncio.shield(self._spawn(self._feed(task_id, Discovered(watch.attempt, chosen))))
+                    await self._hooks.after_discovery()
+                watch.well_at_s = self._clock.monotonic_s()
+            except (OSError, PortTaken) as error:
+                if self._clock.monotonic_s() - watch.well_at_s > FAULT_TOLD_AFTER_S:
+                    _warn(task_id, watch, f"its ports cannot be discovered: {error}")
+
+    async def _find_new(self, task_id: str, watch: _Watch) -> Mapping[str, int]:
+        if self._watches.get(task_id) is not watch:
+            return {}
+        task = self._tasks[task_id]
+        new, left_out = plan_new_ports(task, await self._hooks.list_listening(task))
+        if left_out:
+            _warn(task_id, watch, f"it listens on too many ports: {left_out[0].name} is not reached")
+        if any(port.protocol is PortProtocol.UDP for port in new):
+            await self._clock.sleep(SECOND_LOOK_S)
+            lasting = await self._hooks.list_listening(task)
+            new = [port for port in new if port in lasting]
+        return self._choose(task, new) if new and self._watches.get(task_id) is watch else {}
+
+
+def _warn(task_id: str, watch: _Watch, words: str) -> None:
+    if not watch.has_warned:
+        watch.has_warned = True
+        logger.warning("task {task}: {}; declare those that are needed in spec.ports", words, task=task_id)
