@@ -38,6 +38,12 @@ def find_container_listeners(pid: int, addresses: Sequence[str]) -> frozenset[Ho
     return listening
 
 
+def read_ephemeral_ports() -> range:
+    """Return the ports that this host's clients call from."""
+    lowest, highest = Path("/proc/sys/net/ipv4/ip_local_port_range").read_text(encoding="ascii").split()
+    return range(int(lowest), int(highest) + 1)
+
+
 def _read(protocol: str, table: Path) -> Iterator[tuple[HostPort, IPv4Address | IPv6Address]]:
     with suppress(FileNotFoundError), table.open(encoding="ascii") as lines:
         next(lines)

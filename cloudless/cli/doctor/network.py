@@ -9,7 +9,7 @@ from cloudless.cli.client.paging import pages
 from cloudless.cli.client.sync_client import Client
 from cloudless.core.diagnosis.facts import NodeNetworkFacts, WorkloadPortFacts
 from cloudless.core.model import NodeNetwork, WorkloadRecord
-from cloudless.core.network.kernel.host import is_loopback
+from cloudless.core.network.kernel.host import LOCALHOST, is_loopback
 from cloudless.core.network.settings import LEVEL
 from cloudless.core.versions import has_reached, level_of
 from cloudless.errors import CloudlessError
@@ -54,7 +54,7 @@ def list_workload_ports(
 
 def _read_ports(workload: WorkloadRecord) -> Iterator[WorkloadPortFacts]:
     """Only this of a workload: facts go into the archive of `cluster debug`, and a manifest may hold passwords."""
-    published = {port.name: port.published for port in workload.spec.service.ports}
+    published = {one.name: one.published for one in workload.spec.service.ports if one.published_address != LOCALHOST}
     for port in workload.spec.ports:
         yield WorkloadPortFacts(
             workload=f"{workload.namespace}/{workload.name}",

@@ -5,6 +5,7 @@
     a host, with the wildcard that covers it    belongs to one namespace
     a host and path                             has one workload, and a host one `tls`
     a published port                            has one workload, and is nobody's hostPort
+    the ports 80 and 443 of TCP                 are published, or the cluster has routes
     an alias                                    is no other name or alias of the namespace
 
 Claims are read from the workloads, so nothing has to be released: they end with a change, or the order to delete. Who
@@ -17,10 +18,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from enum import Enum
+from itertools import chain, islice
 from typing import NamedTuple
 
 from cloudless.core import keys
-from cloudless.core.exposure.reserved_ports import map_reserved_ports
+from cloudless.core.exposure.reserved_ports import PROXY_PORTS, map_reserved_ports
 from cloudless.core.membership.records import revision_of
 from cloudless.core.model import ClaimsMark, WorkloadRecord, WorkloadSpec
 from cloudless.core.network.settings import LEVEL
@@ -57,6 +59,11 @@ class Claim(NamedTuple):
 
 
 _Holders = dict[str, list[tuple[Claim, WorkloadRecord]]]
+_ANY_ROUTE = "any route"
+_OTHER_CLAIM = "choose another one; to move it between workloads, change both in one apply"
+_OTHER_NUMBER = "publish another number, such as {}; containerPort, and so the port within the cluster, can stay"
+_ROUTE_INSTEAD = "give the workload a route (spec.ingress) instead, publish another number, or remove all routes"
+_UNPUBLISH = "let that workload publish another number, or give it a route instead; one apply can change both"
 
 
 def claiming(view: View, change: Change, workloads: Changed, may_see: Callable[[str], bool]) -> Change:
@@ -122,6 +129,7 @@ def _map_holders(view: View, stored: list[WorkloadRecord], workloads: Changed) -
             holders.setdefault(claim.subject, []).append((claim, record))
             if claim.field is Field.ROUTE:
                 holders.setdefault(f"below {wildcard_of(claim.subject)}", []).append((claim, record))
+                holders.setdefault(_ANY_ROUTE, [(claim, record)])
     return holders
 
 
@@ -129,19 +137,44 @@ def _require_free(
     view: View, new: list[tuple[Claim, WorkloadRecord]], holders: _Holders, may_see: Callable[[str], bool]
 ) -> None:
     reserved = map_reserved_ports(view) if any(claim.field is Field.PUBLISH for claim, _ in new) else {}
-    problems = []
+    problems: dict[str, str] = {}
     for claim, record in new:
-        if claim.field is Field.PUBLISH and claim.subject in reserved:
-            why = f"{claim.subject} is {reserved[claim.subject]}"
-        else:
-            why = next(_list_collisions(claim, record, holders, may_see), "")
-        if why:
-            problems.append(f"workload {qualified(record.namespace, record.name)}: {claim.field.value}: {why}")
+        refusals = chain(
+            _list_reserved(claim, reserved),
+            _list_proxy_rivals(claim, holders, may_see),
+            ((why, _OTHER_CLAIM) for why in _list_collisions(claim, record, holders, may_see)),
+        )
+        for why, cure in islice(refusals, 1):
+            problems[f"workload {qualified(record.namespace, record.name)}: {claim.field.value}: {why}"] = cure
         if len(problems) == TOLD_MAX:
             break
     if problems:
-        hint = "choose another one; to move it between workloads, change both in one apply"
-        raise Conflict("; ".join(dict.fromkeys(problems)), hint=hint)
+        raise Conflict("; ".join(problems), hint="; ".join(dict.fromkeys(problems.values())))
+
+
+def _list_reserved(claim: Claim, reserved: dict[str, str]) -> Iterator[tuple[str, str]]:
+    """Yield why cloudless keeps a port for itself, with the cure."""
+    if claim.field is Field.PUBLISH and claim.subject in reserved:
+        other = 10_000 + int(claim.subject.partition("/")[0]) % 10_000
+        yield f"cloudless itself uses {claim.subject}: it is {reserved[claim.subject]}", _OTHER_NUMBER.format(other)
+
+
+def _list_proxy_rivals(claim: Claim, holders: _Holders, may_see: Callable[[str], bool]) -> Iterator[tuple[str, str]]:
+    """Yield why a route and a published port of the proxy's exclude each other, even of one workload, with the cure."""
+    if claim.field is Field.PUBLISH and claim.subject in PROXY_PORTS:
+        for _, holder in holders.get(_ANY_ROUTE, ()):
+            yield f"the proxy needs {claim.subject} for the routes of {_name_holder(holder, may_see)}", _ROUTE_INSTEAD
+    for port in PROXY_PORTS if claim.field is Field.ROUTE else ():
+        for holder in (holder for other, holder in holders.get(port, ()) if other.field is Field.PUBLISH):
+            yield (
+                f"routes need {port} for the proxy, but it is published by {_name_holder(holder, may_see)}",
+                _UNPUBLISH,
+            )
+
+
+def _name_holder(holder: WorkloadRecord, may_see: Callable[[str], bool]) -> str:
+    named = f"workload {holder.namespace}/{holder.name}"
+    return named if may_see(holder.namespace) else "a workload that you may not see"
 
 
 def _list_collisions(
@@ -151,8 +184,7 @@ def _list_collisions(
         for other, holder in holders.get(subject, ()):
             same_namespace = holder.namespace == record.namespace
             if not (same_namespace and holder.name == record.name) and (why := _judge(claim, other, same_namespace)):
-                named = f"workload {holder.namespace}/{holder.name}"
-                yield f"{why} {named if may_see(holder.namespace) else 'a workload that you may not see'}"
+                yield f"{why} {_name_holder(holder, may_see)}"
 
 
 def _judge(claim: Claim, other: Claim, same_namespace: bool) -> str:

@@ -9,6 +9,7 @@ from cloudless.core.discovery.addresses import join_address
 from cloudless.core.exposure.nodes import NAMED_MAX, NetworkNode
 from cloudless.core.exposure.routes import build_url, routes_of
 from cloudless.core.model import ExecutorKind, Port, PortProtocol, WorkloadRecord, WorkloadSpec
+from cloudless.core.network.kernel.host import LOCALHOST
 from cloudless.core.network.names.domains import full_name
 from cloudless.core.tasks.discovered_ports import discovers_ports
 
@@ -28,6 +29,10 @@ def list_entries(record: WorkloadRecord, nodes: Sequence[NetworkNode], domain: s
     for port, number in list_published(record.spec):
         key = f"{number}/{port.protocol.value}"
         serving = [node for node in nodes if _has_rules(node) and key not in node.network.port_faults]
+        if only_at := next(one.published_address for one in record.spec.service.ports if one.name == port.name):
+            note = "on each node, for its own programs" if only_at == LOCALHOST else "on the node that has this address"
+            yield from [Entry("published", _write_address(only_at, number, port), port.name, note)] if serving else ()
+            continue
         more = f", and on {len(serving) - NAMED_MAX} more nodes" if len(serving) > NAMED_MAX else ""
         for place, node in enumerate(serving[:NAMED_MAX], 1):
             note = f"on {node.id}{more if place == NAMED_MAX else ''}"

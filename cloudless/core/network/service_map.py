@@ -22,12 +22,16 @@ class MappedTask(Evolving):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MappedPort(Evolving):
-    """A port of a service: `numbers` answer at its address, `published` on every node (0: none)."""
+    """A port of a service: `numbers` answer at its address, `published` on every node (0: none).
+
+    With a `published_address` it is published only there.
+    """
 
     name: str
     protocol: PortProtocol = PortProtocol.TCP
     numbers: tuple[int, ...] = ()
     published: int = 0
+    published_address: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -380,9 +380,11 @@ class MappedPort(_message.Message):
     PROTOCOL_FIELD_NUMBER: _builtins.int
     NUMBERS_FIELD_NUMBER: _builtins.int
     PUBLISHED_FIELD_NUMBER: _builtins.int
+    PUBLISHED_ADDRESS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     protocol: _objects_pb2.PortProtocol.ValueType
     published: _builtins.int
+    published_address: _builtins.str
     @_builtins.property
     def numbers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     def __init__(
@@ -392,10 +394,11 @@ class MappedPort(_message.Message):
         protocol: _objects_pb2.PortProtocol.ValueType = ...,
         numbers: _abc.Iterable[_builtins.int] | None = ...,
         published: _builtins.int = ...,
+        published_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "numbers", b"numbers", "protocol", b"protocol", "published", b"published"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "numbers", b"numbers", "protocol", b"protocol", "published", b"published", "published_address", b"published_address"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -48,8 +48,11 @@ def eventually(condition):
         time.sleep(0.02)
 
 
-def web(*tasks, published=0, **more):
-    ports = tuple(MappedPort(name=p.name, protocol=p.protocol, numbers=(80,), published=published) for p in PORTS)
+def web(*tasks, published=0, only_at="", **more):
+    ports = tuple(
+        MappedPort(name=p.name, protocol=p.protocol, numbers=(80,), published=published, published_address=only_at)
+        for p in PORTS
+    )
     return MappedService(**{"namespace": "shop", "name": "web", "address": WEB, **more}, ports=ports, tasks=tasks)
 
 

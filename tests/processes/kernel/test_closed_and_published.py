@@ -85,6 +85,39 @@ def test_a_published_port_answers_on_every_node(lan):
             assert node.ask("127.0.0.1", 8080, protocol) == f"one {node.address}"
 
 
+@pytest.mark.parametrize("number", [8080, 54320])
+def test_a_port_published_at_the_loopback_answers_there_on_every_node_and_nowhere_else(lan, number):
+    lan.apply(web(lan.a.start_task("one", 20001), published=number, only_at="127.0.0.1"))
+    for node in (lan.a, lan.b):
+        for protocol in PROTOCOLS:
+            assert node.ask("127.0.0.1", number, protocol).startswith("one")
+            assert lan.outsider.ask(node.address, number, protocol) == "refused"
+            assert node.ask(node.address, number, protocol) == "refused"
+
+
+def test_a_client_that_happens_to_call_from_a_port_published_at_the_loopback_is_answered(lan):
+    lan.apply(web(lan.a.start_task("one", 20001), published=54320, only_at="127.0.0.1"))
+    lan.b.serve(6379, "local", "127.0.0.1")
+    client = lan.b.open()
+    client.bind(("127.0.0.1", 54320))
+    client.connect(("127.0.0.1", 6379))
+    assert talk(client) == "local 127.0.0.1"
+
+
+def test_a_port_published_at_one_address_answers_only_where_that_is(lan):
+    task, floating = lan.a.start_task("one", 20001), "192.0.2.77"
+    lan.apply(web(task, published=8080, only_at=floating))
+    lan.b.run(f"ip address add {floating}/24 dev eth0")
+    for protocol in PROTOCOLS:
+        for client in (lan.outsider, lan.a, lan.b):
+            assert client.ask(floating, 8080, protocol).startswith("one")
+            for other in (lan.a.address, lan.b.address, "127.0.0.1"):
+                assert client.ask(other, 8080, protocol) == "refused"
+    lan.apply(web(task, published=8080, only_at="no address"))
+    assert lan.outsider.ask(floating, 8080) == "refused"
+    assert not lan.b.rules.describe(NodeNetwork()).kernel_fault
+
+
 def test_a_published_port_is_never_taken_from_a_program_of_the_host(lan):
     service = web(lan.a.start_task("one", 20001), published=22)
     lan.b.serve(22, "local", "127.0.0.1")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache
@@ -10,7 +10,7 @@ from functools import cache
 from cloudless.adapters.nftables import iptables, links
 from cloudless.adapters.nftables.firewalls import read_ufw
 from cloudless.adapters.nftables.footprint import Footprint
-from cloudless.adapters.nftables.listeners import find_listeners
+from cloudless.adapters.nftables.listeners import find_listeners, read_ephemeral_ports
 from cloudless.adapters.nftables.nft import check_table
 from cloudless.core.network.kernel.forwards import list_published
 from cloudless.core.network.kernel.host import Host, Link, addresses_of, find_ipv4
@@ -21,11 +21,10 @@ from cloudless.core.network.service_map import ServiceMap
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Survey:
-    """`addresses` are all that the host has of IPv4. `own_routes`: range → source. `iptables`: its filter table."""
+    """`own_routes`: range → source. `iptables`: its filter table."""
 
     host: Host
     links: Sequence[Link] = ()
-    addresses: Collection[str] = ()
     own_routes: dict[str, str]
     iptables: Sequence[str] = ()
 
@@ -53,11 +52,13 @@ def observe_host(last: Survey, advertised: str, services: ServiceMap, footprint:
         names_port=footprint.names_port,
     )
     addresses = [address.partition("/")[0] for link in found for address in link.addresses]
-    host = replace(host, sources=_find_sources(services, host))
+    host = replace(
+        host, sources=_find_sources(services, host), addresses=frozenset(addresses), ephemeral=read_ephemeral_ports()
+    )
     # The advertised address may be none of this host's own, as behind a cloud's NAT.
     candidates = (find_ipv4(text, host) for text in (advertised, *host.sources.values(), *addresses))
     host = replace(host, address=next((address for address in candidates if address in addresses), ""))
-    return Survey(host=host, links=found, addresses=addresses, own_routes=own_routes, iptables=listed)
+    return Survey(host=host, links=found, own_routes=own_routes, iptables=listed)
 
 
 def _has_only_containers(bridge: Link, found: Sequence[Link]) -> bool:

@@ -121,4 +121,4 @@ class RuleWriter:
                 raise
 
     def _find_stale(self, protocol: str) -> list[Flow]:
-        return find_stale(list_movable_flows(protocol), self._forwards, self._survey.addresses, self._names)
+        return find_stale(list_movable_flows(protocol), self._forwards, self.host.addresses, self._names)

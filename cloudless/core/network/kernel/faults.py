@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Network, collapse_addresses
 
 from cloudless.core.network.kernel.firewall import UFW, Opening
-from cloudless.core.network.kernel.forwards import list_published
-from cloudless.core.network.kernel.host import Host, find_ipv4, find_overlaps, list_trusted
+from cloudless.core.network.kernel.forwards import is_held_by_program, list_published, list_published_here
+from cloudless.core.network.kernel.host import LOCALHOST, Host, find_ipv4, find_overlaps, list_trusted
 from cloudless.core.network.kernel.own_tasks import TaskPort
 from cloudless.core.network.service_map import ServiceMap
 
@@ -44,8 +44,9 @@ def find_port_faults(services: ServiceMap, host: Host, own: Sequence[TaskPort]) 
             f"another program listens on this port, so it does not lead to {service.namespace}/{service.name} on this "
             "node; stop that program, or publish another port"
         )
-        for port, service in published.items()
-        if port in host.listening and holders.get(port) != (service.namespace, service.name)
+        for port, mapped, service in list_published_here(services, host)
+        if is_held_by_program(port, mapped.published_address, host)
+        and holders.get(port) != (service.namespace, service.name)
     }
 
 
@@ -55,7 +56,8 @@ def list_openings(services: ServiceMap, host: Host, own: Sequence[TaskPort], cho
     Containers need nothing: Docker opens their ports. firewalld lets published ports in by itself.
     """
     if host.firewall is not None and host.firewall.name == UFW:
-        yield from (Opening(port.protocol, port.number, port.number, public=True) for port in list_published(services))
+        outward = (port for port, one, _ in list_published_here(services, host) if one.published_address != LOCALHOST)
+        yield from (Opening(port.protocol, port.number, port.number, public=True) for port in outward)
     processes = [port for port in own if not port.container and not port.discovered]
     yield from (Opening(one.port.protocol, one.port.number, one.port.number) for one in processes if one.fixed)
     trusted = (network for network in list_trusted(services, host) if isinstance(network, IPv4Network))

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple
 
-from cloudless.core.network.kernel.host import Host, HostPort, find_ipv4
+from cloudless.core.network.kernel.host import LOCALHOST, Host, HostPort, find_ipv4, read_network
 from cloudless.core.network.kernel.own_tasks import TaskPort
 from cloudless.core.network.service_map import MappedNode, MappedPort, MappedService, MappedTask, ServiceMap
 
@@ -29,7 +29,8 @@ class Target(NamedTuple):
 class Forward:
     """New connections to `port` of `address` ("": of this node) go to `targets`. Flows may stay with any `usable`.
 
-    `discovered`: the node's port is not a published one, but that of one container.
+    `discovered`: the node's port is not a published one, but that of one container. `only_at`: it is published at no
+    other address of the node.
     """
 
     address: str
@@ -37,6 +38,7 @@ class Forward:
     targets: tuple[Target, ...]
     usable: frozenset[Target]
     discovered: bool = False
+    only_at: str = ""
 
     @property
     def published(self) -> bool:
@@ -59,7 +61,9 @@ def plan_forwards(services: ServiceMap, host: Host, own: Sequence[TaskPort]) -> 
         for port in service.ports:
             targets = places.find_targets(service, port)
             for address, front in _list_fronts(service, port, host):
-                found.setdefault((address, front), _build_forward(address, front, targets))
+                found.setdefault(
+                    (address, front), _build_forward(address, front, targets, "" if address else port.published_address)
+                )
     return list(found.values())
 
 
@@ -72,12 +76,32 @@ def list_published(services: ServiceMap) -> dict[HostPort, MappedService]:
     }
 
 
+def list_published_here(services: ServiceMap, host: Host) -> Iterator[tuple[HostPort, MappedPort, MappedService]]:
+    """Yield the published ports without those for an address that the host does not have."""
+    for service in services.services:
+        for port in service.ports:
+            if port.published in PORTS and port.published_address in ("", LOCALHOST, *host.addresses):
+                yield HostPort(port.protocol.value, port.published), port, service
+
+
+def is_held_by_program(port: HostPort, only_at: str, host: Host) -> bool:
+    return port in host.listening or (only_at == LOCALHOST and port in host.loopback_only)
+
+
 def _list_fronts(service: MappedService, port: MappedPort, host: Host) -> Iterator[tuple[str, HostPort]]:
     if address := find_ipv4(service.address, host):
         yield from ((address, HostPort(port.protocol.value, number)) for number in port.numbers if number in PORTS)
     published = HostPort(port.protocol.value, port.published)
-    if port.published in PORTS and published not in host.listening:
+    only_at = port.published_address
+    if port.published in PORTS and _is_usable(only_at) and not is_held_by_program(published, only_at, host):
         yield "", published
+
+
+def _is_usable(only_at: str) -> bool:
+    """One that the host does not have will do: it may be a floating address, and come at any moment."""
+    network = read_network(only_at)
+    is_address = network is not None and network.version == 4 and str(network.network_address) == only_at
+    return only_at in ("", LOCALHOST) or (is_address and not only_at.startswith("127."))
 
 
 def _lead_inside(port: TaskPort) -> Forward:
@@ -89,7 +113,7 @@ def _list_inside(port: TaskPort) -> tuple[Target, ...]:
     return tuple(Target(address, port.inside) for address in port.container if ":" not in address)
 
 
-def _build_forward(address: str, port: HostPort, targets: dict[Target, _Distance]) -> Forward:
+def _build_forward(address: str, port: HostPort, targets: dict[Target, _Distance], only_at: str) -> Forward:
     near = max(min(targets.values(), default=_Distance.NODE), _Distance.ZONE if address else _Distance.NODE)
     usable = max(near, _Distance.FAR)
     return Forward(
@@ -97,6 +121,7 @@ def _build_forward(address: str, port: HostPort, targets: dict[Target, _Distance
         port=port,
         targets=tuple(sorted(target for target, distance in targets.items() if distance <= near)),
         usable=frozenset(target for target, distance in targets.items() if distance <= usable),
+        only_at=only_at,
     )
 
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from cloudless.core.network.kernel.firewall import Firewall
 from cloudless.core.network.service_map import ServiceMap
 
+LOCALHOST = "127.0.0.1"
 _WIDEST_PRIVATE_PREFIX = 8
 
 
@@ -50,7 +51,8 @@ class Host:
     `bridges` have only containers on them; `filters_bridges`: what crosses one passes the rules (br_netfilter).
     `forwarding` are the links that forward only for us. Programs listen on `listening`, and on `loopback_only`
     for this host alone; with `sees_sockets` rules can tell that by themselves. `resolved` has the addresses of host
-    names, `sources` this node's address on the way to each other one.
+    names, `sources` this node's address on the way to each other one. `addresses` are all its own of IPv4, and its
+    clients call from `ephemeral` ports.
     """
 
     node_id: str
@@ -66,6 +68,8 @@ class Host:
     sources: Mapping[str, str] = field(default_factory=dict)
     firewall: Firewall | None = None
     names_port: int = 0
+    addresses: frozenset[str] = frozenset()
+    ephemeral: range = range(32768, 61000)
 
 
 @lru_cache(maxsize=4096)

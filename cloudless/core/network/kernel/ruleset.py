@@ -20,7 +20,15 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from cloudless.core.network.kernel.firewall import UFW
 from cloudless.core.network.kernel.forwards import Forward
-from cloudless.core.network.kernel.host import Host, HostPort, find_ipv4, find_overlaps, list_trusted, read_network
+from cloudless.core.network.kernel.host import (
+    LOCALHOST,
+    Host,
+    HostPort,
+    find_ipv4,
+    find_overlaps,
+    list_trusted,
+    read_network,
+)
 from cloudless.core.network.kernel.own_tasks import TaskPort, list_closed
 from cloudless.core.network.kernel.table import Chain, Lookup, Table
 from cloudless.core.network.service_map import ServiceMap
@@ -44,10 +52,12 @@ def build_table(services: ServiceMap, host: Host, own: Sequence[TaskPort], forwa
     # Where the range overlaps a network of the host, only containers get service addresses: the host keeps its network.
     ours = " ".join([in_range, *(f"ip daddr != {network}" for network in find_overlaps(services, host))])
     served = [forward for forward in forwards if forward.targets]
-    to_published = f"meta nfproto ipv4 {_PORT} @published_ports fib daddr type local"
+    to_published = [f"meta nfproto ipv4 {_PORT} @published_ports fib daddr type local"]
+    if any(forward.only_at not in ("", LOCALHOST) for forward in served):
+        to_published.append(f"ip daddr . {_PORT} @published_at fib daddr type local")
     to_discovered = f"meta nfproto ipv4 {_PORT} @discovered fib daddr type local goto to_published"
     inward = [to_discovered] if any(forward.discovered for forward in served) else []
-    arriving = [f"iifname @bridges {in_range} goto to_service", *inward, f"{to_published} goto admit"]
+    arriving = [f"iifname @bridges {in_range} goto to_service", *inward, *(f"{one} goto admit" for one in to_published)]
     chains = {
         "guard": _hook("filter", "prerouting", -150, _guard(host, ours)),
         "only_trusted": Chain(tuple(_only_trusted(services, host))),
@@ -61,7 +71,7 @@ def build_table(services: ServiceMap, host: Host, own: Sequence[TaskPort], forwa
         # A reset for a stray packet would end the living connection that it belongs to.
         "refuse": Chain(("ct state invalid drop", "meta l4proto tcp reject with tcp reset", "reject")),
         "set_source": _hook("nat", "postrouting", 90, _set_source(host)),
-        **_localhost_chains(host),
+        **_localhost_chains(host, forwards),
         **{_chain_name(forward): Chain(tuple(_balance(forward))) for forward in served},
     }
     return Table(chains, {**_steering_lookups(host, own, forwards), **_closing_lookups(services, host, own)})
@@ -83,11 +93,11 @@ def _only_trusted(services: ServiceMap, host: Host) -> Iterator[str]:
     yield "counter drop"
 
 
-def _steer_own(ours: str, to_published: str, inward: Iterable[str]) -> Iterator[str]:
+def _steer_own(ours: str, to_published: Iterable[str], inward: Iterable[str]) -> Iterator[str]:
     yield f"{ours} goto to_service"
     yield "ip saddr 127.0.0.0/8 return"
     yield f"ip daddr 127.0.0.1 {_PORT} @localhost goto to_published"
-    yield f"ip daddr != 127.0.0.0/8 {to_published} goto to_published"
+    yield from (f"ip daddr != 127.0.0.0/8 {one} goto to_published" for one in to_published)
     yield from (f"ip daddr != 127.0.0.0/8 {rule}" for rule in inward)
 
 
@@ -147,24 +157,32 @@ def _set_source(host: Host) -> Iterator[str]:
     yield "masquerade"
 
 
-def _localhost_chains(host: Host) -> dict[str, Chain]:
+def _localhost_chains(host: Host, forwards: Sequence[Forward]) -> dict[str, Chain]:
     """A packet from 127.0.0.1 may not leave the host: it gets the node's address before it is tracked.
 
     The usual way, `route_localnet`, opens all that listens on the loopback to the neighbours when rules are flushed.
     """
     out = f"ip daddr 127.0.0.1 ip saddr 127.0.0.1 {_PORT} @localhost ip saddr set {host.address}"
     back = f"ip saddr 127.0.0.1 ip daddr {host.address} meta l4proto . th sport @localhost ip daddr set 127.0.0.1"
+    # A client may have the same number by chance. What it is answered comes from a server's port, not a client's.
+    answers = [
+        f"{port.protocol} dport {port.number} {port.protocol} sport != {host.ephemeral[0]}-{host.ephemeral[-1]} return"
+        for port in (forward.port for forward in forwards if forward.only_at == LOCALHOST)
+        if port.number in host.ephemeral
+    ]
     return {
-        "localhost": _hook("filter", "output", -300, [out] if host.address else []),
+        "localhost": _hook("filter", "output", -300, [*answers, out] if host.address else []),
         "localhost_answers": _hook("filter", "input", 110, [back] if host.address else []),
     }
 
 
 def _steering_lookups(host: Host, own: Sequence[TaskPort], forwards: Sequence[Forward]) -> dict[str, Lookup]:
     goto = {(one.address, _key(one.port)): f"goto {_chain_name(one)}" for one in forwards if one.targets}
-    published = [forward.port for forward in forwards if forward.published]
+    published = [forward.port for forward in forwards if forward.published and not forward.only_at]
     # An ephemeral port may be that of a client, whose answers the untracked rules for localhost would take for calls.
-    at_localhost = (port for port in published if port not in host.loopback_only and port.number < _EPHEMERAL_LOWEST)
+    at_localhost = [port for port in published if port not in host.loopback_only and port.number < _EPHEMERAL_LOWEST]
+    at_localhost += [forward.port for forward in forwards if forward.only_at == LOCALHOST]
+    at_one = (f"{one.only_at} . {_key(one.port)}" for one in forwards if one.only_at not in ("", LOCALHOST))
     containers = (address for port in own for address in port.container if ":" not in address)
     return {
         "services": Lookup(
@@ -172,6 +190,7 @@ def _steering_lookups(host: Host, own: Sequence[TaskPort], forwards: Sequence[Fo
         ),
         "published": Lookup(f"{_PORT_TYPE} : verdict", {port: to for (at, port), to in goto.items() if not at}),
         "published_ports": _set(_PORT_TYPE, map(_key, published)),
+        "published_at": _set(f"ipv4_addr . {_PORT_TYPE}", at_one),
         "discovered": _set(_PORT_TYPE, (_key(one.port) for one in forwards if one.discovered)),
         "localhost": _set(_PORT_TYPE, map(_key, at_localhost)),
         "bridges": _set("ifname", (f'"{bridge.name}"' for bridge in host.bridges)),

@@ -113,6 +113,7 @@ def map_ports(spec: WorkloadSpec) -> tuple[MappedPort, ...]:
             protocol=port.protocol,
             numbers=tuple(number for (_, number), owner in owners.items() if number and owner == port.name),
             published=more[port.name].published,
+            published_address=more[port.name].published_address,
         )
         for port in spec.ports
     )

@@ -38,6 +38,8 @@ RIVALS = {
     "tls": (SITE, write("b", ingress=[API | {"tls": "internal"}])),
     "publish": (PUBLISHED, write("b", "shop", port={"publish": 5432})),
     "hostPort": (PUBLISHED, write("b", "shop", port={"hostPort": 5432})),
+    "http": (SITE, write("b", "shop", port={"publish": 80})),
+    "https": (SITE, write("b", port={"publish": 443})),
     "alias": (ALIASED, write("b", aliases=["pg"])),
     "name": (ALIASED, write("pg")),
 }
@@ -100,13 +102,23 @@ async def test_a_deletion_from_a_full_store_ends_the_claims():
 
 
 @virtually
-async def test_the_ports_of_cloudless_and_the_proxy_are_not_published():
+async def test_the_ports_of_cloudless_are_not_published():
     async with serving("0.3") as made:
         await made.cluster.put(keys.coordinator("c9"), CoordinatorRecord(id="c9", api_address="10.0.0.9:8080"))
         await made.cluster.replica.linearize(timeout_s=1)
-        for number, said in ((8080, "coordinator c9"), (443, "the proxy's port")):
-            with pytest.raises(Conflict, match=said):
-                await apply(made.workloads, write("a", port={"publish": number}))
+        with pytest.raises(Conflict, match="the API port of coordinator c9") as refused:
+            await apply(made.workloads, write("a", port={"publish": 8080}))
+        assert "18080" in refused.value.hint
+
+
+@virtually
+async def test_one_apply_hands_port_80_to_the_proxy_and_back_but_no_workload_has_both():
+    async with serving("0.3") as made:
+        await apply(made.workloads, write("site", port={"publish": 80}))
+        with pytest.raises(Conflict, match="routes need 80/tcp"):
+            await apply(made.workloads, write("site", port={"publish": 80}, ingress=["a.example.com"]))
+        await apply(made.workloads, SITE, write("quic", port={"publish": 443, "protocol": "udp"}))
+        await apply(made.workloads, write("site"), write("next", port={"publish": 80}))
 
 
 @virtually
