@@ -94,6 +94,8 @@ def _read_address(item: Fields) -> str:
             item.at("publishAddress"), f"must be an IPv4 address of a node, like 127.0.0.1, not {quote(text)}"
         )
         return ""
+    if address.is_loopback and text != "127.0.0.1":
+        item.problems.add(item.at("publishAddress"), f"must be 127.0.0.1 to publish at the loopback, not {text}")
     return "" if address.is_unspecified else str(address)
 
 

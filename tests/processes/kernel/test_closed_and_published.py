@@ -12,7 +12,7 @@ from cloudless.adapters.nftables.footprint import has_footprint
 from cloudless.cli.install.host_network import take_rules_away
 from cloudless.core.model import NodeNetwork, TaskSpec
 from cloudless.errors import ExecutorAway
-from tests.processes.kernel.lan import PORTS, PROTOCOLS, WEB, Machine, eventually, talk, web
+from tests.processes.kernel.lan import PORTS, PROTOCOLS, SILENCE_S, WEB, Machine, eventually, talk, web
 
 
 def test_a_chosen_port_is_closed_from_before_its_task_listens_until_it_has_ended(lan):
@@ -112,7 +112,8 @@ def test_a_port_published_at_one_address_answers_only_where_that_is(lan):
         for client in (lan.outsider, lan.a, lan.b):
             assert client.ask(floating, 8080, protocol).startswith("one")
             for other in (lan.a.address, lan.b.address, "127.0.0.1"):
-                assert client.ask(other, 8080, protocol) == "refused"
+                # The kernel limits the ICMP by which UDP is refused.
+                assert client.ask(other, 8080, protocol, SILENCE_S) in ("refused", "silence")
     lan.apply(web(task, published=8080, only_at="no address"))
     assert lan.outsider.ask(floating, 8080) == "refused"
     assert not lan.b.rules.describe(NodeNetwork()).kernel_fault

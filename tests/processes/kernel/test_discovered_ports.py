@@ -59,6 +59,7 @@ class Agent:
         rules = self.lan.a.rules
         await self.network.load(NetworkParts(start_hooks=[rules], port_leader=rules))
         await self.runner.recover((await self.journal.load())[1], incarnation=1)
+        self._watching = asyncio.create_task(self.docker.run())
 
     @property
     def told(self):
@@ -70,7 +71,7 @@ class Agent:
         self.lan.apply(add_discovered(MappedService(namespace="shop", name="web", address=WEB, tasks=(task,))))
 
     def leave(self):
-        for end in (self.runner.leave, self.docker.close, self.journal.close):
+        for end in (self.runner.leave, self._watching.cancel, self.docker.close, self.journal.close):
             self.lan.a.do(end)
         self.lan.a.do(asyncio.sleep, 0)
 

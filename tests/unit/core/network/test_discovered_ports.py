@@ -29,9 +29,9 @@ SQL = Port(name="sql", container_port=5432)
 NOW = Moment(1.0, 1)
 
 
-def running(ports=None, **spec):
+def running(numbers=None, **spec):
     wanted = replace(desired("one"), spec=TaskSpec(**DISCOVERING | spec))
-    return LocalTask(desired=wanted, state=TaskState.RUNNING, attempt=1, started_at_ms=1, ports=ports or {})
+    return LocalTask(desired=wanted, state=TaskState.RUNNING, attempt=1, started_at_ms=1, ports=numbers or {})
 
 
 def plan(task, *listening):
