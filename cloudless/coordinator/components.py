@@ -51,6 +51,7 @@ from cloudless.coordinator.api.secrets.service import Secrets
 from cloudless.coordinator.api.storage.artifact_pushes import ArtifactPushes
 from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfers
 from cloudless.coordinator.api.storage.artifacts import Artifacts
+from cloudless.coordinator.api.storage.imports import VolumeImports
 from cloudless.coordinator.api.storage.transfers import VolumeTransfers
 from cloudless.coordinator.api.storage.volumes import Volumes
 from cloudless.coordinator.api.tasks import Tasks
@@ -462,7 +463,7 @@ class Components:
             "registries": (RegistryLogins(access, self.issuer),),
             "certificates": (Certificates(access, self.issuer),),
             "usage": (UsageCalls(access, usage),),
-            "volumes": (Volumes(access, self.transfers),),
+            "volumes": (Volumes(access, self.transfers), VolumeImports(access, self.transfers)),
             "artifacts": (Artifacts(access, self.artifact_transfers), ArtifactPushes(access, self.artifact_transfers)),
             "events": (Events(access),),
             "sessions": (self.sessions,),

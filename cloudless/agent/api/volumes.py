@@ -20,7 +20,8 @@ from typing import Any
 from cloudless.adapters.host.archive import measure, pack, unpack
 from cloudless.adapters.host.disk import measure_space
 from cloudless.adapters.host.durable import sync_filesystem
-from cloudless.agent.state.volumes import VolumeStore, volume_path
+from cloudless.adapters.host.foreign_archive import unpack_foreign
+from cloudless.agent.state.volumes import CLAIM_DATA, VolumeStore, volume_path
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume
@@ -88,7 +89,7 @@ class AgentVolumes:
             raise InvalidSpec([Problem("begin", "must be the first message and name a volume")])
         if not self._volumes.has(held.id):
             await self._take_turn(held.id)
-            own = self._receiving[held.id] = asyncio.create_task(self._receive(held, requests))
+            own = self._receiving[held.id] = asyncio.create_task(self._receive(held, requests, first.imported))
             try:
                 await own
             finally:
@@ -111,10 +112,11 @@ class AgentVolumes:
             if self._receiving.get(volume_id) is before:
                 del self._receiving[volume_id]
 
-    async def _receive(self, held: HeldVolume, requests: AsyncIterator[pb.VolumePart]) -> None:
+    async def _receive(self, held: HeldVolume, requests: AsyncIterator[pb.VolumePart], imported: bool) -> None:
         place = await asyncio.to_thread(self._volumes.begin_copy, held.id)
         try:
-            await unpack(place, self._read_parts(requests))
+            parts = self._read_parts(requests)
+            await (unpack_foreign(place / CLAIM_DATA, parts) if imported else unpack(place, parts))
             await asyncio.to_thread(sync_filesystem, place)
             # Whoever breaks off now waits for it: half of this would be a volume without its data.
             taking = asyncio.create_task(self._volumes.take_in(held, place))

@@ -87,6 +87,7 @@ ADOPT_VOLUME = _method("VolumeService/AdoptVolume", _v.AdoptVolumeRequest, _v.Ad
 RELEASE_VOLUME = _method("VolumeService/ReleaseVolume", _v.ReleaseVolumeRequest, _v.ReleaseVolumeResponse)
 MOVE_VOLUME = _method("VolumeService/MoveVolume", _v.MoveVolumeRequest, _v.MoveVolumeResponse)
 CANCEL_VOLUME_MOVE = _method("VolumeService/CancelVolumeMove", _v.CancelVolumeMoveRequest, _v.CancelVolumeMoveResponse)
+IMPORT_VOLUME = _method("VolumeService/ImportVolume", _v.ImportVolumeRequest, _v.ImportVolumeResponse)
 DELETE_VOLUME = _method("VolumeService/DeleteVolume", _v.DeleteVolumeRequest, _v.DeleteVolumeResponse)
 SET_NAMESPACE = _method("ClusterService/SetNamespace", _c.SetNamespaceRequest, _c.SetNamespaceResponse)
 SET_AUTOPILOT = _method("ClusterService/SetAutopilot", _c.SetAutopilotRequest, _c.SetAutopilotResponse)

@@ -1,4 +1,4 @@
-"""`volume list|get|move|adopt|release|delete`: data that outlives tasks."""
+"""`volume list|get|import|move|adopt|release|delete`: data that outlives tasks."""
 
 from __future__ import annotations
 
@@ -60,6 +60,47 @@ def get(name: str) -> None:
     if options.output in ("json", "yaml"):
         return show_plain(options, to_plain(answer))
     show_list(options, VOLUMES, [*([answer.volume] if answer.HasField("volume") else []), *answer.copies])
+
+
+@volume.command("import", cls=Command)
+@click.argument("name")
+@click.option(
+    "--file",
+    "-f",
+    "source",
+    required=True,
+    type=click.Path(exists=True, allow_dash=True),
+    metavar="ARCHIVE|DIR|-",
+    help="A tar archive (also .gz, .bz2 or .xz), a directory, or - for an archive on standard input.",
+)
+@click.option(
+    "--node",
+    "node_id",
+    default="",
+    metavar="NODE",
+    help="The node that is to have it. Default: that of the namespace's other claims, else one with Docker and room.",
+)
+@click.option(
+    "--request-id", default="", metavar="ID", help="Request id. Retrying with the same id has no second effect."
+)
+def import_(name: str, source: str, node_id: str, request_id: str) -> None:
+    """Make the volume of claim NAME from an archive or a directory, with its owners and modes.
+
+    Refused if the volume exists. Stop whatever writes to the files first.
+    """
+    from cloudless.cli.operations.volume_archive import read_archive
+    from cloudless.cli.operations.volume_import import import_volume
+    from cloudless.cli.output.formats import show_done
+    from cloudless.cli.output.views import qualified
+
+    options = current()
+    namespace, name = options.target(name)
+    with options.client() as client:
+        archive = read_archive(source)
+        node_id = import_volume(
+            client, namespace, name, archive, node_id, lambda words: click.echo(words, err=True), request_id
+        )
+    show_done(options, "volume", qualified(namespace, name), f"imported on {node_id}")
 
 
 @volume.command("move", cls=Command)

@@ -70,6 +70,11 @@ def _route(request: Any) -> RequestFacts:
     return NO_FACTS
 
 
+def _import(request: Any) -> RequestFacts:
+    """Return nothing for a part of the archive: its handler takes no first message that has one."""
+    return NO_FACTS if request.WhichOneof("body") else _one(request)
+
+
 def _logs(request: Any) -> RequestFacts:
     return _task(request) if request.task_id else _one(request)
 
@@ -121,6 +126,7 @@ _FACTS: dict[str, Callable[[Any], RequestFacts]] = {
     "VolumeService/DeleteVolume": _one,
     "VolumeService/MoveVolume": _one,
     "VolumeService/CancelVolumeMove": _one,
+    "VolumeService/ImportVolume": _import,
     "ArtifactService/PushArtifact": _push,
     "ArtifactService/ListArtifacts": _list,
     "ArtifactService/DeleteArtifact": _one,

@@ -134,6 +134,7 @@ _OWN_RULES: dict[str, Rule] = {
     "VolumeService/DeleteVolume": _WRITE,
     "VolumeService/MoveVolume": _WRITE,
     "VolumeService/CancelVolumeMove": _WRITE,
+    "VolumeService/ImportVolume": _WRITE,
     "ArtifactService/PushArtifact": _WRITE,
     "ArtifactService/ListArtifacts": _READ,
     "ArtifactService/DeleteArtifact": _WRITE,

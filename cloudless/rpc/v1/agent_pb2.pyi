@@ -1101,10 +1101,13 @@ class VolumePart(_message.Message):
     BEGIN_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     SHA256_FIELD_NUMBER: _builtins.int
+    IMPORTED_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
     """Of an archive as GNU tar writes it."""
     sha256: _builtins.bytes
     """Last: SHA-256 of all data."""
+    imported: _builtins.bool
+    """With `begin`: the archive is a person's, of the data of a claim, and is not trusted."""
     @_builtins.property
     def begin(self) -> _objects_pb2.HeldVolume:
         """First, and only to the receiver."""
@@ -1115,10 +1118,11 @@ class VolumePart(_message.Message):
         begin: _objects_pb2.HeldVolume | None = ...,
         data: _builtins.bytes = ...,
         sha256: _builtins.bytes = ...,
+        imported: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["begin", b"begin", "body", b"body", "data", b"data", "sha256", b"sha256"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["begin", b"begin", "body", b"body", "data", b"data", "sha256", b"sha256"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["begin", b"begin", "body", b"body", "data", b"data", "imported", b"imported", "sha256", b"sha256"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["begin", "data", "sha256"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015

@@ -38,7 +38,7 @@ class PersistentVolume(_message.Message):
     DRIVE_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
-    """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it."""
+    """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it, or the plain name of a claim."""
     id: _builtins.str
     """Of the directory; empty while the volume is released."""
     node_id: _builtins.str
@@ -405,6 +405,76 @@ class MoveVolumeResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___MoveVolumeResponse: _TypeAlias = MoveVolumeResponse  # noqa: Y015
+
+@_typing.final
+class ImportVolumeRequest(_message.Message):
+    """The first message has no body; of the others only that counts."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    SHA256_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    name: _builtins.str
+    """The claim."""
+    node_id: _builtins.str
+    """Empty: that of the namespace's other claims, else one with Docker and most room."""
+    data: _builtins.bytes
+    """Of an uncompressed tar archive."""
+    sha256: _builtins.bytes
+    """Last: SHA-256 of all data."""
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        namespace: _builtins.str = ...,
+        name: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        data: _builtins.bytes = ...,
+        sha256: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "data", b"data", "options", b"options", "sha256", b"sha256"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "data", b"data", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "options", b"options", "sha256", b"sha256"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["data", "sha256"]  # noqa: Y015
+    _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
+
+Global___ImportVolumeRequest: _TypeAlias = ImportVolumeRequest  # noqa: Y015
+
+@_typing.final
+class ImportVolumeResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    DONE_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.str
+    done: _builtins.bool
+    """The volume is there; the last answer."""
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        node_id: _builtins.str = ...,
+        done: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["done", b"done", "header", b"header", "node_id", b"node_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImportVolumeResponse: _TypeAlias = ImportVolumeResponse  # noqa: Y015
 
 @_typing.final
 class CancelVolumeMoveRequest(_message.Message):

@@ -69,6 +69,11 @@ class VolumeServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.CancelVolumeMoveRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.CancelVolumeMoveResponse.FromString,
                 _registered_method=True)
+        self.ImportVolume = channel.stream_stream(
+                '/cloudless.rpc.v1.VolumeService/ImportVolume',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.ImportVolumeRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.ImportVolumeResponse.FromString,
+                _registered_method=True)
 
 
 class VolumeServiceServicer:
@@ -123,6 +128,14 @@ class VolumeServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ImportVolume(self, request_iterator, context):
+        """Make a claim's volume of a tar archive: whole or not at all, and refused if it exists. The first answer says which
+        node gets it, and the archive is sent after that.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_VolumeServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -160,6 +173,11 @@ def add_VolumeServiceServicer_to_server(servicer, server):
                     servicer.CancelVolumeMove,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.CancelVolumeMoveRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.CancelVolumeMoveResponse.SerializeToString,
+            ),
+            'ImportVolume': grpc.stream_stream_rpc_method_handler(
+                    servicer.ImportVolume,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.ImportVolumeRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.ImportVolumeResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -351,6 +369,33 @@ class VolumeService:
             '/cloudless.rpc.v1.VolumeService/CancelVolumeMove',
             cloudless_dot_rpc_dot_v1_dot_volume__pb2.CancelVolumeMoveRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_volume__pb2.CancelVolumeMoveResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ImportVolume(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/cloudless.rpc.v1.VolumeService/ImportVolume',
+            cloudless_dot_rpc_dot_v1_dot_volume__pb2.ImportVolumeRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_volume__pb2.ImportVolumeResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -7,7 +7,7 @@ nothing piles up here, and either side's end ends the other's.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -68,6 +68,22 @@ class VolumeTransfers:
                     await _relay(held, sending, receiving, on_copied)
                 if await receiving.read() is grpc.aio.EOF:
                     raise Unavailable(f"node {move.node_id} did not say that it has volume {transfer.name}")
+            finally:
+                receiving.cancel()
+
+    async def hand_in(self, node_id: str, held: HeldVolume, parts: AsyncIterator[pb.VolumePart]) -> None:
+        """Return when a node's agent has all of a person's archive on its disk. Raises what the agent says."""
+        async with open_node(self._view, node_id, self._dialler) as channel:
+            receiving = AgentVolumeServiceStub(channel).ReceiveVolume()  # type: ignore[no-untyped-call]
+            try:
+                with suppress(asyncio.InvalidStateError):
+                    begin = codec.to_message(held, objects_pb2.HeldVolume)
+                    await _write(receiving, pb.VolumePart(begin=begin, imported=True))
+                    async for part in parts:
+                        await _write(receiving, part)
+                    await receiving.done_writing()
+                if await receiving.read() is grpc.aio.EOF:
+                    raise Unavailable(f"node {node_id} did not say that it has volume {held.name}")
             finally:
                 receiving.cancel()
 
