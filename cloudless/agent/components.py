@@ -56,6 +56,7 @@ from cloudless.agent.state.secrets import SecretStore
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.docker import DockerSupply
 from cloudless.agent.tasks.files import TaskFiles
+from cloudless.agent.tasks.folders import TaskFolders
 from cloudless.agent.tasks.mounts import TaskMounts
 from cloudless.agent.tasks.reports import ReportBook
 from cloudless.agent.tasks.runner import TaskRunner
@@ -142,8 +143,9 @@ class Components:
         self._drives = DriveWatch([data_dir], self._on_changed)
         self._files = TaskFiles(SecretStore(data_dir / "secrets", self._on_changed), data_dir)
         self._volumes = VolumeStore(data_dir, self._on_changed)
-        self._mounts = TaskMounts(data_dir)
         self._artifacts = ArtifactStore(data_dir, self._settings.disk_reserve_mb)
+        folders = TaskFolders(data_dir, self._artifacts, lambda: [task.desired for task in self.runner.tasks.values()])
+        self._mounts = TaskMounts(data_dir, folders)
         self._logins = RegistryLogins(data_dir / "registry-logins")
 
     def _build_runner(self) -> None:

@@ -1,4 +1,4 @@
-"""What is mounted for a task that sees only a part of a volume (`subPath`).
+"""What is mounted for a task that has a folder, or sees only a part of a volume (`subPath`).
 
 ::
 
@@ -15,6 +15,7 @@ from pathlib import Path
 
 from cloudless.adapters.host import pins
 from cloudless.adapters.host.beneath import open_beneath
+from cloudless.agent.tasks.folders import TaskFolders
 from cloudless.core.model import TaskDesired, Volume
 from cloudless.errors import Permanent
 from cloudless.ports import StartRequest
@@ -23,23 +24,30 @@ PINS = "volume-mounts"
 
 
 class TaskMounts:
-    """Finds what tasks mount of the volumes in `data_dir`."""
+    """Finds what tasks mount of the volumes in `data_dir`. `remarks`: what there is to say of that, by task."""
 
-    def __init__(self, data_dir: Path) -> None:
+    def __init__(self, data_dir: Path, folders: TaskFolders) -> None:
+        self.folders = folders
+        self.remarks: dict[str, str] = {}
         self._pins = data_dir.absolute() / PINS
 
     async def load(self) -> None:
-        """Take away what a crash has left mounted."""
+        """Take away what a crash has left."""
+        await self.folders.load()
         await asyncio.to_thread(lambda: [pins.release(place) for place in self._pins.glob("*")])
 
     @asynccontextmanager
     async def add_to(self, request: StartRequest, desired: TaskDesired) -> AsyncIterator[StartRequest]:
         """Give the request with its sources, which hold until the task has started. Raises ExecutorError, OSError."""
         parts = [volume for volume in desired.spec.volumes if volume.sub_path]
-        sources: dict[str, Path] = {}
+        read = (volume for volume in desired.spec.volumes if volume.folder and not volume.persistent)
+        sources = {volume.name: self.folders.path_of(desired, volume) for volume in read}
+        if remark := await self.folders.bring(desired):
+            self.remarks[desired.id] = remark
         try:
             for volume in parts:
-                sources[volume.name] = await asyncio.to_thread(self._pin, desired, volume, request.volumes[volume.name])
+                top = sources.get(volume.name) or request.volumes[volume.name]
+                sources[volume.name] = await asyncio.to_thread(self._pin, desired, volume, top)
             yield replace(request, sources=sources)
         finally:
             for volume in parts:
@@ -47,6 +55,7 @@ class TaskMounts:
 
     async def forget(self, desired: TaskDesired) -> None:
         """Remove what a task that has ended had. Raises OSError."""
+        self.remarks.pop(desired.id, None)
         for volume in (volume for volume in desired.spec.volumes if volume.sub_path):
             await asyncio.to_thread(pins.remove, self._place(desired, volume))
 
@@ -56,7 +65,9 @@ class TaskMounts:
     def _pin(self, desired: TaskDesired, volume: Volume, top: Path) -> Path:
         self._pins.mkdir(mode=0o700, exist_ok=True)
         try:
-            with open_beneath(top, volume.sub_path, "directory") as found:
+            with open_beneath(top, volume.sub_path, "directory" if volume.persistent else None) as found:
                 return pins.pin(self._place(desired, volume), top, found)
+        except FileNotFoundError as error:
+            raise Permanent(f"volume {volume.name}: there is no {volume.sub_path} in it, its subPath") from error
         except NotADirectoryError as error:
             raise Permanent(f"volume {volume.name}: subPath {volume.sub_path} goes through a file") from error

@@ -142,6 +142,7 @@ class TaskRunner:
             logins,
             resolve,
             mounts,
+            self.tell,
         )
         self._background: set[asyncio.Task[None]] = set()
         self._discovery = PortDiscovery(
@@ -258,6 +259,12 @@ class TaskRunner:
         self._listed = listed
         self._end_strays(listed)
         self._spawn(self._files.sweep(self._may_run))
+        self._sweep_folders()
+
+    def _sweep_folders(self) -> None:
+        """Have folders removed that no task needs, unless something runs of which that is not known."""
+        if self._mounts is not None and self._listed is not None and not self._strays and not self._ending_strays:
+            self._spawn(self._mounts.folders.sweep())
 
     def _end_strays(self, listed: set[str]) -> None:
         for task_id in sorted(self._strays.keys() - listed - self._tasks.keys()):
@@ -268,6 +275,7 @@ class TaskRunner:
         await self._executors.end_stray(stray, self._limits.exit_margin_s, self._limits.remove_retry_s)
         self._ending_strays.discard(stray.task_id)
         await self._files.sweep(self._may_run)
+        self._sweep_folders()
 
     def _may_run(self, task_id: str) -> bool:
         """Return whether a task's process may need what it was given, though its journal entry may be lost."""
@@ -423,6 +431,8 @@ class TaskRunner:
     def _report(self, task: LocalTask) -> None:
         host = self._settings.advertise_address.rpartition(":")[0]
         seen = observe(task, node_id=self._settings.node_id, host=host)
+        if self._mounts is not None and task.id in self._mounts.remarks:
+            seen = replace(seen, message="; ".join(filter(None, (seen.message, self._mounts.remarks[task.id]))))
         self._reports.put(replace(seen, gpus=self._gpus.held_by(task)))
 
     # --- actions --------------------------------------------------------------------------------
@@ -501,6 +511,8 @@ class TaskRunner:
                     self._hooks.forget(task.id)
                     self._unsaved.discard(task.id)
                     self._reports.forget(task.id)
+                    if any(volume.folder for volume in task.desired.spec.volumes):
+                        self._sweep_folders()
                     return
             await asyncio.sleep(self._limits.remove_retry_s)
 

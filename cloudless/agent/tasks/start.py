@@ -5,10 +5,12 @@ Between any two of these the task may be stopped, or the node lose what it needs
 
 from __future__ import annotations
 
+import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
 
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.registry_logins import RegistryLogins
@@ -51,7 +53,9 @@ class Starter:
         logins: RegistryLogins | None = None,
         resolve: ResolvePorts = resolve_ports,
         mounts: TaskMounts | None = None,
+        tell: Callable[[str, int, str], None] = lambda task_id, attempt, words: None,
     ) -> None:
+        self._tell = tell
         self._mounts = mounts
         self._resolve = resolve
         self._settings = settings
@@ -95,6 +99,7 @@ class Starter:
             request = build_request(task.desired, attempt, {}, self._settings)
             login = self._logins.find(task.desired) if self._logins is not None else None
             await executor.prepare(replace(request, login=login))
+            await self._obtain_folders(task, attempt)
             async with self._starts[executor.name].hold():
                 await self._check(task, attempt)
                 await self._open_volumes(task)
@@ -126,6 +131,20 @@ class Starter:
         current = self._tasks.get(task.id)
         if current is None or (current.state, current.attempt) != (TaskState.STARTING, attempt):
             raise Temporary("stopped before it was begun")
+
+    async def _obtain_folders(self, task: LocalTask, attempt: int) -> None:
+        """Have the task's folders on this node. Raises ExecutorError, also if it is stopped meanwhile."""
+        if self._mounts is None or not any(volume.folder for volume in task.desired.spec.volumes):
+            return
+        say = partial(self._tell, task.id, attempt)
+        obtaining = asyncio.create_task(self._mounts.folders.obtain(task.desired, say))
+        try:
+            while not (await asyncio.wait({obtaining}, timeout=self._limits.hindrance_retry_s))[0]:
+                self._require_wanted(task, attempt)
+            obtaining.result()
+        finally:
+            obtaining.cancel()
+            say("")
 
     async def _open_volumes(self, task: LocalTask) -> None:
         """Give the task its persistent volumes. Raises ExecutorError, also while another may run with one of them."""

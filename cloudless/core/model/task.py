@@ -99,7 +99,8 @@ class TaskDesired(Evolving):
     this attempt ended and the next one begun (0: nobody does); of another attempt than the living one it says nothing.
     `volume_ids`: the directory of each persistent volume, by the volume's name in `spec`. They are on the disk of the
     agent `agent_id`, so that no other agent of the node may start the task ("": it has none). `given_up`: a person has
-    said that it runs no more, though its node is silent.
+    said that it runs no more, though its node is silent. `folder_times_ms`: since when its workload has wanted the
+    version of each folder that fills a claim, by the volume's name.
     """
 
     id: str
@@ -121,6 +122,7 @@ class TaskDesired(Evolving):
     volume_ids: Mapping[str, str] = field(default_factory=dict)
     agent_id: str = ""
     given_up: bool = False
+    folder_times_ms: Mapping[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -54,6 +54,7 @@ from cloudless.core.orchestration.reconcile import may_return
 from cloudless.core.orchestration.revisions import find_template
 from cloudless.core.orchestration.slots import are_calm, choose_slots, list_numbers, vacant_slots
 from cloudless.core.orchestration.volumes.first_node import Choice, choose_first_node
+from cloudless.core.orchestration.volumes.folder_times import find_folder_times
 from cloudless.core.orchestration.wants import Leaver, Want, want_instead, want_vacant, why_lost
 from cloudless.core.scheduling import (
     Diagnosis,
@@ -270,7 +271,10 @@ class SlotReconciler(StopPlanner):
                 start = create_task(
                     self.workload, template, task_id, number, outcome.node_id, self.decider, want.reason
                 )
-                self.changes.append(bind(self.view, start, self._binding(want.slot)))
+                times_ms = find_folder_times(
+                    self.view, self.workload.record, template.generation, template.spec.volumes
+                )
+                self.changes.append(bind(self.view, start, self._binding(want.slot), times_ms))
             else:
                 self.unplaced.append((number, outcome.diagnosis))
                 self._say_silent(want.slot, outcome.request.home)

@@ -30,7 +30,7 @@ Which of two is newer does not rest on clocks alone: a record is never older tha
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
@@ -135,7 +135,7 @@ def find_predecessor(view: View, binding: Binding) -> str:
     return f"task {task.id} of a deleted workload has its volume, and has to end first" if task is not None else ""
 
 
-def bind(view: View, start: Change, binding: Binding) -> Change:
+def bind(view: View, start: Change, binding: Binding, folder_times_ms: Mapping[str, int]) -> Change:
     """Return the change that starts a task with what belongs to its volumes; `start` creates the task alone."""
     if not binding.volumes:
         return start
@@ -169,7 +169,7 @@ def bind(view: View, start: Change, binding: Binding) -> Change:
         puts.append(PutRecord(key, made))
     if binding.fresh:  # whose disk it is must not change meanwhile
         preconditions.append(Precondition(keys.node_info(task.node_id), node.info_revision))
-    bound = replace(task, volume_ids=ids, agent_id=node.info.agent_id)
+    bound = replace(task, volume_ids=ids, agent_id=node.info.agent_id, folder_times_ms=folder_times_ms)
     puts = list({put.key: put for put in puts}.values())  # a claim may be mounted twice
     tasks = tuple(put._replace(record=bound) if put.record is task else put for put in start.puts)
     return replace(start, puts=(*tasks, *puts), preconditions=(*start.preconditions, *dict.fromkeys(preconditions)))

@@ -3092,6 +3092,26 @@ class TaskDesired(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class FolderTimesMsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     NAMESPACE_FIELD_NUMBER: _builtins.int
     WORKLOAD_FIELD_NUMBER: _builtins.int
@@ -3111,6 +3131,7 @@ class TaskDesired(_message.Message):
     VOLUME_IDS_FIELD_NUMBER: _builtins.int
     AGENT_ID_FIELD_NUMBER: _builtins.int
     GIVEN_UP_FIELD_NUMBER: _builtins.int
+    FOLDER_TIMES_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     workload: _builtins.str
@@ -3139,6 +3160,10 @@ class TaskDesired(_message.Message):
     def volume_ids(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Directory of each persistent volume, by the volume's name in `spec`."""
 
+    @_builtins.property
+    def folder_times_ms(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """Since when its workload has wanted the version of each folder that fills a claim, by the volume's name in `spec`."""
+
     def __init__(
         self,
         *,
@@ -3161,10 +3186,11 @@ class TaskDesired(_message.Message):
         volume_ids: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         agent_id: _builtins.str = ...,
         given_up: _builtins.bool = ...,
+        folder_times_ms: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "given_up", b"given_up", "id", b"id", "namespace", b"namespace", "node_id", b"node_id", "reason", b"reason", "restart_attempt", b"restart_attempt", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "id", b"id", "namespace", b"namespace", "node_id", b"node_id", "reason", b"reason", "restart_attempt", b"restart_attempt", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

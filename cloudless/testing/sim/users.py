@@ -19,6 +19,7 @@ from cloudless.testing.sim.happenings import Answered, Asked, Read, Tell
 from cloudless.testing.sim.loop import SimLoop
 from cloudless.testing.sim.options import Rollouts
 
+CLAIMS = ("files", "rows")
 REPLICAS_MAX = 3
 TRY_TIMEOUT_S = 2.0
 RETRY_PAUSE_S = 0.2
@@ -165,7 +166,7 @@ class Users:
             case "scale":
                 return Operation(kind, name, random.randint(0, REPLICAS_MAX))
             case "move":
-                volume = random.choice((f"{name}.data", *(f"{name}.data.{slot}" for slot in range(REPLICAS_MAX))))
+                volume = random.choice((*CLAIMS, f"{name}.data", *(f"{name}.data.{n}" for n in range(REPLICAS_MAX))))
                 return Operation(kind, volume, node_id=random.choice((*self._nodes, *self._nodes, "")))
             case "node":
                 if self._placing and random.random() < 0.6:
@@ -328,10 +329,12 @@ class Users:
 
 
 def _volume_of(number: int, name: str, *, drives: bool) -> dict[str, Any]:
-    """Return a persistent volume, or with `drives` now and then one on a drive that all nodes have."""
+    """Return a persistent volume, or with `drives` now and then a claim, or one on a drive that all nodes have."""
     volume: dict[str, Any] = {"name": "data", "mountPath": "/data"}
     if drives and number % 3 == 1:
         return volume | {"hostPath": f"{NETWORK_DRIVE}/{name}/$(CLOUDLESS_SLOT)", "networkDrive": NETWORK_DRIVE}
+    if drives and number % 3 == 2:
+        volume["claim"] = CLAIMS[number % len(CLAIMS)]
     return volume | {"persistent": True, "shared": number % 4 == 0}
 
 

@@ -6,6 +6,7 @@ from typing import Any
 
 from cloudless.core.keys import Kind
 from cloudless.core.model import TaskDesired, VolumeRecord
+from cloudless.core.volumes.names import name_lock
 from cloudless.testing.sim.checkers.checker import Checker
 from cloudless.testing.sim.happenings import Began, Copied, CopyBegan, Finished, Stored
 
@@ -13,6 +14,7 @@ from cloudless.testing.sim.happenings import Began, Copied, CopyBegan, Finished,
 class VolumesKept(Checker):
     """Of a volume that tasks do not share one attempt runs at a time, on the node that has it; its record stays.
 
+    Of a claim that holds for each slot.
     What has been moved has all that was ever written: nobody wrote while it was copied, nor after that.
     Any node may run the task of one on a network drive, and one at a time does.
     """
@@ -45,11 +47,12 @@ class VolumesKept(Checker):
                 continue
             if volume.persistent and self._nodes.get(volume_id) != began.node_id:
                 raise self.refuse(f"task {task.id} began on {began.node_id}, its volume is elsewhere")
-            writer = self._writers.get(volume_id, "") if not volume.shared else ""
+            lock = name_lock(volume_id, task.workload, volume, task.slot)
+            writer = self._writers.get(lock, "") if not volume.shared else ""
             if writer:
                 raise self.refuse(f"task {task.id} began while {writer} writes to its volume")
             if not volume.shared:
-                self._writers[volume_id] = task.id
+                self._writers[lock] = task.id
             self._running.setdefault(volume_id, set()).add(task.id)
             self._content[volume_id] = (*self._content.get(volume_id, ()), f"{task.id}/{began.attempt}")
 

@@ -7,7 +7,7 @@ import pytest
 
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, Placement, Resources, TaskState, Volume
-from cloudless.core.orchestration import plan_workloads
+from cloudless.core.orchestration import change_spec, plan_workloads
 from cloudless.core.orchestration.volumes.move import find_together, order_move
 from cloudless.core.tasks.node_features import MOVE_VOLUMES
 from cloudless.core.volumes.listing import list_volumes
@@ -153,3 +153,22 @@ def test_a_group_moves_as_one_and_only_where_all_can_run(name):
     project.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.3"))
     with pytest.raises(Conflict, match="slot 0 of app"):
         order_move(machine, "default", name, "n1", "order", project.now_ms, {})
+
+
+def test_a_folders_version_is_wanted_anew_by_an_update_or_a_rollback_and_by_nothing_else():
+    project = Project()
+    project.add("web", claim("a", folder="site", folder_digest="v1"))
+
+    def wanted_after(digest, word="v1"):
+        project.pass_s(10)
+        volumes = (claim("a", folder="site", folder_digest=digest),)
+        spec = replace(project.record.spec, volumes=volumes, command=("run", word))
+        change = change_spec(project.cluster.machine, project.record, spec, project.now_ms)
+        for put in change.puts:
+            project.cluster.put(put.key, put.record)
+        project.cluster.put(keys.workload("default", "web"), change.record)
+        project.go_on()
+        return project.only().desired.folder_times_ms["a"]
+
+    first, second = wanted_after("v1"), wanted_after("v2")
+    assert first < second == wanted_after("v2", "other") < wanted_after("v1")

@@ -1,0 +1,139 @@
+"""A claim follows its folder, and what tasks have done there stays."""
+
+import hashlib
+import itertools
+import os
+from dataclasses import replace
+
+import pytest
+
+from cloudless.adapters.host import live_tree
+from cloudless.agent.state.kept_folders import Applied, follow, read_applied
+from cloudless.core.artifacts.index import Entry, EntryKind
+
+CONTENTS = {}
+
+
+def index_of(files):
+    """Of texts by path; None is a directory, and `->x` a link."""
+    entries = [Entry(path=".", kind=EntryKind.DIRECTORY, mode=0o750)]
+    for path, text in sorted(files.items()):
+        if text is None:
+            entries.append(Entry(path=path, kind=EntryKind.DIRECTORY, mode=0o755))
+        elif text.startswith("->"):
+            entries.append(Entry(path=path, kind=EntryKind.LINK, target=text[2:]))
+        else:
+            sha256 = hashlib.sha256(text.encode()).hexdigest()
+            CONTENTS[sha256] = text.encode()
+            entries.append(Entry(path=path, kind=EntryKind.FILE, sha256=sha256, size_bytes=len(text)))
+    return tuple(entries)
+
+
+def bring(volume, files, mounted=(), index=None):
+    wanted = Applied(repr(files), 1, index or index_of(files))
+    return follow(volume, wanted, lambda entry: [CONTENTS[entry.sha256]], mounted)
+
+
+def read(volume):
+    def content(path):
+        return f"->{path.readlink()}" if path.is_symlink() else None if path.is_dir() else path.read_text()
+
+    return {str(path.relative_to(volume)): content(path) for path in volume.rglob("*")}
+
+
+@pytest.fixture
+def volume(tmp_path):
+    (tmp_path / "id/data").mkdir(parents=True)
+    return tmp_path / "id/data"
+
+
+V1 = {"a": "1", "d": None, "d/x": "1", "gone": None, "gone/y": "1", "kind": "1", "link": "->a", "one": "11"}
+V2 = {"a": "2", "d": "2", "kind": None, "kind/z": "2", "link": "->d", "new": "2", "one": "22"}
+
+
+def test_an_untouched_volume_is_each_version_of_its_folder(volume):
+    for files in (V1, V2, V1, {}):
+        assert (bring(volume, files), read(volume)) == ([], files)
+    assert volume.stat().st_mode & 0o777 == 0o750
+
+
+def test_what_a_task_has_changed_made_or_deleted_stays_and_is_named(volume):
+    bring(volume, V1)
+    for path in ("a", "new", "gone/own", "d/x", "private"):
+        (volume / path).write_text("T")
+    (volume / "one").unlink()
+    assert bring(volume, V2) == ["a", "d", "d/x", "gone", "new", "one"]
+    own = {"a": "T", "new": "T", "gone": None, "gone/own": "T", "d": None, "d/x": "T", "private": "T"}
+    assert read(volume) == own | {"kind": None, "kind/z": "2", "link": "->d"}
+
+
+def test_a_mode_that_a_task_has_set_stays_and_the_content_follows(volume):
+    bring(volume, {"a": "1", "b": "1"})
+    (volume / "a").chmod(0o600)
+    files = {"a": "2", "b": "1"}
+    assert not bring(volume, files, index=tuple(replace(one, mode=0o4755) for one in index_of(files)))
+    assert (read(volume), [(volume / name).stat().st_mode & 0o7777 for name in "ab"]) == (files, [0o600, 0o755])
+
+
+def test_links_of_a_task_are_not_followed(volume, tmp_path):
+    outside = tmp_path / "outside"
+    bring(volume, {"d": None, "d/x": "1", "d/y": "1", "f": "1"})
+    (volume / "d").rename(outside)
+    (volume / "d").symlink_to(outside)
+    (volume / "f").unlink()
+    (volume / "f").symlink_to(outside / "x")
+    assert bring(volume, {"d": None, "d/x": "2", "d/z": "2", "f": "2"}, mounted={"f"}) == ["d/x", "d/z", "f"]
+    assert read(outside) == {"x": "1", "y": "1"}
+
+
+def test_a_file_that_is_mounted_alone_stays_the_same_file(volume):
+    bring(volume, V1)
+    with (volume / "one").open() as mounted:
+        bring(volume, V2, mounted={"one"})
+        assert mounted.read() == "22"
+
+
+def test_data_that_were_there_before_the_folder_count_as_a_tasks(volume):
+    (volume / "same").write_text("1")
+    (volume / "other").write_text("T")
+    assert bring(volume, {"same": "1", "other": "1", "new": "1"}) == ["other"]
+    bring(volume, {"same": "2"})
+    assert read(volume) == {"same": "2", "other": "T"}
+
+
+@pytest.mark.parametrize("then", [V1, V2, {"a": "3", "one": "33", "kind": "3"}])
+def test_any_version_can_follow_an_update_that_was_killed_at_any_step(tmp_path, monkeypatch, then):
+    class Killed(BaseException):
+        pass
+
+    def dying(function, steps):
+        def call(*arguments, **named):
+            if not next(steps):
+                raise Killed
+            return function(*arguments, **named)
+
+        return call
+
+    monkeypatch.setattr(live_tree, "sync_filesystem", lambda path: None)
+    for count in itertools.count():
+        volume = tmp_path / f"{count}/data"
+        volume.mkdir(parents=True)
+        bring(volume, V1)
+        steps = itertools.chain([True] * count, itertools.repeat(False))
+        with monkeypatch.context() as patch:
+            for name in ("rename", "replace", "unlink", "rmdir"):
+                patch.setattr(os, name, dying(getattr(os, name), steps))
+            patch.setattr(live_tree.shutil, "copyfileobj", dying(live_tree.shutil.copyfileobj, steps))
+            try:
+                bring(volume, V2, mounted={"one"})
+                break
+            except Killed:
+                pass
+        assert (bring(volume, then, mounted={"one"}), read(volume)) == ([], then), count
+    assert count > 10
+
+
+def test_only_a_version_that_was_wanted_later_is_due(volume):
+    follow(volume, Applied("v2", 20, index_of({})), lambda entry: [])
+    applied = read_applied(volume)
+    assert [applied.is_due(*wish) for wish in (("v1", 10), ("v2", 30), ("v1", 30))] == [False, False, True]
