@@ -37,30 +37,58 @@ def dig(spec, field):
         ("init: true", "init", True),
         ("pid: host", "hostPid", True),
         ("tmpfs: ['/run:size=1m', /tmp]", "tmpfs", {"/run": "size=1m", "/tmp": ""}),
-        ("devices: ['/dev/ttyUSB0:/dev/zigbee']", "devices", [{"path": "/dev/ttyUSB0", "containerPath": "/dev/zigbee"}]),
+        (
+            "devices: ['/dev/ttyUSB0:/dev/zigbee']",
+            "devices",
+            [{"path": "/dev/ttyUSB0", "containerPath": "/dev/zigbee"}],
+        ),
         ("extra_hosts: ['host.docker.internal:host-gateway']", "extraHosts", {"host.docker.internal": "host-gateway"}),
         ("stop_grace_period: 1m30s", "stopGrace", 90),
         ("logging: {options: {max-size: 10m, max-file: '3'}}", "logSize", "29Mi"),
         ("mem_limit: 16m", "resources.requests.memory", "16Mi"),
-        ("deploy: {resources: {limits: {cpus: '0.07', memory: 1.5G}}}", "resources.limits", {"cpu": "70m", "memory": "1536Mi"}),
+        (
+            "deploy: {resources: {limits: {cpus: '0.07', memory: 1.5G}}}",
+            "resources.limits",
+            {"cpu": "70m", "memory": "1536Mi"},
+        ),
         ("gpus: all", "resources.requests.gpu", 1),
         ("tty: false", "restartPolicy", {"policy": "NEVER"}),
         ("restart: unless-stopped", "restartPolicy", {"policy": "ALWAYS"}),
         ("restart: on-failure:3", "restartPolicy", {"policy": "ON_FAILURE", "maxRetries": 3}),
         ("tty: false", "rollout", {"maxSurge": 0, "maxUnavailable": 1}),
-        ("deploy: {update_config: {order: start-first, parallelism: 2}}", "rollout", {"maxSurge": 2, "maxUnavailable": 0}),
+        (
+            "deploy: {update_config: {order: start-first, parallelism: 2}}",
+            "rollout",
+            {"maxSurge": 2, "maxUnavailable": 0},
+        ),
         ("deploy: {mode: global}", "mode", "PER_NODE"),
         ("deploy: {replicas: 0}", "replicas", 0),
-        ("platform: linux/arm64/v8", "placement.affinity.nodes.required", [{"key": "cloudless.io/arch", "values": ["aarch64"]}]),
+        (
+            "platform: linux/arm64/v8",
+            "placement.affinity.nodes.required",
+            [{"key": "cloudless.io/arch", "values": ["aarch64"]}],
+        ),
         ("ports: ['8000:80']\n    expose: [80]", "ports", [{"name": "tcp-80", "containerPort": 80, "publish": 8000}]),
-        ("ports: ['127.0.0.1:53:53/udp']", "ports", [{"name": "udp-53", "containerPort": 53, "protocol": "udp", "publish": 53, "publishAddress": "127.0.0.1"}]),
-        ("ports: [{target: 80, published: 81, mode: host}]", "ports", [{"name": "tcp-80", "containerPort": 80, "hostPort": 81}]),
+        (
+            "ports: ['127.0.0.1:53:53/udp']",
+            "ports",
+            [{"name": "udp-53", "containerPort": 53, "protocol": "udp", "publish": 53, "publishAddress": "127.0.0.1"}],
+        ),
+        (
+            "ports: [{target: 80, published: 81, mode: host}]",
+            "ports",
+            [{"name": "tcp-80", "containerPort": 80, "hostPort": 81}],
+        ),
         ("container_name: Front_End", "aliases", ["front_end"]),
         ("healthcheck: {test: 'curl http://web/'}", "hostname", "web"),
-        ("healthcheck: {test: ok, retries: 500}", "readinessProbe", {"exec": {"command": ["/bin/sh", "-c", "ok"]}, "period": 30, "timeout": 30, "failureThreshold": 100}),
+        (
+            "healthcheck: {test: ok, retries: 500}",
+            "readinessProbe",
+            {"exec": {"command": ["/bin/sh", "-c", "ok"]}, "period": 30, "timeout": 30, "failureThreshold": 100},
+        ),
         ("x-cloudless: {rollout: {minReady: 1s}}", "rollout", {"maxSurge": 0, "maxUnavailable": 1, "minReady": "1s"}),
     ],
-)  # fmt: skip
+)
 def test_a_line_becomes_its_field(convert, lines, field, value):
     assert dig(convert(web(lines))["web"], field) == value
 

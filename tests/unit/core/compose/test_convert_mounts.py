@@ -24,7 +24,8 @@ def web(*volumes, rest=""):
 
 
 def test_a_named_volume_is_one_claim_for_all_that_mount_it(convert):
-    rest = "  backup: {image: b, volumes: ['db_data:/from:ro']}\n  tool: {image: t, volumes_from: ['web:ro']}\nvolumes: {db_data: }"
+    rest = "  backup: {image: b, volumes: ['db_data:/from:ro']}\n"
+    rest += "  tool: {image: t, volumes_from: ['web:ro']}\nvolumes: {db_data: }"
     made = convert(web("'db_data:/data/'", rest=rest))
     assert mounts(made) == {"/data": {"persistent": True, "claim": "db-data"}}
     assert mounts(made, "backup") == {"/from": {"persistent": True, "claim": "db-data", "readOnly": True}}
