@@ -48,6 +48,10 @@ _COMMANDS = {
         "cloudless.cli.commands.workload.root:workload",
         "Manage workloads: apply, list, scale, explain, logs, delete.",
     ),
+    "compose": (
+        "cloudless.cli.commands.compose.root:compose",
+        "Run the project of a Compose file: up, plan, ps, logs, exec, down.",
+    ),
     "task": (
         "cloudless.cli.commands.task:task",
         "Inspect, restart and stop tasks: list, get, logs, exec, restart, stop.",

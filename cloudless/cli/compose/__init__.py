@@ -1,1 +1,1 @@
-"""What the `compose` commands do."""
+"""The work of `cloudless compose`: a project's files on one side, its workloads in a cluster on the other."""

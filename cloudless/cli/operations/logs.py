@@ -66,7 +66,7 @@ def _format_time(at_ms: int) -> str:
     return f"{moment:%Y-%m-%dT%H:%M:%S}.{moment.microsecond // 100_000}Z"
 
 
-def _read(client: Client, request: ReadLogsRequest) -> Iterator[ReadLogsResponse | None]:
+def read_logs(client: Client, request: ReadLogsRequest) -> Iterator[ReadLogsResponse | None]:
     """Yield what there is to read. Followed, it goes on at another coordinator when one is lost: None comes before what
     is read again, which begins a little earlier, since a line twice is better than none."""
     heard_s, stood_s = time.monotonic(), None
@@ -100,7 +100,7 @@ def print_logs(client: Client, request: ReadLogsRequest) -> None:
         True,
     )
     out = sys.stdout.buffer
-    for chunk in _read(client, request):
+    for chunk in read_logs(client, request):
         if chunk is None:
             out.writelines(buffer.flush())
             continue

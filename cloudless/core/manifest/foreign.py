@@ -57,7 +57,7 @@ def recognise(document: dict[object, object], own_versions: Iterable[str]) -> st
             if isinstance(name, str)
         ]
         listed = ", ".join(names[:_NAMED_MAX]) + (", …" if len(names) > _NAMED_MAX else "")
-        return f"is a Compose file: write a Workload for each service ({listed}); {GUIDE}"
+        return f"is a Compose file: `cloudless compose up` runs each service ({listed}) as a Workload"
     if document and all(isinstance(name, str) and (name in _COMPOSE or name.startswith("x-")) for name in document):
         return f"is a part of a Compose file, without services; {GUIDE}"
     if any(name in document for name in ("job", "Job", "TaskGroups")):

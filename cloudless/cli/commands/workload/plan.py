@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -31,23 +31,30 @@ def plan(manifests: Manifests, new_defaults: bool) -> None:
     later choose other, equally good nodes. Exits with 0 if nothing would change, with 1 if something would.
     """
     from cloudless.cli.client.methods import PLAN_WORKLOAD
-    from cloudless.cli.output.formats import show_plain
-    from cloudless.cli.output.plain import to_plain
     from cloudless.rpc.v1.workload_pb2 import PlanWorkloadRequest
 
     options = current()
     request = PlanWorkloadRequest(read=options.read(), manifest=manifests.text, new_defaults=new_defaults)
     with options.client() as client, manifests.named():
         planned = client.call(PLAN_WORKLOAD, request).workloads
+    if show_plans(planned):
+        raise SystemExit(CHANGES)
+
+
+def show_plans(planned: Sequence[PlannedWorkload], *, is_all: bool = True) -> bool:
+    """Print plans, and return whether something would change. Unless they are all that would, nothing is summed up."""
+    from cloudless.cli.output.formats import show_plain
+    from cloudless.cli.output.plain import to_plain
+
+    options = current()
     if options.output in ("json", "yaml"):
         show_plain(options, [to_plain(each) for each in planned])
     else:
         for each in planned:
             for line in _lines(each):
                 click.echo(line)
-        click.echo(_sum(planned))
-    if any(_changes(each) for each in planned):
-        raise SystemExit(CHANGES)
+        click.echo(_sum(planned) if is_all else "plan: nothing has been changed yet")
+    return any(_changes(each) for each in planned)
 
 
 def _lines(planned: PlannedWorkload) -> Iterator[str]:

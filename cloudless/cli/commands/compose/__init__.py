@@ -1,0 +1,1 @@
+"""`compose …`: run the project of a Compose file, with the habits of `docker compose`."""

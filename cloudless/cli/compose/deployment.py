@@ -1,0 +1,115 @@
+"""A project on its way into a cluster: converted with what is so there, checked, and given its images."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from cloudless.cli.client.methods import LIST_NODES
+from cloudless.cli.client.paging import pages
+from cloudless.cli.client.sync_client import Client
+from cloudless.cli.compose import facts
+from cloudless.cli.compose.applying import apply_manifests, without_lacking
+from cloudless.cli.compose.choice import Choice
+from cloudless.cli.compose.converted import Manifest, convert, narrow, require_accepted
+from cloudless.cli.compose.deployed import observe_project, require_own
+from cloudless.cli.compose.supplies import (
+    Values,
+    build_images,
+    list_lacking,
+    list_local_images,
+    observe_stock,
+    push_folders,
+    push_images,
+    store_values,
+)
+from cloudless.core.compose.convert.values import Build, Conversion
+from cloudless.errors import Conflict, InvalidSpec, NotFound
+from cloudless.rpc.v1.node_pb2 import ListNodesRequest
+from cloudless.rpc.v1.workload_pb2 import Workload
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Wish:
+    """Which services are meant; none: all. `build`: all images (True), none (False), or those that are lacking."""
+
+    services: Sequence[str] = ()
+    with_awaited: bool = True
+    build: bool | None = None
+    scale: Mapping[str, int] = field(default_factory=dict)
+
+
+class Deployment:
+    """`conversion` is of the services that are meant, `whole` of all. `deployed` and `stock` are as they were at first.
+
+    Making one changes nothing. Raises InvalidSpec for refused lines, Conflict for workloads that are somebody else's.
+    """
+
+    def __init__(self, client: Client, choice: Choice, wish: Wish) -> None:
+        self.client = client
+        self.wish = wish
+        self.project = choice.load(wish.services)
+        self.namespace = choice.name_namespace(self.project)
+        self.deployed = observe_project(client, self.namespace, self.project.name)
+        self.stock = observe_stock(client, self.namespace)
+        nodes = [one for page in pages(client, LIST_NODES, ListNodesRequest()) for one in page.nodes]
+        local = replace(facts.observe_files(choice, self.project), pushed_folders=self.stock.folders)
+        self._facts = facts.add_nodes(local, self.project, self.deployed, nodes)
+        self.whole, self.conversion = self._convert()
+        self.builds = [one for one in self.conversion.needs.builds.values() if self._is_due(one)]
+        self._convert_with_images(unbuilt=[one.service for one in self.builds])
+        require_own(self.deployed, self.conversion.manifests)
+
+    def check(self, leaving: Sequence[Workload] = (), without: str = "") -> None:
+        """Raise what a coordinator would refuse, as far as that shows before anything is stored or pushed.
+
+        The ports and hosts of workloads that are `leaving` count as free. The service `without` is not applied.
+        """
+        if lacking := list(list_lacking(self.conversion, self.stock)):
+            raise InvalidSpec(lacking)
+        if self.wish.build is False and self.builds:
+            images = ", ".join(one.image for one in self.builds)
+            raise NotFound(f"the cluster has no image {images}", hint="leave --no-build out")
+        manifests = without_lacking(self.conversion, self.stock)
+        manifests.pop(without, None)
+        deleted = [name for name, one in self.deployed.services.items() if one.record.deleted_at_ms]
+        if busy := [name for name in deleted if name in manifests]:
+            raise Conflict(f"{', '.join(busy)} is still being removed", hint="`cloudless compose down` waits for that")
+        manifests |= {one.record.name: _build_idle(one) for one in leaving if not one.record.deleted_at_ms}
+        apply_manifests(self.client, self.conversion, manifests, dry_run=True)
+
+    def supply(self, values: Values, later: Collection[str] = ()) -> None:
+        """Build, push and store all but the folders for `later`. What new images expose may change the manifests."""
+        # Nobody has a new value yet: so a cluster that takes none can say so before the build, which may fail.
+        new = {key: value for key, value in values.items() if not self.stock.has_value(*key)}
+        store_values(self.client, self.namespace, new)
+        built = build_images(self.builds, self.project.variables)
+        if built:
+            self._convert_with_images(unbuilt=())
+        push_images(self.client, self.namespace, (*built, *list_local_images(self.conversion)))
+        folders = [one for name, one in self.conversion.needs.folders.items() if name not in later]
+        push_folders(self.client, self.namespace, folders, self.stock)
+        store_values(self.client, self.namespace, {key: value for key, value in values.items() if key not in new})
+
+    def _is_due(self, build: Build) -> bool:
+        wanted = self.wish.build if self.wish.build is not None else build.always
+        return wanted or not self.stock.has_image(build.image)
+
+    def _convert_with_images(self, unbuilt: Sequence[str]) -> None:
+        self._facts = facts.add_image_ports(self._facts, self.project, self.deployed, unbuilt)
+        self.whole, self.conversion = self._convert()
+        require_accepted(self.conversion)
+
+    def _convert(self) -> tuple[Conversion, Conversion]:
+        whole = convert(self.project, self._facts)
+        for service, count in self.wish.scale.items():
+            narrow(whole, [service]).manifests[service]["spec"]["replicas"] = count
+        return whole, narrow(whole, self.wish.services, with_awaited=self.wish.with_awaited)
+
+
+def _build_idle(workload: Workload) -> Manifest:
+    """Return a manifest under which a workload would claim nothing but its name."""
+    record = workload.record
+    metadata = {"name": record.name, "namespace": record.namespace}
+    spec = {"image": record.spec.image, "replicas": 0}
+    return {"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": metadata, "spec": spec}

@@ -1,0 +1,143 @@
+"""`compose up`: from a checked deployment to services that run.
+
+::
+
+    check    build, push images,     old containers stop,    writable    apply    restart what      wait
+             folders and values      volumes are copied      folders              needs it
+                                     `-------------- undone on failure, see `moving_in` --------------'
+
+Each step looks at what is, so `up` can be repeated after any interruption, and the second time changes nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
+from dataclasses import dataclass
+
+import click
+
+from cloudless.cli.compose.applying import apply_manifests
+from cloudless.cli.compose.converted import list_values, tell_differences
+from cloudless.cli.compose.deployed import Deployed, is_stopped, list_volumes, mounts, observe_project
+from cloudless.cli.compose.deployment import Deployment
+from cloudless.cli.compose.moving_in import decide_move, note_moved
+from cloudless.cli.compose.orders import as_stopped, remove_workloads, restart_workload
+from cloudless.cli.compose.starting import run_services
+from cloudless.cli.compose.supplies import Values, list_outdated, push_folders, read_values
+from cloudless.cli.operations.waiting import wait_exposed
+from cloudless.rpc.v1.workload_pb2 import ApplyResult, Workload
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Manner:
+    """How `up` goes about it. `take_over` None: a person is asked."""
+
+    timeout_s: float
+    take_over: bool | None = None
+    remove_orphans: bool = False
+    recreate: bool = False
+
+
+def bring_up(deployment: Deployment, manner: Manner) -> dict[str, ApplyResult]:
+    """Return, by service, what was applied and where it is reached, once all run."""
+    client, namespace = deployment.client, deployment.namespace
+    tell_differences(deployment.conversion)
+    values = read_values(deployment.conversion.needs)
+    orphans = list_orphans(deployment) if manner.remove_orphans else []
+    deployment.check(leaving=orphans)
+    move = decide_move(deployment, manner.take_over)
+    written = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
+    deployment.supply(values, later=written)
+    if orphans:
+        remove_workloads(client, orphans, manner.timeout_s)
+        click.echo(f"removed {_name(orphans)}", err=True)
+    folders = deployment.conversion.needs.folders
+    with move.made() if move is not None and move.is_wanted else nullcontext():
+        push_folders(client, namespace, [one for name, one in folders.items() if name in written], deployment.stock)
+        results = apply_and_start(deployment, list(deployment.conversion.manifests), values, manner)
+    if move is not None:
+        note_moved(move)
+    for result in results.values():
+        if result.HasField("exposure"):
+            result.exposure.CopyFrom(wait_exposed(client, result, manner.timeout_s))
+    _tell_leftovers(deployment)
+    return results
+
+
+def apply_and_start(
+    deployment: Deployment, services: Sequence[str], values: Values, manner: Manner
+) -> dict[str, ApplyResult]:
+    """Apply the manifests of services whose images, folders and values are there, and wait until they run."""
+    client, before = deployment.client, deployment.deployed.services
+    manifests = {service: deployment.conversion.manifests[service] for service in services}
+    # They stay stopped until their turn has come.
+    manifests |= {
+        name: as_stopped(one) for name, one in manifests.items() if name in before and is_stopped(before[name])
+    }
+    results = dict(zip(manifests, apply_manifests(client, deployment.conversion, manifests), strict=True))
+    now = observe_project(client, deployment.namespace)
+    chosen = {service: one for service, one in now.services.items() if service in manifests}
+    outdated = list_outdated(client, deployment.namespace, values)
+    renewed = _renew(deployment, now, outdated, list(chosen) if manner.recreate else [], list(chosen))
+    for service, result in results.items():
+        result.action = "changed" if result.action == "unchanged" and service in renewed else result.action
+        _tell_result(service, result, outdated=result.name in outdated)
+    dependents = {service: one for service, one in now.services.items() if service in chosen or service in renewed}
+    run_services(client, dependents, manner.timeout_s, renewed)
+    return results
+
+
+def list_orphans(deployment: Deployment) -> list[Workload]:
+    """Return the workloads of services that the files no longer have, and what has ended of `compose run`."""
+    known, deployed = (*deployment.whole.manifests, *deployment.project.disabled), deployment.deployed
+    names = {one["metadata"]["name"] for one in deployment.whole.manifests.values()}
+    gone = [one for name, one in deployed.services.items() if name not in known and one.record.name not in names]
+    return gone + [one for one in deployed.one_offs if one.summary.state in ("COMPLETED", "FAILED")]
+
+
+def _renew(
+    deployment: Deployment, now: Deployed, outdated: set[str], forced: Sequence[str], chosen: Sequence[str]
+) -> set[str]:
+    """Restart what the apply has left as it was and should not be. Return all services that get new tasks."""
+    before, restarts = deployment.deployed.services, deployment.conversion.needs.restarts
+    updated = {service for service in chosen if _has_new_template(before, service, now.services[service])}
+    renewed = updated | {service for service in chosen if service not in before}
+    for service, workload in now.services.items():
+        needs_values = service in chosen and workload.record.name in outdated
+        follows = not is_stopped(workload) and not updated.isdisjoint(restarts.get(service, ()))
+        if needs_values or (service not in renewed and (follows or service in forced)):
+            restart_workload(deployment.client, workload, new_values=needs_values)
+            updated.add(service)
+    return renewed | updated
+
+
+def _has_new_template(before: Mapping[str, Workload], service: str, workload: Workload) -> bool:
+    return service in before and before[service].record.rollout_generation != workload.record.rollout_generation
+
+
+def _tell_result(service: str, result: ApplyResult, *, outdated: bool) -> None:
+    if result.action != "unchanged":
+        fields = ", ".join((*result.changed_fields, *(["secrets or configs"] if outdated else [])))
+        click.echo(f"{service} {result.action}{f': {fields}' if fields else ''}", err=True)
+    if outdated and result.warnings:
+        del result.warnings[:]  # one says that it keeps old values, which it no longer does
+    for warning in result.warnings:
+        click.echo(f"warning: {service}: {warning}", err=True)
+
+
+def _tell_leftovers(deployment: Deployment) -> None:
+    client, namespace = deployment.client, deployment.namespace
+    workloads = observe_project(client, namespace).workloads
+    there = {one.record.uid for one in workloads}
+    if orphans := [one for one in list_orphans(deployment) if one.record.uid in there]:
+        click.echo(f"warning: no longer in the project: {_name(orphans)}; --remove-orphans removes them", err=True)
+    claims = list_values(deployment.whole.manifests.values(), "volumes", "claim")
+    kept = [name for name in list_volumes(client, namespace) if name not in claims]
+    if unused := [name for name in kept if not any(mounts(one, name) for one in workloads)]:
+        cure = f"`cloudless volume delete -n {namespace} NAME` deletes one"
+        click.echo(f"note: kept, and mounted by no service: volume {', '.join(unused)}; {cure}", err=True)
+
+
+def _name(workloads: Sequence[Workload]) -> str:
+    return ", ".join(one.record.name for one in workloads)

@@ -1,0 +1,263 @@
+"""`cloudless compose` as a person types it, on a cluster whose nodes share the Docker engine that it builds with."""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import textwrap
+import urllib.request
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from cloudless.cli.client.methods import LIST_NODES
+from cloudless.rpc.v1.node_pb2 import ListNodesRequest
+from tests.architecture.tree import ROOT
+from tests.docker_engine import IMAGE, find_lack
+from tests.free_ports import free_ports
+from tests.integration.cluster import LocalCluster
+from tests.integration.trusted import Trusted
+
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.docker,
+    pytest.mark.skipif(bool(find_lack()), reason=find_lack() or "runs here"),
+]
+TIMEOUT_S = 150.0
+QUICK = "stop_grace_period: 1s, init: true, x-cloudless: {rollout: {minReady: 1s}}"
+
+
+@dataclass
+class Shell:
+    """A person in a project's folder."""
+
+    cluster: LocalCluster
+    folder: Path
+    environment: dict
+
+    def write(self, name, text):
+        (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.folder / name).write_text(textwrap.dedent(text))
+
+    def start(self, *words, **streams):
+        argv = [sys.executable, "-m", "cloudless.cli.main", *words]
+        streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE} | streams
+        return subprocess.Popen(argv, cwd=self.folder, env=self.environment, text=True, **streams)
+
+    def compose(self, *words, code=0, given=None):
+        with self.start("compose", *words, **({} if given is None else {"stdin": subprocess.PIPE})) as process:
+            try:
+                out, err = process.communicate(given, TIMEOUT_S)
+            finally:
+                process.kill()
+        print(f"$ compose {' '.join(words)}\n{err}{out}")
+        assert process.returncode == code, err + out
+        return subprocess.CompletedProcess(words, code, out, err)
+
+    def docker(self, *words):
+        done = subprocess.run(["docker", *words], env=self.environment, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stderr
+        return done.stdout.strip()
+
+    def tasks(self):
+        return {row["task"]: row["service"] for row in json.loads(self.compose("ps", "-o", "json").stdout)}
+
+    def volumes(self):
+        with self.start("volume", "list", "-n", self.folder.name, "-o", "json") as process:
+            return sorted(one["name"] for one in json.loads(process.communicate(timeout=TIMEOUT_S)[0]))
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory, binary, _docker_daemon):
+    root = tmp_path_factory.mktemp("compose")
+    made = LocalCluster(root, binary.path, trust=Trusted(root))
+    try:
+        made.add_coordinators(["coordinator-1"])
+        made.found_together()
+        for name in ("agent-1", "agent-2"):
+            made.add_agent(name)
+            made.processes[name].settings |= {"DOCKER_ENABLED": "true", "DOCKER_HOST": _docker_daemon.host}
+        made.start("coordinator-1")
+        made.trust.begin(made.coordinators)
+        made.start("agent-1", "agent-2")
+        made.wait_ready()
+        made.until(
+            lambda: all("docker" in one.info.executors for one in made.call(LIST_NODES, ListNodesRequest()).nodes),
+            "the nodes have an engine",
+        )
+        yield made
+    finally:
+        made.close()
+
+
+@pytest.fixture
+def shell(cluster, docker_daemon, tmp_path, request):
+    """The folder is named as the test's first word; `docker` is the client that came with the engine."""
+    folder = tmp_path / request.node.name.split("_")[1]
+    folder.mkdir()
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/docker").symlink_to(shutil.which("docker", path="/usr/bin") or shutil.which("docker"))
+    settings = {"COORDINATORS": ",".join(cluster.api_addresses())} | cluster.trust.cli_settings()
+    environment = {key: value for key, value in os.environ.items() if key.startswith("XDG_")} | {
+        "PATH": f"{tmp_path / 'bin'}:{os.environ['PATH']}",
+        "HOME": str(tmp_path),
+        "PYTHONPATH": str(ROOT),
+        "DOCKER_HOST": docker_daemon.host,
+        **{f"CLOUDLESS_{name}": str(value) for name, value in settings.items()},
+    }
+    made = Shell(cluster, folder, environment)
+    yield made
+    made.compose("-p", folder.name, "down", "-v")
+
+
+def test_shop_is_built_run_changed_stopped_and_removed(shell):
+    (port,) = free_ports(1)
+    shell.write("app/Dockerfile", f"FROM {IMAGE}\nCOPY version /version\n")
+    shell.write("app/version", "one\n")
+    shell.write("site/index.html", "hello\n")
+    shell.write("password", "first\n")
+    shell.write(
+        "compose.yaml",
+        f"""
+        services:
+          db:
+            <<: {{image: "{IMAGE}", {QUICK}}}
+            command: sh -c 'echo db is up; echo started >> /data/starts; exec sleep 999'
+            healthcheck: {{test: test -f /data/starts, interval: 1s}}
+            volumes: ["db_data:/data"]
+            secrets: [password]
+          web:
+            <<: {{build: app, {QUICK}}}
+            command: httpd -f -p 8000 -h /site
+            ports: ["8080:8000"]
+            volumes: ["./site:/site:ro"]
+            depends_on: {{db: {{condition: service_healthy, restart: true}}}}
+          each:
+            image: {IMAGE}
+            init: true
+            command: sleep 999
+            deploy: {{mode: global, update_config: {{monitor: 1s}}}}
+        volumes: {{db_data: }}
+        secrets: {{password: {{file: password}}}}
+        """,
+    )
+    moved = ("--port", f"8080={port}")
+    assert "image shop-web would be built" in shell.compose("plan", *moved, code=1).stdout
+    assert shell.compose("ls", "-o", "name").stdout == ""
+
+    service, address = shell.compose("up", "-d", *moved).stdout.split()[:2]
+    assert (service, address.rpartition(":")[2]) == ("web", str(port))
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(
+        f"http://127.0.0.1:{port}", timeout=10
+    ) as page:
+        assert page.read() == b"hello\n"
+    first = shell.tasks()
+    assert sorted(first.values()) == ["db", "each", "each", "web"]
+    assert "building" not in shell.compose(*moved, "up", "-d").stderr
+    assert shell.tasks() == first
+    shell.compose("plan", *moved)
+    assert "db-1 | db is up" in shell.compose("logs", "db").stdout
+
+    shell.write("password", "second\n")
+    shell.compose("up", "-d", *moved)
+    assert sorted(first[task] for task in set(first) & set(shell.tasks())) == ["each", "each"]
+    assert shell.compose("exec", "db", "cat", "/run/secrets/password").stdout == "second\n"
+    shell.write("app/version", "two\n")
+    shell.compose("build")
+    shell.compose("up", "-d", *moved)
+    assert shell.compose("exec", "-w", "/", "web", "cat", "version").stdout == "two\n"
+
+    shell.compose("-p", "shop", "stop")
+    assert shell.tasks() == {}
+    shell.compose("-p", "shop", "start")
+    assert sorted(shell.tasks().values()) == ["db", "each", "each", "web"]
+    shell.compose("stop", "web")
+    shell.compose("restart", "db")
+    assert "web" not in shell.tasks().values()
+    shell.compose("up", "-d", *moved)
+    assert shell.compose("exec", "db", "grep", "-c", "started", "/data/starts").stdout == "4\n"
+
+    assert "volume db-data kept" in shell.compose("down").stderr
+    assert shell.volumes() == ["db-data"]
+    shell.compose("down", "-v")
+    assert shell.volumes() == []
+
+
+def test_jobs_tell_their_output_and_how_they_end(shell):
+    shell.write(
+        "compose.yaml",
+        f"""
+        services:
+          job: {{image: "{IMAGE}", command: "sh -c 'echo no table; exit $CODE'", environment: {{A: a}}, {QUICK}}}
+          web:
+            <<: {{image: "{IMAGE}", command: "sh -c 'echo serving; exec sleep 999'", {QUICK}}}
+            depends_on: {{job: {{condition: service_completed_successfully}}}}
+        """,
+    )
+    shell.write(".env", "CODE=3\n")
+    ran = shell.compose("run", "--rm", "-e", "B=b", "job", "sh", "-c", "echo $A$B; echo oh >&2; exit 7", code=7)
+    assert (ran.stdout, ran.stderr.splitlines()[-1]) == ("ab\n", "oh")
+    assert shell.compose("run", "job", "tr", "a-z", "A-Z", given="typed\n").stdout == "TYPED\n"
+    assert "no-such-program" in shell.compose("run", "job", "no-such-program", code=127).stderr
+
+    failed = shell.compose("up", "-d", code=10).stderr
+    assert "no table" in failed
+    shell.write(".env", "CODE=0\n")
+    with shell.start("compose", "up") as following:
+        try:
+            assert any("serving" in line for line in following.stdout)
+            following.send_signal(signal.SIGINT)
+            assert "the services run on" in following.communicate(timeout=TIMEOUT_S)[1]
+        finally:
+            following.kill()
+    assert list(shell.tasks().values()) == ["web"]
+    assert "job has ended, and starts again" in shell.compose("up", "-d").stderr
+
+    shell.write("compose.yaml", f"services: {{other: {{image: '{IMAGE}', command: 'true'}}}}")
+    assert "no longer in the project: job, web" in shell.compose("up", "-d").stderr
+    shell.compose("up", "-d", "--remove-orphans")
+    assert shell.compose("ps", "-a", "--services").stdout == "other\n"
+
+
+def test_blog_moves_in_with_its_data_and_back_if_it_fails(shell):
+    labels = [f"--label=com.docker.compose.{one}" for one in ("project=blog", "service=db", "config-hash=1")]
+    mounts = ["-vblog_data:/data", "-vblog_logs:/logs", "-v/cache", f"-v{shell.folder}/files:/files"]
+    last_words = "trap 'echo row > /data/rows; echo late > /files/f; chown 70:71 /data; exit' TERM"
+    program = f"{last_words}; touch /cache/c; while sleep 0.1; do :; done"
+    shell.docker("run", "-d", "--name=blog-db-1", "--restart=always", *labels, *mounts, IMAGE, "sh", "-c", program)
+    shell.write(
+        "compose.yaml",
+        f"""
+        services:
+          db:
+            <<: {{image: "{IMAGE}", command: "$COMMAND", {QUICK}}}
+            volumes: ["data:/data", "logs:/logs", "./files:/files"]
+        volumes: {{data: , logs: }}
+        """,
+    )
+
+    def old():
+        return shell.docker("inspect", "--format={{.State.Running}} {{.HostConfig.RestartPolicy.Name}}", "blog-db-1")
+
+    shell.write(".env", "COMMAND=false\n")
+    refused = shell.compose("up", "-d", code=2).stderr
+    assert "--take-over" in refused
+    assert "/cache of blog-db-1" in refused
+    assert "run again" in shell.compose("up", "-d", "--take-over", code=10).stderr
+    assert (old(), shell.volumes()) == ("true always", [])
+
+    shell.docker("exec", "blog-db-1", "sh", "-c", "echo fresh > /logs/l; rm /files/f")
+    shell.write(".env", "COMMAND=sleep 999\n")
+    shell.compose("up", "-d", "--take-over")
+    read = shell.compose("exec", "db", "sh", "-c", "cat /data/rows /logs/l /files/f; stat -c %u:%g /data")
+    assert read.stdout.split() == ["row", "fresh", "late", "70:71"]
+    assert old() == "false unless-stopped"
+    assert {"blog_data", "blog_logs"} <= set(shell.docker("volume", "ls", "-q").split())
+    assert "cloudless-reader" not in shell.docker("ps", "-a") + shell.docker("images")
+
+    shell.compose("down", "-v")
+    assert [name.rpartition("-")[0] for name in shell.volumes()] == ["dir-files"]
+    assert "Docker on this machine" not in shell.compose("up", "-d").stderr

@@ -1,0 +1,57 @@
+"""What `compose down` removes, and what it leaves."""
+
+from cloudless.cli.client import methods
+from cloudless.cli.operations import left_volumes
+from tests.unit.cli.compose.projects import asked, has_written, hold, service, write
+from tests.unit.cli.test_commands import run
+
+FOLDER = "dir-files-0a1b2c"
+MOUNTS = [
+    {"name": "a", "persistent": True, "claim": "data"},
+    {"name": "b", "persistent": True},
+    {"name": "c", "persistent": True, "claim": FOLDER, "folder": FOLDER},
+]
+VOLUMES = ("data", "db.b.0", FOLDER, "renamed")
+
+
+def deleted(coordinator, method):
+    return [one.name for one in asked(coordinator, method)]
+
+
+def test_services_go_before_those_they_depend_on_and_volumes_stay(coordinator):
+    web = service("web", after=[{"workload": "db"}])
+    held = hold(coordinator, service("db", volumes=MOUNTS), web, service("other", project=""), volumes=["data"])
+    done = run(coordinator, "compose", "-p", "shop", "down")
+    assert deleted(coordinator, methods.DELETE_WORKLOAD) == ["web", "db"]
+    assert (list(held), deleted(coordinator, methods.DELETE_VOLUME)) == (["other"], [])
+    assert "volume data kept" in done.stderr
+
+
+def test_with_a_file_only_its_own_services_and_volumes_go_also_if_it_has_refused_lines(coordinator):
+    write({"db": {"image": "x", "runtime": "kata"}})
+    held = hold(coordinator, service("db", volumes=MOUNTS), service("old"), volumes=VOLUMES)
+    done = run(coordinator, "compose", "down", "-v")
+    assert (list(held), deleted(coordinator, methods.DELETE_VOLUME)) == (["old"], ["data", "db.b.0"])
+    assert f"volume {FOLDER}, renamed kept" in done.stderr
+    assert "old left" in done.stderr
+
+
+def test_by_name_alone_volumes_go_only_from_a_namespace_that_is_all_the_projects(coordinator):
+    hold(coordinator, service("other", project=""), volumes=VOLUMES)
+    run(coordinator, "compose", "-p", "shop", "down", "-v")
+    hold(coordinator, volumes=VOLUMES)
+    run(coordinator, "compose", "-p", "blog", "-n", "shop", "down", "-v")
+    assert not has_written(coordinator)
+    run(coordinator, "compose", "-p", "shop", "down", "-v")
+    assert deleted(coordinator, methods.DELETE_VOLUME) == ["data", "db.b.0", "renamed"]
+
+
+def test_a_person_is_asked_before_anything_goes(coordinator, monkeypatch):
+    monkeypatch.setattr(left_volumes, "has_person", lambda: True)
+    hold(coordinator, service("db", volumes=MOUNTS), volumes=["data"])
+    assert run(coordinator, "compose", "-p", "shop", "down", "-v", stdin="n\n").exit_code == 130
+    assert not has_written(coordinator)
+
+
+def test_without_a_file_the_name_is_asked_for(coordinator):
+    assert "`-p NAME`" in run(coordinator, "compose", "down").stderr

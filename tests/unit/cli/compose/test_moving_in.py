@@ -1,0 +1,118 @@
+"""Moving in, with a `docker` that is a script and notes what it is asked."""
+
+import json
+import signal
+
+import pytest
+
+from cloudless.cli.client import methods
+from cloudless.cli.compose import moving_in
+from cloudless.cli.operations import left_volumes
+from cloudless.errors import NoSpace
+from cloudless.rpc.v1 import workload_pb2
+from tests.unit.cli.compose.projects import asked, has_written, hold, service, write
+from tests.unit.cli.test_commands import run
+
+UP = ("compose", "up", "-d")
+
+
+def container(name):
+    return {
+        "Name": f"/old-{name}",
+        "Config": {"Labels": {"com.docker.compose.service": name}},
+        "State": {"Running": True},
+        "HostConfig": {"RestartPolicy": {"Name": "no"}},
+    }
+
+
+@pytest.fixture
+def orders(tmp_path, coordinator):
+    """Return what tells the containers that Docker has stopped and started so far."""
+    (tmp_path / "bin/docker").write_text(
+        f"""#!/bin/sh
+        case "$1 $2" in
+          "ps "*) echo 1 2;;
+          "container inspect") echo '{json.dumps([container("web"), container("db")])}';;
+          "volume ls") echo shop_a shop_b;;
+          "image inspect") exit 1;;
+          "stop "*|"start "*) echo "$@" >> {tmp_path}/orders;;
+        esac"""
+    )
+    (tmp_path / "bin/docker").chmod(0o755)
+    (tmp_path / "orders").touch()
+    db = {"image": "x", "volumes": ["a:/a", "b:/b"]}
+    write({"web": {"image": "x", "depends_on": ["db"]}, "db": db}, volumes={"a": None, "b": None})
+    plans = [{"name": "db", "starts": [{"node_id": "n2"}]}, {"name": "web"}]
+    coordinator.answer(methods.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse(workloads=plans))
+    return lambda: (tmp_path / "orders").read_text().splitlines()
+
+
+def fill_disk():
+    raise NoSpace("the disk is full")
+
+
+@pytest.mark.parametrize(
+    ("mishap", "code"),
+    [(fill_disk, 3), *((lambda n=n: signal.raise_signal(n), 130) for n in (signal.SIGINT, signal.SIGTERM))],
+)
+def test_a_copy_that_fails_brings_the_old_containers_back_and_removes_the_others(
+    coordinator, orders, monkeypatch, mishap, code
+):
+    def import_volume(client, namespace, claim, archive, node_id, say):
+        assert (orders(), node_id) == (["stop old-web", "stop old-db"], "n2")
+        if claim == "b":
+            mishap()
+        hold(coordinator, volumes=["a"])
+        return node_id
+
+    monkeypatch.setattr(moving_in, "import_volume", import_volume)
+    assert run(coordinator, *UP, "--take-over").exit_code == code
+    assert orders()[-2:] == ["start old-db", "start old-web"]
+    assert [one.name for one in asked(coordinator, methods.DELETE_VOLUME)] == ["a"]
+    assert not asked(coordinator, methods.SET_CONFIG)
+
+
+def test_once_a_new_service_is_reached_from_outside_its_data_are_not_deleted(coordinator, orders, monkeypatch):
+    web = service("web", ports=[{"name": "http", "host_port": 81}])
+    web.summary.ready = 1
+
+    def apply(request):
+        if request.dry_run:
+            return workload_pb2.ApplyWorkloadResponse()
+        hold(coordinator, web, volumes=["a", "b"])
+        return NoSpace("the answer is lost")
+
+    coordinator.answer(methods.APPLY_WORKLOAD, apply)
+    monkeypatch.setattr(moving_in, "import_volume", lambda *_: None)
+    done = run(coordinator, *UP, "--take-over")
+    assert orders() == ["stop old-web", "stop old-db"]
+    assert not asked(coordinator, methods.DELETE_VOLUME)
+    assert "`docker start old-db old-web`" in done.stderr
+
+
+@pytest.mark.parametrize("words", [UP, ("compose", "run", "web")])
+def test_without_a_terminal_no_empty_database_is_started(coordinator, orders, words):
+    done = run(coordinator, *words)
+    assert (done.exit_code, has_written(coordinator), orders()) == (2, False, [])
+    assert "--no-take-over" in done.stderr
+
+
+def test_a_person_is_asked_and_has_to_answer(coordinator, orders, monkeypatch):
+    monkeypatch.setattr(left_volumes, "has_person", lambda: True)
+    done = run(coordinator, *UP, stdin="\n")
+    assert "volumes to take over: shop_a, shop_b" in done.stderr
+    assert (done.exit_code, has_written(coordinator), orders()) == (130, False, [])
+
+
+def test_a_copy_of_a_try_that_was_killed_is_neither_used_nor_deleted_unasked(coordinator, orders):
+    hold(coordinator, volumes=["a"])
+    done = run(coordinator, *UP, "--take-over")
+    assert (done.exit_code, has_written(coordinator), orders()) == (5, False, [])
+    assert "cloudless volume delete -n shop a" in done.stderr
+
+
+def test_nothing_is_stopped_for_a_service_that_no_node_can_run(coordinator, orders):
+    plans = [{"name": "db", "unplaced": [{"text": "no node has Docker"}]}, {"name": "web"}]
+    coordinator.answer(methods.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse(workloads=plans))
+    assert "db: no node has Docker" in run(coordinator, *UP, "--take-over").stderr
+    assert orders() == []

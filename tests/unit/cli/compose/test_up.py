@@ -1,0 +1,112 @@
+"""What `compose up` and `plan` find out and refuse before anything changes."""
+
+import pytest
+
+from cloudless.adapters.host.procfs import boot_id
+from cloudless.cli.client import methods
+from cloudless.core.compose.convert.placement import NODE_LABEL
+from cloudless.errors import Conflict, Denied
+from cloudless.rpc.v1 import node_pb2, objects_pb2, workload_pb2
+from tests.unit.cli.compose.projects import asked, has_written, hold, service, specs, write
+from tests.unit.cli.test_commands import run
+
+
+def plan(coordinator, *nodes):
+    """Return the specifications that a coordinator with these nodes is asked about."""
+    coordinator.answer(methods.LIST_NODES, node_pb2.ListNodesResponse(nodes=nodes))
+    coordinator.answer(methods.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse())
+    done = run(coordinator, "compose", "plan")
+    assert not has_written(coordinator)
+    return specs(asked(coordinator, methods.PLAN_WORKLOAD)[-1].manifest) if done.exit_code < 2 else done.stderr
+
+
+def node(name, **info):
+    return node_pb2.Node(id=name, info=objects_pb2.NodeInfo(**info))
+
+
+def test_an_absolute_path_is_of_the_node_that_has_the_service_else_of_this_machine_else_of_the_only_one(coordinator):
+    write({"db": {"image": "x", "volumes": ["/srv/db:/db"]}})
+    nodes = node("far"), node("here", boot_id=boot_id())
+    assert plan(coordinator, *nodes)["db"]["placement"]["nodeSelector"] == {NODE_LABEL: "here"}
+    assert plan(coordinator, node("far"))["db"]["placement"]["nodeSelector"] == {NODE_LABEL: "far"}
+    assert "only one node can have it" in plan(coordinator, node("far"), node("farther"))
+    hold(coordinator, service("db", placement={"node_selector": {NODE_LABEL: "far"}}))
+    assert plan(coordinator, *nodes)["db"]["placement"]["nodeSelector"] == {NODE_LABEL: "far"}
+
+
+def test_ports_are_the_tasks_own_where_no_node_can_publish(coordinator):
+    write({"web": {"image": "x", "ports": ["81:80"]}})
+    plain = node("a", network={"plain": True})
+    assert plan(coordinator, plain)["web"]["ports"][0]["hostPort"] == 81
+    assert plan(coordinator, plain, node("b"))["web"]["ports"][0]["publish"] == 81
+
+
+def test_a_plan_is_made_without_what_is_not_there_yet(coordinator, folder):
+    web = {"build": ".", "secrets": ["key"], "configs": ["conf"], "volumes": [".:/src:ro"]}
+    write({"web": web}, secrets={"key": {"external": True}}, configs={"conf": {"content": "a"}})
+    spec = plan(coordinator)["web"]
+    assert (spec["secrets"], spec["files"], "folder" in spec["volumes"][0]) == ([], [{"path": "/conf"}], False)
+    done = run(coordinator, "compose", "plan")
+    assert done.exit_code == 1
+    assert done.stdout.splitlines()[:3] == [
+        "image shop-web would be built",
+        f"{folder} would be pushed",
+        "config conf would be stored",
+    ]
+    assert "cloudless secret set key -n shop" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("secret", "words"), [({"external": True}, "is external and not set yet"), ({"file": "empty"}, "is empty")]
+)
+def test_a_secret_that_cannot_be_had_is_refused_before_the_build(coordinator, folder, secret, words):
+    (folder / "empty").touch()
+    write({"web": {"build": ".", "secrets": ["key"]}}, secrets={"key": secret})
+    done = run(coordinator, "compose", "up")
+    assert (done.exit_code, has_written(coordinator)) == (2, False)
+    assert f"compose.yaml:7: secret key: {words}" in done.stderr
+
+
+@pytest.mark.parametrize(("project", "words"), [("", "not this project's"), ("blog", "has the project blog")])
+def test_no_workload_of_somebody_else_is_taken_over(coordinator, project, words):
+    write({"web": {"image": "x"}})
+    hold(coordinator, service("web", project))
+    done = run(coordinator, "compose", "up")
+    assert (done.exit_code, has_written(coordinator)) == (5, False)
+    assert words in done.stderr
+
+
+def test_a_port_that_a_coordinator_refuses_is_laid_to_its_line(coordinator):
+    def judge(request):
+        published = [one.get("publish") for spec in specs(request.manifest).values() for one in spec["ports"]]
+        if 8080 in published or published.count(81) > 1:
+            return Conflict("it is taken")
+        return workload_pb2.ApplyWorkloadResponse()
+
+    coordinator.answer(methods.APPLY_WORKLOAD, judge)
+    write({"a": {"build": ".", "ports": ["81:1", "8080:2"]}, "b": {"image": "x", "ports": ["81:1"]}})
+    done = run(coordinator, "compose", "up")
+    assert (done.exit_code, has_written(coordinator)) == (5, False)
+    assert [line.strip() for line in done.stderr.splitlines() if "taken" in line] == [
+        "error: compose.yaml:6: services.a.ports[1]: it is taken",
+        "compose.yaml:10: services.b.ports[0]: it is taken",
+    ]
+    assert "--port FROM=TO" in done.stderr
+
+
+def test_what_is_denied_is_laid_to_its_service(coordinator):
+    denied = Denied("not here", hint="ask an admin")
+    coordinator.answer(
+        methods.APPLY_WORKLOAD,
+        lambda request: denied if "privileged" in request.manifest else workload_pb2.ApplyWorkloadResponse(),
+    )
+    write({"a": {"image": "x"}, "b": {"image": "x", "privileged": True}})
+    done = run(coordinator, "compose", "up")
+    assert done.exit_code == 6
+    assert done.stderr.splitlines()[-2:] == ["error: services.b: not here", "hint: ask an admin"]
+
+
+def test_a_build_without_docker_says_what_to_do(coordinator):
+    write({"web": {"build": "."}})
+    assert "install Docker" in run(coordinator, "compose", "up").stderr
+    assert run(coordinator, "compose", "up", "--no-build").exit_code == 4
