@@ -11,6 +11,11 @@ _DURATION_PART = re.compile(r"([0-9.]+)(ns|us|µs|ms|s|m|h)")
 _UNITS_S = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1, "m": 60, "h": 3600}
 
 
+def is_number(value: object) -> bool:
+    """Return whether a value is a whole number, written in digits, and short enough to mean one."""
+    return re.fullmatch(r"[0-9]{1,18}", str(value)) is not None
+
+
 def to_seconds(duration: object) -> int | float:
     """Return the seconds of a duration like `1m30s`."""
     total = round(sum(float(number) * _UNITS_S[unit] for number, unit in _DURATION_PART.findall(str(duration))), 3)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from cloudless.core.compose.convert.amounts import to_amount, to_seconds
+from cloudless.core.compose.convert.amounts import is_number, to_amount, to_seconds
 from cloudless.core.compose.convert.draft import Draft
 from cloudless.core.compose.convert.ledger import Line
 
@@ -24,7 +24,7 @@ _RENAMED = {
     "group_add": "securityContext.supplementalGroups",
 }
 _FOR_THE_COMMAND = ("attach", "develop", "profiles")
-_LOG_SIZE = re.compile(r"([0-9]+(?:\.[0-9]+)?) ?([kmg]?)b?", re.IGNORECASE)
+_LOG_SIZE = re.compile(r"([0-9]{1,15}(?:\.[0-9]+)?) ?([kmg]?)b?", re.IGNORECASE)
 _LOG_FILES = {"json-file": 1, "local": 5}
 """The drivers whose output can be read back, and how many files each keeps by default."""
 
@@ -85,7 +85,7 @@ def _convert_user(draft: Draft) -> None:
     line = draft["user"]
     for field, name in zip(("runAsUser", "runAsGroup"), str(line.value or "").split(":", 1), strict=False):
         if name:
-            draft.put(f"securityContext.{field}", int(name) if name.isdecimal() else name, line)
+            draft.put(f"securityContext.{field}", int(name) if is_number(name) else name, line)
     if line.value == "":
         line.pass_over("is empty, so the image's holds")
 
@@ -116,7 +116,7 @@ def _convert_logging(draft: Draft, logging: Line) -> None:
     options["compress"].pass_over("changes nothing that can be read")
     if not size:
         files.pass_over("needs max-size")
-    elif (found := _LOG_SIZE.fullmatch(str(size.value))) and str(files.value or 1).isdecimal():
+    elif (found := _LOG_SIZE.fullmatch(str(size.value))) and is_number(files.value or 1):
         count = int(files.value or _LOG_FILES.get(driver.value, 1))
         size_bytes = float(found[1]) * 1000 ** " kmg".index(found[2].lower() or " ") * count
         draft.put("logSize", to_amount(int(size_bytes)), size, files)

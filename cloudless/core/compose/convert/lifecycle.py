@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from cloudless.core.compose.convert.amounts import to_seconds
+from cloudless.core.compose.convert.amounts import is_number, to_seconds
 from cloudless.core.compose.convert.draft import Draft
 from cloudless.core.compose.convert.ledger import Line
 from cloudless.core.compose.convert.values import Needs
@@ -79,7 +79,7 @@ def _convert_restart(draft: Draft, *, stack: bool) -> None:
         (condition or restart).refuse(f"must be one of {', '.join(_RESTARTS)}")
     draft.put("restartPolicy.policy", _RESTARTS.get(name, "NEVER"), restart, condition)
     if retries := policy["max_attempts"].value or retries:
-        draft.put("restartPolicy.maxRetries", int(retries) if str(retries).isdecimal() else retries)
+        draft.put("restartPolicy.maxRetries", int(retries) if is_number(retries) else retries)
     policy["max_attempts"].honour("becomes spec.restartPolicy.maxRetries", "restartPolicy.maxRetries")
     if delay := policy["delay"]:
         draft.put("restartPolicy.backoff", to_seconds(delay.value) or 1, delay)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from cloudless.core.compose.convert.amounts import is_number
 from cloudless.core.compose.convert.draft import Draft
 from cloudless.core.compose.convert.ledger import Line
 from cloudless.core.compose.convert.values import Facts
@@ -27,7 +28,7 @@ def convert_network(draft: Draft, facts: Facts) -> None:
         _convert_port(draft, port, facts)
     for exposed in draft["expose"]:
         number, _, protocol = str(exposed.value).partition("/")
-        if number.isdecimal():
+        if is_number(number):
             declare_port(draft, int(number), protocol or "tcp", exposed)
         else:
             exposed.honour("every port that it listens on is reached")
@@ -76,7 +77,7 @@ def _convert_port(draft: Draft, port: Line, facts: Facts) -> None:
     entry = declare_port(draft, port.value["target"], port.value.get("protocol", "tcp"))
     field = draft.add("ports", entry)
     written = str(port.value.get("published") or "0").partition("-")[0]  # of a range the first will do
-    if not written.isdecimal():
+    if not is_number(written):
         return port.refuse(f"must publish a number, not {written}")
     number, address = facts.moved_ports.get(int(written), int(written)), port.value.get("host_ip")
     if not number:

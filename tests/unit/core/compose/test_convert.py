@@ -101,6 +101,7 @@ def test_a_line_becomes_its_field(convert, lines, field, value):
         ("healthcheck: {test: ok, intervall: 1s}", "healthcheck.intervall", "did you mean interval?"),
         ("runtime: runsc", "runtime", "default runtime"),
         ("logging: {driver: syslog}", "logging.driver", "nodes keep the output"),
+        (f"user: '{'1' * 5000}'", "user", "runAsUser"),
         ("network_mode: none", "network_mode", "only host"),
         ("networks: {default: {ipv4_address: 10.1.1.1}}", "networks.default.ipv4_address", "by name"),
         ("ports: ['80:80', '81:80']", "ports[1]", "once more"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
+from cloudless.core.compose.convert.amounts import is_number
 from cloudless.core.compose.convert.ledger import Line
 from cloudless.core.compose.convert.traefik.labels import Options, is_true, read_names
 from cloudless.core.network.logins import read_logins
@@ -77,7 +78,7 @@ def _apply(effects: Effects, option: str, line: Line) -> None:
             effects.logins = line.having("\n".join(login.strip() for login in value.split(",")))
             for problem in read_logins(effects.logins.value.encode())[1]:
                 line.refuse(f"has a login that cannot be used: {problem}")
-        case ["buffering", "maxrequestbodybytes"] if value.isdecimal():
+        case ["buffering", "maxrequestbodybytes"] if is_number(value):
             effects.body_bytes_max = int(value)
         case ["compress", *_]:
             line.differ("is not done: answers go out as the service sends them")

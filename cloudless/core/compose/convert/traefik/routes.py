@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
+from cloudless.core.compose.convert.amounts import is_number
 from cloudless.core.compose.convert.draft import Draft
 from cloudless.core.compose.convert.ledger import Line
 from cloudless.core.compose.convert.network import declare_port
@@ -121,7 +122,7 @@ class Routers:
                 line.honour(_BECOMES)
             else:
                 line.refuse("is not supported: of a Traefik service, a route has the port and the scheme")
-        number = int(port.value) if port and str(port.value).isdecimal() else self._guess_port(draft, router["rule"])
+        number = int(port.value) if port and is_number(port.value) else self._guess_port(draft, router["rule"])
         protocol = _PROTOCOLS.get(scheme.value, {}) if scheme else {}
         return {"port": declare_port(draft, number, "tcp")["name"], **protocol}
 
