@@ -161,12 +161,8 @@ def volume(namespace: str, name: str) -> str:
 
 
 def artifact(namespace: str, kind: str, name: str) -> str:
-    return ARTIFACTS + "/".join(artifact_parts(namespace, kind, name))
-
-
-def artifact_parts(namespace: str, kind: str, name: str) -> tuple[str, str, str]:
     """`kind` is `image` or `folder`. An image's name may have `/` and never has `+`."""
-    return namespace, kind, name.replace("/", "+")
+    return f"{ARTIFACTS}{namespace}/{kind}/{name.replace('/', '+')}"
 
 
 def service_address(namespace: str, name: str) -> str:

@@ -26,7 +26,7 @@ from google.protobuf.message import DecodeError, Message
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from cloudless.core.identity.names import kind_of
-from cloudless.core.keys import Key, Kind, artifact_parts
+from cloudless.core.keys import Key, Kind
 from cloudless.core.model import (
     ArtifactRecord,
     AuthorityRecord,
@@ -431,7 +431,7 @@ def _check_names(key: Key, record: Record) -> None:
         case WorkloadRecord() | SecretRecord() | OwnCertificate() | VolumeRecord() | ServiceAddress():
             names = (record.namespace, record.name)
         case ArtifactRecord():
-            names = artifact_parts(record.namespace, record.kind.value, record.name)
+            names = (record.namespace, record.kind.value, record.name.replace("/", "+"))
         case RegistryLogin():
             names = (record.namespace, record.registry)
         case IssuedCertificate():

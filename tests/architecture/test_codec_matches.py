@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 
 from cloudless.core import model
 from cloudless.core.identity.names import kind_of
-from cloudless.core.keys import Key, Kind, artifact_parts
+from cloudless.core.keys import Key, Kind
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2 as pb
 
@@ -59,7 +59,7 @@ KEY_OF: dict[type[Any], Callable[[Any], Key]] = {
     model.CertificateIssuer: lambda r: Key(Kind.CERTIFICATE_ISSUER, (r.id,)),
     model.RegistryLogin: lambda r: Key(Kind.REGISTRY_LOGIN, (r.namespace, r.registry)),
     model.VolumeRecord: lambda r: Key(Kind.VOLUME, (r.namespace, r.name)),
-    model.ArtifactRecord: lambda r: Key(Kind.ARTIFACT, artifact_parts(r.namespace, r.kind.value, r.name)),
+    model.ArtifactRecord: lambda r: Key(Kind.ARTIFACT, (r.namespace, r.kind.value, r.name.replace("/", "+"))),
     model.ReplacementRecord: lambda r: Key(Kind.REPLACEMENT, (r.id,)),
 }
 

@@ -152,6 +152,11 @@ _ROWS: tuple[tuple[str, tuple[tuple[int, str, str], ...]], ...] = (
         (
             (70, "a running project moves in from Docker Compose, and is updated", "it has HTTPS and all its rows"),
             (71, "public Compose files are spread over three nodes", "services reach each other and have their files"),
+            (
+                72,
+                "coordinator dies during a push; a node that holds the image dies",
+                "the push goes on; the task starts elsewhere, and two nodes hold the image again",
+            ),
         ),
     ),
 )

@@ -1,4 +1,4 @@
-"""An image goes from a person's Docker to tasks without a registry, and two nodes have it whatever becomes of one."""
+"""An image goes from a person's Docker to tasks without a registry, and is rolled out like any other change."""
 
 import io
 import tarfile
@@ -50,7 +50,7 @@ def build(daemon, words):
     return built
 
 
-def test_a_pushed_image_is_rolled_out_and_back_and_outlives_its_holders(cluster, docker_daemon, tmp_path):
+def test_a_pushed_image_is_rolled_out_and_back(cluster, docker_daemon, tmp_path):
     def cloudless(*words, code=0):
         said = run_cli(cluster, *words, docker_host=docker_daemon.host)
         assert said.code == code, said
@@ -94,16 +94,11 @@ def test_a_pushed_image_is_rolled_out_and_back_and_outlives_its_holders(cluster,
 
     site = tmp_path / "site"
     site.mkdir()
-    for number in range(10_000):
+    for number in range(1_000):
         (site / f"{number}.txt").write_text(str(number))
-    print(cloudless("folder", "push", "site", site))
-    again = cloudless("folder", "push", "site", site)
-    assert "unchanged" in again
-    assert "0 B of" in again
-    print(again, cloudless("folder", "list"), cloudless("image", "list", "-o", "wide"))
-
-    # A holder dies: the leader has another node take its place.
-    dead = min(holders("site"))
-    cluster.kill(dead)
-    cluster.until(lambda: holders("site") == set(AGENTS) - {dead}, "two hold it again", 90.0)
+    assert "pushed" in cloudless("folder", "push", "site", site)
+    assert "unchanged" in cloudless("folder", "push", "site", site)
+    assert len(holders("site")) == 2
+    assert "site" in cloudless("folder", "list")
     cloudless("folder", "delete", "site")
+    cloudless("folder", "delete", "site", code=4)

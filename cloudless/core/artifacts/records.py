@@ -43,7 +43,8 @@ class Stored:
 
 
 def find_artifact(view: View, namespace: str, kind: ArtifactKind, name: str) -> Stored | None:
-    entry = view.held(Kind.ARTIFACT).get(keys.artifact_parts(namespace, kind.value, name))
+    key = keys.parse(keys.artifact(namespace, kind.value, name))
+    entry = view.held(Kind.ARTIFACT).get(key.parts) if key is not None else None
     if entry is None or not isinstance(entry.record, ArtifactRecord) or not entry.record.versions:
         return None
     return Stored(entry.record, entry.mod_revision)

@@ -1,0 +1,70 @@
+"""Pushed images in a real engine: they get an agent's tag only, and give nobody what is another's."""
+
+import gzip
+import hashlib
+import io
+import json
+import tarfile
+import time
+from contextlib import closing
+
+import pytest
+
+from cloudless.adapters.docker import Engine
+from cloudless.adapters.docker.images import Images
+from cloudless.adapters.docker.pushed_images import PushedImages, list_tags, tag_of
+from cloudless.agent.state.artifacts import GRACE_S, ArtifactStore
+from cloudless.cli.operations.trees import read_archive
+from cloudless.core.model import ImagePullPolicy
+from cloudless.errors import ImageMissing
+from tests.docker_engine import IMAGE, image_layer
+from tests.unit.agent.test_artifacts import give
+
+
+def write_oci(diff_id, layer):
+    """Return an archive in the layout of Docker 25 and later that claims the tag of the person's own image."""
+    rootfs = {"type": "layers", "diff_ids": [diff_id]}
+    config = json.dumps({"os": "linux", "architecture": "amd64", "config": {}, "rootfs": rootfs}).encode()
+    files = {f"blobs/sha256/{hashlib.sha256(content).hexdigest()}": content for content in (config, layer)}
+    config_path, layer_path = files
+    files["manifest.json"] = json.dumps([{"Config": config_path, "RepoTags": [IMAGE], "Layers": [layer_path]}]).encode()
+    files["oci-layout"] = b'{"imageLayoutVersion":"1.0.0"}'
+    written = io.BytesIO()
+    with tarfile.open(fileobj=written, mode="w") as archive:
+        for name, content in files.items():
+            member = tarfile.TarInfo(name)
+            member.size = len(content)
+            archive.addfile(member, io.BytesIO(content))
+    return written.getvalue()
+
+
+async def test_an_agent_sets_and_removes_only_its_own_tags(docker_daemon, tmp_path):
+    store, engine = ArtifactStore(tmp_path), Engine(docker_daemon.host)
+    pushed = PushedImages(engine, "a1", store)
+
+    async def load(archive):
+        ref, _ = await give(store, read_archive(io.BytesIO(archive), tmp_path))
+        await pushed.ensure(ref.namespace, "web", ref.digest, lambda words: None)
+        return tag_of("a1", ref.digest)
+
+    with closing(docker_daemon.client()) as client:
+        own, before = client.inspect_image(IMAGE), set(client.images(quiet=True))
+        assert client.inspect_image(await load(b"".join(client.get_image(IMAGE))))["Id"] == own["Id"]
+        layer = image_layer("pushed")
+        packed = gzip.compress(layer[:1000], 1) + gzip.compress(layer[1000:], 1)
+        tag = await load(write_oci(f"sha256:{hashlib.sha256(layer).hexdigest()}", packed))
+        assert client.inspect_image(IMAGE)["Id"] == own["Id"]
+
+        # Neither a layer nor an image is had by naming it.
+        with pytest.raises(ImageMissing, match="not what its configuration says"):
+            await load(write_oci(own["RootFS"]["Layers"][0], b"anything"))
+        for name in (tag, client.inspect_image(tag)["Id"]):
+            with pytest.raises(ImageMissing, match="only for the namespace"):
+                await Images(engine).ensure(name, ImagePullPolicy.NEVER, lambda words: None)
+
+        await pushed.remove_unheld()
+        assert len(await list_tags(engine, "a1")) == 2
+        await store.settle((), await store.list_held(), "store-1", time.time() + GRACE_S + 1)
+        await pushed.remove_unheld()
+        assert set(client.images(quiet=True)) == before
+        assert client.inspect_image(IMAGE)["RepoTags"] == own["RepoTags"]

@@ -1,0 +1,126 @@
+"""The agent's store of images and folders, on a real disk."""
+
+import os
+import time
+
+import pytest
+
+from cloudless.agent.state.artifact_files import Ref
+from cloudless.agent.state.artifacts import GRACE_S, PART_KEPT_S, ArtifactStore
+from cloudless.cli.operations.trees import read_folder
+from cloudless.core.artifacts.chunks import rechunk
+from cloudless.core.artifacts.encoding import digest_of, encode_index, list_blobs
+from cloudless.errors import Conflict, ExecutorAway, NoSpace, Temporary
+
+
+@pytest.fixture
+def store(tmp_path):
+    return ArtifactStore(tmp_path)
+
+
+@pytest.fixture
+def site(tmp_path):
+    (tmp_path / "site/d").mkdir(parents=True)
+    for name, content in {"a": b"first", "b": b"", "d/c": b"x" * 3_000_000, "d/same": b"first"}.items():
+        (tmp_path / "site" / name).write_bytes(content)
+    (tmp_path / "site/link").symlink_to("d/")
+    return tmp_path / "site"
+
+
+async def give(store, tree, namespace="team", spoil=lambda chunks: chunks):
+    """Hand a tree to the store; return its name, and how many bytes were asked for."""
+    encoded, blobs = encode_index(tree.index), list_blobs(tree.index)
+    arrival = await store.begin(Ref(namespace, digest_of(encoded)), encoded)
+
+    async def chunks():
+        for chunk in spoil(list(rechunk(part for at in arrival.missing for part in tree.read(blobs[at])))):
+            yield chunk
+
+    await store.finish(arrival, chunks(), "store-1")
+    return arrival.ref, arrival.size_bytes
+
+
+def count_blobs(store):
+    return len(list(store.files.root.glob("**/blobs/*")))
+
+
+async def test_what_is_whole_needs_no_coordinator_and_only_changes_are_asked_for(store, site, tmp_path):
+    tree = read_folder(site)
+    ref, _ = await give(store, tree)
+    assert await ArtifactStore(tmp_path).ensure(*ref) == tree.index
+    for entry in tree.index:
+        assert not entry.sha256 or store.blob_path(entry.sha256).read_bytes() == (site / entry.path).read_bytes()
+    (site / "a").write_text("changed")
+    assert (await give(store, read_folder(site)))[1] == len("changed")
+    assert await store.ensure(*(await give(store, read_folder(None)))[0])
+
+
+async def test_a_namespace_gets_nothing_by_naming_what_another_has(store, site):
+    ref, size_bytes = await give(store, read_folder(site))
+    with pytest.raises(Temporary):
+        await give(store, read_folder(site), "other", spoil=lambda chunks: [])
+    with pytest.raises(ExecutorAway):
+        await store.ensure("other", ref.digest)
+    assert (await give(store, read_folder(site), "other"))[1] == size_bytes
+
+
+@pytest.mark.parametrize("spoil", [lambda chunks: chunks[:-1], lambda chunks: [*chunks[:-1], bytes(len(chunks[-1]))]])
+async def test_a_transfer_that_fails_leaves_nothing_half_and_the_next_goes_on(store, site, spoil):
+    with pytest.raises(Temporary):
+        await give(store, read_folder(site), spoil=spoil)
+    assert not await store.list_held()
+    assert not list((store.files.root / "incoming").iterdir())
+    await store.settle((), (), "store-1", time.time())
+    assert (await give(store, read_folder(site)))[1] == 3_000_000
+
+
+async def test_what_was_never_finished_goes_after_a_day(store, site):
+    with pytest.raises(Temporary):
+        await give(store, read_folder(site), spoil=lambda chunks: chunks[:-1])
+    await store.settle((), (), "store-1", time.time() + PART_KEPT_S + 1)
+    assert not count_blobs(store)
+
+
+async def test_what_does_not_fit_is_refused_before_it_is_sent(site, tmp_path):
+    store = ArtifactStore(tmp_path, reserve_mb=1 << 40)
+    with pytest.raises(NoSpace, match="disk is full"):
+        await give(store, read_folder(site))
+    assert not await store.list_digests()
+
+
+async def test_a_damaged_file_is_not_handed_on_and_is_asked_for_again(store, site):
+    tree = read_folder(site)
+    await give(store, tree)
+    blob = list_blobs(tree.index)[0]
+    store.blob_path(blob.sha256).write_bytes(b"FIRST")
+    with pytest.raises(Temporary, match="damaged"):
+        next(store.read_blob(blob))
+    assert not await store.list_held()
+    assert (await give(store, tree))[1] == blob.size_bytes
+
+
+async def test_only_the_store_that_knew_an_artifact_has_it_deleted_and_not_at_once(store, site):
+    old, _ = await give(store, read_folder(site))
+    (site / "d/c").unlink()
+    new, _ = await give(store, read_folder(site))
+    later_s = time.time() + GRACE_S + 1
+    await store.settle([new], [old], "store-1", time.time())
+    await store.settle([], [old, new], "restored", later_s)
+    assert set(await store.list_held()) == {old, new}
+    before = count_blobs(store)
+    await store.settle([new], [old], "store-1", later_s)
+    assert (await store.list_held(), count_blobs(store)) == ([new], before - 2)
+    assert await store.ensure(*new)
+
+
+def test_a_folder_is_read_without_times_setuid_and_pipes(site):
+    before = read_folder(site)
+    os.utime(site / "a", (1, 1))
+    (site / "a").chmod((site / "a").stat().st_mode | 0o4000)
+    os.mkfifo(site / "pipe")
+    after = read_folder(site)
+    assert (after.index, len(after.left_out)) == (before.index, 1)
+    assert [entry.path for entry in read_folder(site / "d/c").index] == [".", "c"]
+    (site / "a").write_text("FIRST")
+    with pytest.raises(Conflict, match="has changed"):
+        next(after.read(list_blobs(after.index)[0]))

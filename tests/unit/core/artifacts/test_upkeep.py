@@ -1,0 +1,107 @@
+"""Which version a workload gets, which are kept, and where copies go."""
+
+from dataclasses import replace
+
+import pytest
+
+from cloudless.core import keys
+from cloudless.core.artifacts.holders import list_sources, note_report, tell_unheld
+from cloudless.core.artifacts.records import find_artifact
+from cloudless.core.artifacts.upkeep import GRACE_MS, PATIENCE_MS, plan_upkeep
+from cloudless.core.artifacts.uses import pin_newest, pinning, require_pushed
+from cloudless.core.model import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion, ExecutorKind, Volume
+from cloudless.core.plan import Change
+from cloudless.errors import Conflict, InvalidSpec
+from cloudless.testing.builders import TestCluster, build_spec, build_workload
+
+KEY = keys.artifact("default", "image", "team/web:latest")
+WEB = {"executor": ExecutorKind.DOCKER, "image": "team/web"}
+NOW_MS = 2 * GRACE_MS
+
+
+def build_cluster(*digests):
+    """Three nodes; the first two hold every version."""
+    cluster = TestCluster()
+    for node in ("n1", "n2", "n3"):
+        cluster.add_node(node, agent_id="disk")
+    holders = tuple(ArtifactHolder(node_id=node, agent_id="disk") for node in ("n1", "n2"))
+    versions = tuple(ArtifactVersion(digest=digest, holders=holders) for digest in digests)
+    record = ArtifactRecord(namespace="default", kind=ArtifactKind.IMAGE, name="team/web:latest", versions=versions)
+    cluster.put(KEY, record)
+    return cluster
+
+
+def list_versions(cluster):
+    stored = find_artifact(cluster.machine, "default", ArtifactKind.IMAGE, "team/web:latest")
+    return [version.digest for version in stored.record.versions]
+
+
+def list_copies(cluster, now_ms=NOW_MS):
+    return [(copy.sources, copy.targets) for copy in plan_upkeep(cluster.machine, now_ms).copies]
+
+
+def test_the_newest_version_of_the_own_namespace_is_pinned():
+    view, spec = build_cluster("old", "new").machine, build_spec(**WEB)
+    assert pin_newest(view, "default", spec).image_digest == "new"
+    assert pin_newest(view, "other", replace(spec, image_digest="new")).image_digest == ""
+    assert not list_sources(view, "other", "new", "n3")
+
+
+def test_a_folder_that_was_not_pushed_is_refused_with_the_cure():
+    spec = build_spec(volumes=(Volume(name="site", mount_path="/site", folder="site"),))
+    with pytest.raises(InvalidSpec, match=r"volumes\[0\].folder.*cloudless folder push site"):
+        pin_newest(build_cluster("new").machine, "default", spec)
+
+
+def test_old_versions_go_after_their_grace_unless_a_workload_or_its_history_names_them():
+    cluster = build_cluster("unused", "earlier", "running", "newest")
+    cluster.add_workload(build_workload(image_digest="earlier", **WEB))
+    cluster.update_workload(image_digest="running")
+    assert not plan_upkeep(cluster.machine, GRACE_MS - 1).changes
+    cluster.commit(plan_upkeep(cluster.machine, NOW_MS).changes)
+    assert list_versions(cluster) == ["earlier", "running", "newest"]
+    with pytest.raises(Conflict, match="deleted"):
+        require_pushed(cluster.machine, build_workload(image_digest="unused", **WEB))
+
+
+def test_a_version_is_not_dropped_and_pinned_at_the_same_moment():
+    cluster = build_cluster("old", "new")
+    pinned = pinning(cluster.machine, Change(), [(None, build_workload(image_digest="old", **WEB))])
+    assert pinned.touches == (KEY,)
+    assert cluster.commit([*plan_upkeep(cluster.machine, NOW_MS).changes, pinned]) == [pinned]
+
+
+@pytest.mark.parametrize(
+    ("lose", "sources", "targets"),
+    [
+        (lambda cluster: cluster.set_reachable("n1", False), {"n2"}, {"n3"}),
+        (lambda cluster: cluster.set_node_spec("n1", draining=True), {"n1", "n2"}, {"n3"}),
+        (lambda cluster: cluster.remove_node("n1"), {"n2"}, {"n3"}),
+        (lambda cluster: cluster.add_node("n1", agent_id="wiped"), {"n2"}, {"n1", "n3"}),
+    ],
+    ids=["silent", "drained", "removed", "wiped"],
+)
+def test_a_holder_that_is_lost_is_replaced(lose, sources, targets):
+    cluster = build_cluster("new")
+    assert not list_copies(cluster)
+    lose(cluster)
+    assert [(set(found), set(wanted)) for found, wanted in list_copies(cluster)] == [(sources, targets)]
+
+
+def test_nothing_is_copied_for_an_agent_that_restarts_nor_to_one_of_before():
+    cluster = build_cluster("new")
+    cluster.set_reachable("n1", False, NOW_MS)
+    assert not list_copies(cluster, NOW_MS + PATIENCE_MS - 1)
+    cluster.add_node("n3", capabilities=())
+    assert not list_copies(cluster, NOW_MS + PATIENCE_MS)
+
+
+def test_holders_follow_what_agents_report_and_a_workload_without_any_is_told_so():
+    cluster, web = build_cluster("new"), build_workload(image_digest="new", **WEB)
+    cluster.commit(note_report(cluster.machine, ArtifactHolder(node_id="n1", agent_id="disk"), set()))
+    cluster.set_reachable("n2", False)
+    (line,) = tell_unheld(cluster.machine, web)
+    assert "no reachable node has image team/web:latest" in line
+    assert "bring back n2," in line
+    cluster.commit(note_report(cluster.machine, ArtifactHolder(node_id="n3", agent_id="disk"), {("default", "new")}))
+    assert not list(tell_unheld(cluster.machine, web))
