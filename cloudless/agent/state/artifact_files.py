@@ -115,14 +115,15 @@ class ArtifactFiles:
 
     def adopt(self, namespace: str, paths: Iterable[Path]) -> None:
         """Take files as blobs that are verified, on the disk, and named by their SHA-256."""
-        owned = self._home(namespace) / "blobs"
+        shared, owned = self._name_blob_directories(namespace)
         with self._lock:
             for path in paths:
-                shared, own = self.blob_path(path.name), owned / path.name
-                if not shared.exists() or shared.stat().st_size != path.stat().st_size:
-                    path.replace(shared)
-                own.unlink(missing_ok=True)
-                os.link(shared, own)
+                name = path.name
+                if (held_bytes := _find_size(shared + name)) is None or held_bytes != path.stat().st_size:
+                    os.replace(path, shared + name)
+                with suppress(FileNotFoundError):
+                    os.unlink(owned + name)
+                os.link(shared + name, owned + name)
 
     def finish(self, ref: Ref, encoded: bytes, blobs: tuple[Blob, ...]) -> None:
         """Make the artifact whole, on the disk. Raises Temporary if a blob has gone meanwhile."""
@@ -179,18 +180,26 @@ class ArtifactFiles:
             path.unlink()
 
     def _find_missing(self, ref: Ref, blobs: tuple[Blob, ...]) -> list[int]:
-        shared, owned = f"{self.root}/blobs/", f"{self._home(ref.namespace)}/blobs/"
+        shared, owned = self._name_blob_directories(ref.namespace)
+        return [
+            position
+            for position, (sha256, size_bytes) in enumerate(blobs)
+            if not _find_size(owned + sha256) == size_bytes == _find_size(shared + sha256)
+        ]
 
-        def is_here(blob: Blob) -> bool:
-            try:
-                return os.stat(owned + blob.sha256).st_size == blob.size_bytes == os.stat(shared + blob.sha256).st_size
-            except FileNotFoundError:
-                return False
-
-        return [position for position, blob in enumerate(blobs) if not is_here(blob)]
+    def _name_blob_directories(self, namespace: str) -> tuple[str, str]:
+        """Return how the paths of all blobs and of a namespace's begin. A Path for each costs more than its file."""
+        return f"{self.root}/blobs/", f"{self._home(namespace)}/blobs/"
 
     def _home(self, namespace: str) -> Path:
         return self.root / "namespaces" / namespace
 
     def _index_path(self, ref: Ref, suffix: str = "") -> Path:
         return self._home(ref.namespace) / "indexes" / (ref.digest + suffix)
+
+
+def _find_size(path: str) -> int | None:
+    try:
+        return os.stat(path).st_size
+    except FileNotFoundError:
+        return None

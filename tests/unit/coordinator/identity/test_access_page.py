@@ -34,7 +34,7 @@ from cloudless.core.identity.enrolled import EnrolledCoordinators, list_coordina
 from cloudless.core.identity.names import IdentityKind, server_name
 from cloudless.core.identity.rules import PACKAGE
 from cloudless.core.model import Role
-from cloudless.rpc.v1 import agent_pb2
+from cloudless.rpc.v1 import agent_pb2, artifact_pb2
 from cloudless.settings import CoordinatorSettings
 from cloudless.testing.builders import TestCluster
 from tests.architecture.tree import ROOT
@@ -50,6 +50,7 @@ OF_AGENTS = [
     agent_pb2.DESCRIPTOR.services_by_name[f"Agent{name}Service"]  # beside the one that coordinators serve to agents
     for name in ("Log", "Exec", "Port", "Volume")
 ]
+OF_AGENTS.append(artifact_pb2.DESCRIPTOR.services_by_name["AgentArtifactService"])
 OF_ALL = [*health_pb2.DESCRIPTOR.services_by_name.values(), *reflection_pb2.DESCRIPTOR.services_by_name.values()]
 BY_ID = {
     *(f"TaskService/{name}" for name in ("GetTask", "RestartTask", "StopTask", "ExecTask")),
@@ -203,6 +204,8 @@ def build_request(method, *, own):
         setattr(request, field, value)
     if method.full_name == f"{PACKAGE}AgentService.Session":
         request.hello.info.id = "m1" if own else "m2"
+    if method.name == "PushArtifact":
+        request.begin.namespace = OWN if own else OTHER
     return request
 
 
