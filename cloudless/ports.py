@@ -284,7 +284,7 @@ class StartRequest:
     `given` are files for its eyes only. `volumes` are the directories of its persistent volumes by name; the executor
     makes one that is not there yet. `login` is what to fetch its image with (None: what the node itself has). `gpus`
     are its own. `resolver` is how it looks names up (None: as the host does). `networks` are the ids of a container's
-    networks, each with its aliases there (none: the engine's default).
+    networks, each with its aliases there (none: the engine's default); `address` is its own on the first ("": any).
 
     `sources`: what is mounted for a volume that is a folder, or of which the task sees a part. The directory above that
     of a claim is the node's own; `locks` name what one task at a time may have of claims.
@@ -304,6 +304,7 @@ class StartRequest:
     gpus: tuple[Gpu, ...] = ()
     resolver: Dns | None = None
     networks: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    address: str = ""
 
 
 class Artifacts(Protocol):

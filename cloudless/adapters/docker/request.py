@@ -80,7 +80,8 @@ def build_create(request: StartRequest, agent_id: str) -> dict[str, Any]:
         document["Cmd"] = [fill_directories(fill_ports(word, variables), request.env) for word in spec.args]
     if request.networks:
         network, aliases = next(iter(request.networks.items()))
-        document["NetworkingConfig"] = {"EndpointsConfig": {network: {"Aliases": list(aliases)}}}
+        fixed = {"IPAMConfig": {"IPv4Address": request.address}} if request.address else {}
+        document["NetworkingConfig"] = {"EndpointsConfig": {network: {"Aliases": list(aliases), **fixed}}}
     optional = {
         "User": _user(spec.security_context),
         "WorkingDir": spec.working_dir,

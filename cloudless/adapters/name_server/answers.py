@@ -20,6 +20,14 @@ HOLD_S = 0.9
 """Less than the shortest time-out that a resolver can be given."""
 
 
+class Asker:
+    """`search` is its namespace's domain, if known. `container` is its address, "" for a program of the node."""
+
+    def __init__(self, search: str = "", container: str = "") -> None:
+        self.search = search
+        self.container = container
+
+
 class Answers:
     """The table in effect. Any thread may ask it while another one changes it."""
 
@@ -28,6 +36,8 @@ class Answers:
         self.searches: Mapping[str, str] = {}
         self.domain = ""
         self._names: dict[str, list[str]] = {}
+        self._private: dict[str, list[str]] = {}
+        self._members: Mapping[str, list[str]] = {}
         self._starting_until_s: dict[str, float] = {}
         self._changed = threading.Condition()
 
@@ -38,12 +48,15 @@ class Answers:
         address: str,
         searches: Mapping[str, str],
         names: Mapping[str, list[str] | None],
+        private: Mapping[str, list[str] | None],
+        members: Mapping[str, list[str]],
         whole: bool,
     ) -> None:
         """Take a `whole` table, or the names that differ (None: gone), in one step."""
-        merged = names if whole else {**self._names, **names}
+        all_names = _merge({} if whole else self._names, names)
+        all_private = _merge({} if whole else self._private, private)
         with self._changed:
-            self._names = {name: records for name, records in merged.items() if records is not None}
+            self._names, self._private, self._members = all_names, all_private, members
             self.domain, self.address, self.searches = domain, address, searches
             self._changed.notify_all()
 
@@ -64,12 +77,12 @@ class Answers:
         with self._changed:
             self._changed.wait_for(lambda: self._names.get(name), HOLD_S)
 
-    def find_reply(self, query: Query, search: str) -> bytes | None:
-        """Return the answer, None if the name is not the cluster's. `search` is the asker's domain, if it is known."""
+    def find_reply(self, query: Query, asker: Asker) -> bytes | None:
+        """Return the answer, None if the name is not the cluster's."""
         names, ours = self._names, f".{query.name}".endswith(f".{self.domain}")
-        records = names.get(query.name)
+        records = self._find(query.name, asker)
         if records is None and not ours:
-            records = names.get(f"{query.name}.{search}")
+            records = self._find(f"{query.name}.{asker.search}", asker)
             if records is None:
                 return None
         wanted = [record for record in records or () if _is_wanted(record, query.type)]
@@ -80,6 +93,17 @@ class Answers:
         targets = dict.fromkeys(record.rpartition(" ")[2] for record in wanted if " SRV " in record)
         extra = [record for target in targets for record in _encode(names.get(target, ()), target)]
         return query.reply(wire.NOERROR, list(_encode(wanted)), extra=extra)
+
+    def _find(self, name: str, asker: Asker) -> list[str] | None:
+        """Return the records of a name. A private one does not exist for containers outside of its networks."""
+        with self._changed:
+            networks = self._private.get(name) if asker.container else None
+            is_hidden = networks is not None and set(networks).isdisjoint(self._members.get(asker.container, ()))
+            return None if is_hidden else self._names.get(name)
+
+
+def _merge(held: Mapping[str, list[str]], changes: Mapping[str, list[str] | None]) -> dict[str, list[str]]:
+    return {name: value for name, value in {**held, **changes}.items() if value is not None}
 
 
 def _is_wanted(record: str, asked: int) -> bool:

@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from cloudless.adapters.host.routes import read_routes
 from cloudless.adapters.name_server import wire
-from cloudless.adapters.name_server.answers import Answers
+from cloudless.adapters.name_server.answers import Answers, Asker
 from cloudless.adapters.name_server.forwarding import Forwarder, Send
 from cloudless.adapters.name_server.threads import Threads
 from cloudless.adapters.name_server.wire import Query
@@ -47,19 +47,19 @@ class Listener:
             with suppress(OSError):
                 udp.sendmsg([reply], [(socket.IPPROTO_IP, IP_PKTINFO, bytes(4) + asked_at + bytes(4))], 0, client)
 
-        search = self._find_search(client[0], socket.inet_ntoa(asked_at))
-        if search is not None and wire.is_query(raw):
-            self._take(Query(raw, datagram=True), search, send)
+        asker = self._find_asker(client[0], socket.inet_ntoa(asked_at))
+        if asker is not None and wire.is_query(raw):
+            self._take(Query(raw, datagram=True), asker, send)
 
     def take_connection(self, tcp: socket.socket) -> None:
         """Give the next connection a thread, or close it. Raises OSError."""
         connection, (client, _) = tcp.accept()
-        search = self._find_search(client, connection.getsockname()[0])
+        asker = self._find_asker(client, connection.getsockname()[0])
         threads = self._proxy_connections if client.startswith("127.") else self._task_connections
-        if search is None or not threads.start(self._serve, connection, search):
+        if asker is None or not threads.start(self._serve, connection, asker):
             connection.close()
 
-    def _serve(self, connection: socket.socket, search: str) -> None:
+    def _serve(self, connection: socket.socket, asker: Asker) -> None:
         sending, answered, asked = threading.Lock(), threading.Semaphore(0), 0
 
         def send(reply: bytes) -> None:
@@ -76,34 +76,35 @@ class Listener:
                 connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 while wire.is_query(raw := wire.read_frame(connection)):
                     asked += 1
-                    self._take(Query(raw, datagram=False), search, send)
+                    self._take(Query(raw, datagram=False), asker, send)
             while asked and answered.acquire(timeout=IDLE_S):
                 asked -= 1
 
-    def _find_search(self, client: str, asked_at: str) -> str | None:
-        """Return the domain of the client's namespace, "" if that is unknown, None if it is not of this host."""
+    def _find_asker(self, client: str, asked_at: str) -> Asker | None:
+        """Return who asks, None if it is not of this host."""
         if asked_at.startswith("127.") or client == asked_at:
-            return ""
+            return Asker()
         number = int.from_bytes(socket.inet_aton(client))
         matching = [(mask, interface) for interface, network, mask in read_routes() if number & mask == network]
         _, interface = max(matching, default=(0, ""))
-        return self._answers.searches.get(interface, "") if interface.startswith(self._bridges) else None
+        is_container = interface.startswith(self._bridges)
+        return Asker(self._answers.searches.get(interface, ""), client) if is_container else None
 
-    def _take(self, query: Query, search: str, send: Send) -> None:
+    def _take(self, query: Query, asker: Asker, send: Send) -> None:
         if query.fault:
             send(query.reply(query.fault))
             return
-        awaited = self._answers.find_awaited(query, search)
-        if not awaited or not self._held.start(self._answer_later, awaited, query, search, send):
-            self._answer(query, search, send)
+        awaited = self._answers.find_awaited(query, asker.search)
+        if not awaited or not self._held.start(self._answer_later, awaited, query, asker, send):
+            self._answer(query, asker, send)
 
-    def _answer_later(self, awaited: str, query: Query, search: str, send: Send) -> None:
+    def _answer_later(self, awaited: str, query: Query, asker: Asker, send: Send) -> None:
         self._answers.wait_for(awaited)
-        self._answer(query, search, send)
+        self._answer(query, asker, send)
 
-    def _answer(self, query: Query, search: str, send: Send) -> None:
-        reply = self._answers.find_reply(query, search)
+    def _answer(self, query: Query, asker: Asker, send: Send) -> None:
+        reply = self._answers.find_reply(query, asker)
         if reply is None:
-            self._forwarder.forward(query, send, self._answers.address, search=bool(search))
+            self._forwarder.forward(query, send, self._answers.address, search=bool(asker.search))
         else:
             send(reply)

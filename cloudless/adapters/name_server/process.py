@@ -9,6 +9,7 @@ from __future__ import annotations
 import functools
 import hashlib
 import socket
+from collections.abc import Mapping
 from pathlib import Path
 
 from loguru import logger
@@ -122,8 +123,13 @@ def _build_order(told: NameTable | None, table: NameTable) -> dict[str, object]:
     """Return what takes a server from one table (None: any) to the other."""
     if table is told:
         return {}
-    before = told.names if told else {}
-    changed = {name: records for name, records in table.names.items() if before.get(name) != records}
-    names = {**dict.fromkeys(before.keys() - table.names.keys()), **changed}
+    before = told or NameTable()
+    changes = {"names": _diff(before.names, table.names), "private": _diff(before.private, table.private)}
     place = {"domain": table.domain, "address": table.address, "searches": table.searches}
-    return {"table": {**place, "names": names, "whole": told is None}}
+    return {"table": {**place, **changes, "members": table.members, "whole": told is None}}
+
+
+def _diff(before: Mapping[str, object], after: Mapping[str, object]) -> dict[str, object]:
+    """Return the entries that differ, with None for those that are gone."""
+    changed = {name: value for name, value in after.items() if before.get(name) != value}
+    return {**dict.fromkeys(before.keys() - after.keys()), **changed}

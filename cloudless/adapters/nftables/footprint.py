@@ -24,8 +24,8 @@ class Footprint:
     """What the rules rest on beside map and journal, so that the next agent makes the same ones without asking anybody.
 
     `forwarding`: links for which we have turned that on. `bridges`: those of Docker. `chosen` has the ports, and
-    `containers` the addresses, of attempts. `resolved`: the addresses of host names. `admitted` and `left_open` are
-    what of the map keeps ports closed, should that be lost.
+    `containers` the addresses, of attempts; `reserved` those that were chosen before a start. `resolved`: the
+    addresses of host names. `admitted` and `left_open` are what of the map keeps ports closed, should that be lost.
     """
 
     boot_id: str = ""
@@ -34,6 +34,7 @@ class Footprint:
     bridges: tuple[str, ...] = ()
     chosen: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     containers: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    reserved: Mapping[str, str] = field(default_factory=dict)
     resolved: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     admitted: tuple[str, ...] = ()
     left_open: tuple[str, ...] = ()
@@ -54,6 +55,7 @@ def read_footprint(data_dir: Path, boot_id: str) -> Footprint:
         if kept["boot_id"] == boot_id:
             found.forwarding = tuple(kept["forwarding"])
             found.chosen = dict(kept["chosen"])
+            found.reserved = dict(kept.get("reserved", {}))
             found.containers = {key: tuple(addresses) for key, addresses in kept["containers"].items()}
     except (OSError, ValueError, KeyError, TypeError, AttributeError):
         return Footprint(boot_id=boot_id)

@@ -38,7 +38,8 @@ class MappedPort(Evolving):
 class MappedService(Evolving):
     """A workload as others reach it. `address` "": it has none. `open_ports`: anybody may connect to its tasks.
 
-    With `discovers_ports` its `ports` include those that its tasks were seen to listen on.
+    With `discovers_ports` its `ports` include those that its tasks were seen to listen on. For `networks` see
+    `membership`.
     """
 
     namespace: str
@@ -50,6 +51,7 @@ class MappedService(Evolving):
     routes: tuple[Route, ...] = ()
     open_ports: bool = False
     discovers_ports: bool = False
+    networks: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

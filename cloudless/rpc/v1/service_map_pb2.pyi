@@ -338,6 +338,7 @@ class MappedService(_message.Message):
     ROUTES_FIELD_NUMBER: _builtins.int
     OPEN_PORTS_FIELD_NUMBER: _builtins.int
     DISCOVERS_PORTS_FIELD_NUMBER: _builtins.int
+    NETWORKS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     address: _builtins.str
@@ -351,6 +352,8 @@ class MappedService(_message.Message):
     def tasks(self) -> _containers.RepeatedCompositeFieldContainer[Global___MappedTask]: ...
     @_builtins.property
     def routes(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.Route]: ...
+    @_builtins.property
+    def networks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -363,10 +366,11 @@ class MappedService(_message.Message):
         routes: _abc.Iterable[_objects_pb2.Route] | None = ...,
         open_ports: _builtins.bool = ...,
         discovers_ports: _builtins.bool = ...,
+        networks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "aliases", b"aliases", "discovers_ports", b"discovers_ports", "name", b"name", "namespace", b"namespace", "open_ports", b"open_ports", "ports", b"ports", "routes", b"routes", "tasks", b"tasks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "aliases", b"aliases", "discovers_ports", b"discovers_ports", "name", b"name", "namespace", b"namespace", "networks", b"networks", "open_ports", b"open_ports", "ports", b"ports", "routes", b"routes", "tasks", b"tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

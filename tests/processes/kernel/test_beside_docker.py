@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from cloudless.adapters.docker.request import LABEL_AGENT, LABEL_ATTEMPT, LABEL_TASK
 from cloudless.core.model import ExecutorKind, Instance, TaskSpec
+from cloudless.core.network.service_map import MappedService
 from tests.docker_engine import IMAGE
 from tests.processes.kernel.lan import NAMES, PORTS, PROTOCOLS, SILENCE_S, WEB, Machine, eventually, web
 
@@ -15,8 +16,8 @@ FAR = "10.218.0.3"
 BRIDGE_FILTER = "/proc/sys/net/bridge/bridge-nf-call-iptables"
 
 
-def start_container(lan, engine, name, port, network="bridge"):
-    task = lan.a.prepare_task(name, port, SPEC)
+def start_container(lan, engine, name, port, network="bridge", workload="web"):
+    task = lan.a.prepare_task(name, port, SPEC, workload)
     with closing(engine.client()) as client:
         bindings = {f"90/{protocol}": port for protocol in PROTOCOLS}
         made = client.create_container(
@@ -34,6 +35,38 @@ def start_container(lan, engine, name, port, network="bridge"):
     inside.address = told["NetworkSettings"]["Networks"][network]["IPAddress"]
     inside.serve(90, name)
     return task, inside
+
+
+def test_a_private_workload_is_reached_by_its_networks_the_node_and_its_published_port(lan, engine):
+    a, b = lan.a, lan.b
+    a.run(f"echo 1 > {BRIDGE_FILTER}")
+    lan.apply(web())
+    near, db = start_container(lan, engine, "near", 20001)
+    _, api = start_container(lan, engine, "api", 20002, workload="api")
+    _, front = start_container(lan, engine, "front", 20003, workload="front")
+    far = b.start_task("far", 20004)
+    private = (web(near, networks=("back",), published=8080), web(far, name="far", address=FAR, networks=("back",)))
+    clients = (
+        MappedService(namespace="shop", name="api", networks=("front", "back")),
+        MappedService(namespace="shop", name="front", networks=("front",)),
+    )
+    ways = ((WEB, 80), (FAR, 80), (a.address, 20001), (b.address, 20004), (db.address, 90))
+    lan.apply(*private, *clients)
+    a.start_agent(check_s=0.3)
+    lan.apply(*private, *clients)
+    for protocol in PROTOCOLS:
+        for way in ways:
+            # Docker's own relay answers a container's UDP from another address.
+            for client in (a,) if (way, protocol) == ((a.address, 20001), "udp") else (api, db, a):
+                assert client.ask(*way, protocol).startswith(("near", "far"))
+            assert front.is_ignored(*way, protocol)
+        assert b.ask(WEB, 80, protocol).startswith("near")
+        assert all(client.ask(a.address, 8080, protocol).startswith("near") for client in (front, lan.outsider))
+    lan.apply(*private, clients[1])
+    assert api.is_ignored(WEB, 80)
+    lan.apply(*(replace(one, networks=("back", "cluster")) for one in private))
+    assert all(front.ask(*way).startswith(("near", "far")) for way in ways)
+    assert "from_container" not in a.run("nft list ruleset")
 
 
 def test_containers_reach_services_and_are_reached_only_as_they_should(lan, engine):

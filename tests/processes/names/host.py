@@ -15,8 +15,9 @@ from cloudless.agent.network.kernel.rules import KernelRules
 from cloudless.agent.network.names.containers import ContainerNetworks
 from cloudless.agent.network.names.server import NameServer
 from cloudless.agent.network.names.task_names import TaskNames
-from cloudless.core.model import ContainerSettings, ExecutorKind, NodeNetwork, TaskDesired, TaskSpec, Volume
+from cloudless.core.model import ContainerSettings, ExecutorKind, NodeNetwork, TaskDesired, TaskSpec, TaskState, Volume
 from cloudless.core.network.service_map import ProxySecrets
+from cloudless.core.tasks.local_task import LocalTask
 from cloudless.ports import ExecRequest, StartRequest
 from cloudless.settings import read_agent_settings
 from tests.docker_engine import IMAGE
@@ -54,7 +55,8 @@ class Agent:
         told = {"NODE_ID": "n1", "DATA_DIR": data, "AGENT_ADDR": "10.0.0.1:8090", "COORDINATOR_ADDR": "10.0.0.1:1"}
         told["DOCKER_HOST"] = engine.host if engine else f"unix://{data}/no-engine"
         self.settings = settings = read_agent_settings({f"CLOUDLESS_{key}": str(value) for key, value in told.items()})
-        self.rules = None if cluster else host.do(KernelRules, settings, name, {}, lambda: None)
+        self.tasks = {}
+        self.rules = None if cluster else host.do(KernelRules, settings, name, self.tasks, lambda: None)
         self.server = NameServer(NameServerProcess(data, "0.0.0.0"), "n1", self.rules, lambda: None)
         self.names = TaskNames(self.server, ContainerNetworks(settings, lambda: cluster), {}, lambda: None)
         self.parts = [part for part in (self.rules, self.names) if part]
@@ -78,6 +80,7 @@ class Agent:
         """Return the request as the hooks leave it. After a first attempt's, misses are held back."""
         whose = {"namespace": namespace, "workload": workload, "workload_uid": "u", "task_generation": 1, "slot": 0}
         desired = TaskDesired(id=f"{workload}-{next(_NUMBERS)}", node_id="n1", spec=spec, **whose)
+        self.tasks[desired.id] = LocalTask(desired=desired, state=TaskState.RUNNING, attempt=attempt)
         request = StartRequest(task_id=desired.id, attempt=attempt, spec=spec)
         for hook in reversed(self.parts):
             request = await hook.before_start(desired, request)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import tempfile
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -64,6 +65,40 @@ def test_containers_find_the_workloads_of_their_own_namespace_in_kernel_mode(eng
     searching = agent.start(container(dns=Dns(search=("corp.test",))))
     assert agent.find(searching, "db", "postgres") == ["192.0.2.2", DB.address]
     assert agent.fault == ""
+
+
+BACK = service(aliases=("postgres",), networks=("back",))
+API = service("api", address="10.218.0.4", networks=("front", "back"))
+FRONT = service("web", address="10.218.0.5", networks=("front", "cluster"))
+STRANGER = service("api", "blog", "10.218.0.6", networks=("back",))
+
+
+def test_a_container_finds_only_who_shares_a_network_from_its_start_on_and_follows_a_change(engine, new_agent):
+    agent = new_agent(engine)
+    agent.apply(BACK, API, FRONT, STRANGER)
+    names = ("postgres", "db.shop.cloudless", "db.shop.svc.cloudless", "api.shop.cloudless", "web.shop.cloudless")
+    everything = [BACK.address, BACK.address, "10.0.0.1", API.address, FRONT.address]
+    # This rig tells nobody that a container has started: what it may is settled before.
+    api, web, job = (agent.start(container(), name) for name in ("api", "web", "job"))
+    assert f"inet {api.address}/" in agent.run(api, "ip", "address")
+    assert agent.find(api, *names) == agent.find(agent.start(container(host_network=True)), *names) == everything
+    assert agent.find(web, *names) == ["-", "-", "-", API.address, FRONT.address]
+    for outside in (job, agent.start(container(), "api", "blog")):
+        assert agent.find(outside, *names) == ["-", "-", "-", "-", FRONT.address]
+    agent.apply(BACK, API, FRONT, service("job", address="", networks=("back",)))
+    assert agent.find(job, *names) == everything
+    agent.apply(DB, API, FRONT)
+    assert agent.find(web, *names) == everything
+
+
+def test_networks_hide_names_in_plain_mode_where_no_port_is_declared(engine, new_agent):
+    agent = new_agent(engine, "ours")
+    agent.apply(*(replace(one, address="", ports=(), discovers_ports=True) for one in (BACK, API, FRONT, STRANGER)))
+    _, api, web = (agent.start(container(discover_ports=True), name) for name in ("db", "api", "web"))
+    stranger = agent.start(container(), "api", "blog")
+    names = ("postgres", "db.shop.cloudless", "api.shop.cloudless", "web.shop.cloudless")
+    found = [[address != "-" for address in agent.find(task, *names)] for task in (api, web, stranger)]
+    assert found == [[True, True, True, True], [False, False, True, True], [False, False, False, True]]
 
 
 def test_containers_of_two_agents_find_each_other_in_plain_mode_and_not_another_cluster(engine, new_agent):

@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from ipaddress import IPv4Address, IPv4Network
 from typing import TypeVar
 
 from loguru import logger
@@ -24,13 +25,14 @@ from cloudless.agent.config import AgentLimits, read_boot_id
 from cloudless.agent.network.kernel.inquiries import Inquiries
 from cloudless.agent.network.kernel.mode import advertised_host
 from cloudless.agent.network.kernel.writer import RuleWriter
-from cloudless.core.model import ExecutorKind, Instance, NodeNetwork, Port, PortProtocol, TaskDesired
+from cloudless.core.model import ExecutorKind, Instance, NodeNetwork, Port, PortProtocol, TaskDesired, TaskState
 from cloudless.core.network.kernel.faults import find_port_faults, list_faults, list_openings
 from cloudless.core.network.kernel.firewall import Opening, list_cures
 from cloudless.core.network.kernel.host import list_host_names, read_network
 from cloudless.core.network.kernel.inner_ports import list_inner_openings
 from cloudless.core.network.kernel.own_tasks import LIVING, TaskPort, attempt_key, list_closed, list_task_ports
 from cloudless.core.network.kernel.stand_in import build_stand_in, list_admitted, list_left_open
+from cloudless.core.network.membership import Member, choose_address, list_members, map_networks
 from cloudless.core.network.service_map import ProxySecrets, ServiceMap
 from cloudless.core.tasks.discovered_ports import build_discovered, has_ports
 from cloudless.core.tasks.local_task import LocalTask
@@ -92,7 +94,9 @@ class KernelRules:
     async def apply(self, services: ServiceMap, secrets: ProxySecrets) -> None:
         if read_network(services.service_range) is None:
             return
-        self._services = services
+        before, self._services = self._services, services
+        if before is not None and self._have_tasks_joined(before, services):
+            await self._inquiries.ask_docker()
         self._footprint.admitted, self._footprint.left_open = list_admitted(services), list_left_open(services)
         if lookups := self._inquiries.look_up(list_host_names(services), again=False):
             await asyncio.wait(lookups, timeout=self._periods.lookup_s)
@@ -104,10 +108,24 @@ class KernelRules:
             self._footprint.names_port = port
             await self._write()
 
+    def reserve_address(self, desired: TaskDesired, attempt: int, subnet: IPv4Network) -> str:
+        """Return the address that a container is to have, "" if none is free. It counts from `before_start` on."""
+        key, living = attempt_key(desired.id, attempt), self._list_living()
+        reserved = {one: address for one, address in self._footprint.reserved.items() if one in living and one != key}
+        taken = {*reserved.values(), *(one for found in self._footprint.containers.values() for one in found)}
+        address = self._footprint.reserved.get(key, "")
+        if not address or IPv4Address(address) not in subnet:
+            address = choose_address(subnet, key, taken)
+        self._footprint.reserved = reserved | {key: address}
+        return address
+
+    def list_members(self, services: ServiceMap) -> tuple[Member, ...]:
+        return list_members(services, self._tasks.values(), self._footprint.reserved, self._footprint.containers)
+
     async def before_start(self, desired: TaskDesired, request: StartRequest) -> StartRequest:
-        """Close the attempt's ports. Raises ExecutorAway if they would stand open."""
+        """Close the attempt's ports and let it into its networks. Raises ExecutorAway if that cannot be done."""
         if request.ports:
-            living = {attempt_key(task.id, task.attempt) for task in self._tasks.values() if task.state in LIVING}
+            living = self._list_living()
             chosen = {key: ports for key, ports in self._footprint.chosen.items() if key in living}
             self._footprint.chosen = chosen | {attempt_key(desired.id, request.attempt): request.ports}
         in_container = desired.spec.executor is ExecutorKind.DOCKER
@@ -119,10 +137,14 @@ class KernelRules:
         closed = {one.port for one in list_closed(self._services, self._list_own()) if one.task_id == desired.id}
         if self._fault and not closed <= {one.port for one in self._writer.own}:
             raise ExecutorAway(f"its ports cannot be closed: {self._fault}")
+        if self._fault and request.address and all(one.address != request.address for one in self._writer.members):
+            raise ExecutorAway(f"it cannot join its networks: {self._fault}")
         return request
 
     async def after_start(self, desired: TaskDesired, instance: Instance) -> None:
-        if self._services is not None and desired.spec.executor is ExecutorKind.DOCKER and has_ports(desired.spec):
+        if self._services is None or desired.spec.executor is not ExecutorKind.DOCKER:
+            return
+        if has_ports(desired.spec) or (desired.namespace, desired.workload) in map_networks(self._services):
             await self._inquiries.ask_docker()
             await self._write()
 
@@ -173,7 +195,8 @@ class KernelRules:
             await asyncio.sleep(self._periods.check_s)
             with suppress(OSError):  # the next survey tells
                 signs = await self._call(self._read_signs) if self._has_rules else None
-                if (now := (signs, self._fault, self._list_own(), replace(self._footprint))) != seen:
+                members = self.list_members(self._services) if self._services else ()
+                if (now := (signs, self._fault, self._list_own(), members, replace(self._footprint))) != seen:
                     seen = now
                     await self._write(look=True)
 
@@ -208,7 +231,9 @@ class KernelRules:
             return
         try:
             write = self._writer.write_stand_in if services is self._stand_in else self._writer.write
-            await self._call(partial(write, services, own, replace(self._footprint), look=look))
+            await self._call(
+                partial(write, services, own, self.list_members(services), replace(self._footprint), look=look)
+            )
             self._fault = ""
         except OSError as error:
             self._fault = f"the kernel's rules cannot be brought up to date ({error}); the agent keeps trying"
@@ -230,6 +255,15 @@ class KernelRules:
         if (told, firewall, openings) != (self._told, self._firewall, self._openings):
             self._told, self._firewall, self._openings = told, firewall, openings
             self._on_changed()
+
+    def _have_tasks_joined(self, before: ServiceMap, after: ServiceMap) -> bool:
+        """Return whether a running container's workload has got its first network: its address may not be known."""
+        joined = map_networks(after).keys() - map_networks(before).keys()
+        running = (task.desired for task in self._tasks.values() if task.state is TaskState.RUNNING)
+        return bool(joined) and any((one.namespace, one.workload) in joined for one in running)
+
+    def _list_living(self) -> set[str]:
+        return {attempt_key(task.id, task.attempt) for task in self._tasks.values() if task.state in LIVING}
 
     def _list_own(self) -> list[TaskPort]:
         return list_task_ports(self._tasks.values(), self._footprint.chosen, self._footprint.containers)

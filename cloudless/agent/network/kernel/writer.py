@@ -19,16 +19,18 @@ from cloudless.core.network.kernel.forwards import Forward, Target, list_publish
 from cloudless.core.network.kernel.host import Host, find_overlaps, read_network
 from cloudless.core.network.kernel.own_tasks import TaskPort
 from cloudless.core.network.kernel.ruleset import build_table
+from cloudless.core.network.membership import Member
 from cloudless.core.network.service_map import ServiceMap
 from cloudless.settings import AgentSettings
 
 
 class RuleWriter:
-    """`own` are the ports of the node's tasks that the table in the kernel was made of."""
+    """`own` are the ports, and `members` the containers, that the table in the kernel was made of."""
 
     def __init__(self, settings: AgentSettings, forwarding: tuple[str, ...]) -> None:
         self.table = KernelTable()
         self.own: Sequence[TaskPort] = ()
+        self.members: Sequence[Member] = ()
         self._settings = settings
         self._forwarding = forwarding
         self._survey = Survey(host=Host(node_id=settings.node_id), own_routes={})
@@ -48,17 +50,25 @@ class RuleWriter:
     def has_stale_connections(self) -> bool:
         return "tcp" in self._outdated
 
-    def write(self, services: ServiceMap, own: Sequence[TaskPort], footprint: Footprint, *, look: bool) -> None:
+    def write(
+        self,
+        services: ServiceMap,
+        own: Sequence[TaskPort],
+        members: Sequence[Member],
+        footprint: Footprint,
+        *,
+        look: bool,
+    ) -> None:
         """Put the rules in place. The host is looked at anew with `look`, or if more than endpoints have changed."""
         if not self.table.is_intact():
-            self.own = ()  # should this write fail, no port counts as closed
+            self.own = self.members = ()  # should this write fail, no port counts as closed
         footprint = replace(footprint, forwarding=self._forwarding)
         grounds = (replace(services, revision=0, services=()), list(list_published(services)), footprint)
         if look := look or grounds != self._surveyed_for:
             self._surveyed_for = None
             self._survey = observe_host(self._survey, advertised_host(self._settings), services, footprint)
             self._forwarding = footprint.forwarding = tuple(link.name for link in self.host.forwarding)
-        self._put_table(services, own)
+        self._put_table(services, own, members)
         if look:
             self._prepare_host(services)
             self._note(footprint)
@@ -71,12 +81,18 @@ class RuleWriter:
             self._surveyed_for = grounds
 
     def write_stand_in(
-        self, services: ServiceMap, own: Sequence[TaskPort], footprint: Footprint, *, look: bool
+        self,
+        services: ServiceMap,
+        own: Sequence[TaskPort],
+        members: Sequence[Member],
+        footprint: Footprint,
+        *,
+        look: bool,
     ) -> None:
         """Write, but not over an earlier agent's table, which still leads to services."""
         if self.table.exists() and not self.table.is_intact():
             raise OSError("the service map is lost, and no coordinator has sent it yet")
-        self.write(services, own, footprint, look=look)
+        self.write(services, own, members, footprint, look=look)
 
     def move_connections(self) -> None:
         """Forget connections that a removed task has not answered since the last call.
@@ -89,16 +105,16 @@ class RuleWriter:
         if not self._unanswered:
             self._outdated.discard("tcp")
 
-    def _put_table(self, services: ServiceMap, own: Sequence[TaskPort]) -> None:
-        if self._written == (services, own, self.host) and self.table.is_intact():
+    def _put_table(self, services: ServiceMap, own: Sequence[TaskPort], members: Sequence[Member]) -> None:
+        if self._written == (services, own, members, self.host) and self.table.is_intact():
             return
         forwards = plan_forwards(services, self.host, own)
         names = Target(services.name_server, self.host.names_port)
-        if self.table.put(build_table(services, self.host, own, forwards)) or names != self._names:
+        if self.table.put(build_table(services, self.host, own, forwards, members)) or names != self._names:
             self._outdated |= {"tcp", "udp"}
         self._outdated |= find_outdated_protocols(self._forwards, forwards)
-        self._written = (services, own, self.host)
-        self._forwards, self._names, self.own = forwards, names, own
+        self._written = (services, own, members, self.host)
+        self._forwards, self._names, self.own, self.members = forwards, names, own, members
 
     def _prepare_host(self, services: ServiceMap) -> None:
         survey, host = self._survey, self.host

@@ -11,11 +11,20 @@ import asyncio
 import socket
 from collections.abc import Callable
 from contextlib import suppress
+from ipaddress import IPv4Network
 
 from cloudless.adapters.docker import Engine
 from cloudless.adapters.docker.networks import Networks
+from cloudless.adapters.host.routes import read_routes
 from cloudless.core.model import ContainerSettings
-from cloudless.core.network.names.bridges import NODE, bridge_name, list_avoided, network_name, plan_aliases
+from cloudless.core.network.names.bridges import (
+    NODE,
+    SUBNET_BITS,
+    bridge_name,
+    list_avoided,
+    network_name,
+    plan_aliases,
+)
 from cloudless.core.network.service_map import MappedService, ServiceMap
 from cloudless.errors import ExecutorError, Temporary
 from cloudless.settings import AgentSettings
@@ -30,6 +39,7 @@ class ContainerNetworks:
     def __init__(self, settings: AgentSettings, find_cluster_id: Callable[[], str]) -> None:
         self._engine = Engine(settings.docker_host)
         self._networks = Networks(self._engine, settings.container_range)
+        self._within = settings.container_range
         self._find_cluster_id = find_cluster_id
         self._may_have_some = settings.docker != "false"
 
@@ -40,6 +50,14 @@ class ContainerNetworks:
         if bridge not in (name for _, name in socket.if_nameindex()):
             raise Temporary("the Docker engine is rootless, or the agent is in a container without the host's network")
         return {network: ()}
+
+    def find_subnet(self, namespace: str) -> IPv4Network | None:
+        """Return that of a namespace's bridge, None if the engine has chosen it: then it also chooses all addresses."""
+        routes = (
+            (network, mask.bit_count()) for link, network, mask in read_routes() if link == bridge_name(namespace)
+        )
+        subnets = (IPv4Network(route) for route in routes if route[1] == SUBNET_BITS)
+        return next((one for one in subnets if one.subnet_of(IPv4Network(self._within))), None)
 
     async def ensure_shared(
         self, services: ServiceMap, service: MappedService, container: ContainerSettings

@@ -10,13 +10,15 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
+from ipaddress import IPv4Network
 from typing import Any, Protocol, TypeVar
 
 from loguru import logger
 
 from cloudless.adapters.name_server.process import NameServerProcess
 from cloudless.agent.network.names.hosts import HostAddresses
-from cloudless.core.model import NodeNetwork
+from cloudless.core.model import NodeNetwork, TaskDesired
+from cloudless.core.network.membership import Member
 from cloudless.core.network.names.table import NameTable, build_table
 from cloudless.core.network.service_map import MappedService, ProxySecrets, ServiceMap
 
@@ -27,9 +29,13 @@ T = TypeVar("T")
 
 
 class Redirect(Protocol):
-    """The kernel's rules, which bring the tasks' questions to the server."""
+    """The kernel's rules, which bring the tasks' questions to the server, and know the containers' addresses."""
 
     async def send_names_to(self, port: int) -> None: ...
+
+    def reserve_address(self, desired: TaskDesired, attempt: int, subnet: IPv4Network) -> str: ...
+
+    def list_members(self, services: ServiceMap) -> tuple[Member, ...]: ...
 
     def describe(self, told: NodeNetwork) -> NodeNetwork: ...
 
@@ -111,9 +117,10 @@ class NameServer:
         if not self._wanted or self.services is None:
             return
         resolved = await self._hosts.find(self.services)
-        if self._built_from != (self.services, resolved):
-            self._table = await self._call(build_table, self.services, self._node_id, resolved, self._table)
-            self._built_from = (self.services, resolved)
+        members = self.kernel.list_members(self.services) if self.kernel else ()
+        if self._built_from != (self.services, resolved, members):
+            self._table = await self._call(build_table, self.services, self._node_id, resolved, self._table, members)
+            self._built_from = (self.services, resolved, members)
         try:
             await self._call(self._process.serve, self._table, starting)
         except OSError as error:

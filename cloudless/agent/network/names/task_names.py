@@ -95,15 +95,25 @@ class TaskNames(StartHook):
             return replace(
                 request, networks=await self._networks.ensure_shared(services, service, request.spec.container)
             )
-        return await self._add_resolver(services, desired.namespace, request)
-
-    async def _add_resolver(self, services: ServiceMap, namespace: str, request: StartRequest) -> StartRequest:
         if request.spec.executor is ExecutorKind.DOCKER:
-            # Also for one on the host's network: the bridge shows that the engine's host is the agent's.
-            networks = await self._networks.ensure_bridge(services, namespace)
-            request = request if request.spec.container.host_network else replace(request, networks=networks)
+            request = await self._add_bridge(services, service, desired, request)
         elif fault := await asyncio.to_thread(find_resolver_fault):
             raise Temporary(fault)
+        return await self._add_resolver(services, desired.namespace, request)
+
+    async def _add_bridge(
+        self, services: ServiceMap, service: MappedService, desired: TaskDesired, request: StartRequest
+    ) -> StartRequest:
+        # Also for one on the host's network: the bridge shows that the engine's host is the agent's.
+        networks = await self._networks.ensure_bridge(services, service.namespace)
+        if request.spec.container.host_network:
+            return request
+        subnet = self._networks.find_subnet(service.namespace) if service.networks else None
+        kernel = self._server.kernel
+        address = kernel.reserve_address(desired, request.attempt, subnet) if kernel and subnet else ""
+        return replace(request, networks=networks, address=address)
+
+    async def _add_resolver(self, services: ServiceMap, namespace: str, request: StartRequest) -> StartRequest:
         domain = namespace_domain(services.domain, namespace)
         # Not for later attempts: a task that crashes all the time would slow down its neighbours' lookups.
         await self._server.require(starting=domain if request.attempt == 1 else "")

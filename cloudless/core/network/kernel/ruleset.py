@@ -30,7 +30,9 @@ from cloudless.core.network.kernel.host import (
     read_network,
 )
 from cloudless.core.network.kernel.own_tasks import TaskPort, list_closed
+from cloudless.core.network.kernel.private import plan_private
 from cloudless.core.network.kernel.table import Chain, Lookup, Table
+from cloudless.core.network.membership import Member
 from cloudless.core.network.service_map import ServiceMap
 
 MARK = 0x10000000
@@ -46,7 +48,13 @@ _FAMILIES = {4: "ip", 6: "ip6"}
 _EPHEMERAL_LOWEST = 32768
 
 
-def build_table(services: ServiceMap, host: Host, own: Sequence[TaskPort], forwards: Sequence[Forward]) -> Table:
+def build_table(
+    services: ServiceMap,
+    host: Host,
+    own: Sequence[TaskPort],
+    forwards: Sequence[Forward],
+    members: Sequence[Member] = (),
+) -> Table:
     """Return the table that carries `forwards` out and closes the ports of the node's `own` tasks."""
     in_range = f"ip daddr {read_network(services.service_range)}"
     # Where the range overlaps a network of the host, only containers get service addresses: the host keeps its network.
@@ -58,8 +66,10 @@ def build_table(services: ServiceMap, host: Host, own: Sequence[TaskPort], forwa
     to_discovered = f"meta nfproto ipv4 {_PORT} @discovered fib daddr type local goto to_published"
     inward = [to_discovered] if any(forward.discovered for forward in served) else []
     arriving = [f"iifname @bridges {in_range} goto to_service", *inward, *(f"{one} goto admit" for one in to_published)]
+    private = plan_private(services, host, own, members)
     chains = {
-        "guard": _hook("filter", "prerouting", -150, _guard(host, ours)),
+        "guard": _hook("filter", "prerouting", -150, _guard(host, ours, private.guard)),
+        **private.chains,
         "only_trusted": Chain(tuple(_only_trusted(services, host))),
         "steer_arriving": _hook("nat", "prerouting", -110, arriving),
         "steer_own": _hook("nat", "output", -110, _steer_own(ours, to_published, inward)),
@@ -74,11 +84,12 @@ def build_table(services: ServiceMap, host: Host, own: Sequence[TaskPort], forwa
         **_localhost_chains(host, forwards),
         **{_chain_name(forward): Chain(tuple(_balance(forward))) for forward in served},
     }
-    return Table(chains, {**_steering_lookups(host, own, forwards), **_closing_lookups(services, host, own)})
+    lookups = {**_steering_lookups(host, own, forwards), **_closing_lookups(services, host, own), **private.lookups}
+    return Table(chains, lookups)
 
 
-def _guard(host: Host, ours: str) -> Iterator[str]:
-    yield from ("ct direction reply accept", 'iifname "lo" accept', "iifname @bridges accept", f"{ours} drop")
+def _guard(host: Host, ours: str, private: Iterable[str]) -> Iterator[str]:
+    yield from ("ct direction reply accept", 'iifname "lo" accept', *private, "iifname @bridges accept", f"{ours} drop")
     if host.names_port:
         yield from (f"{protocol} dport {host.names_port} fib daddr type != unicast drop" for protocol in _PROTOCOLS)
     yield f"{_PORT} @closed fib daddr type != unicast goto only_trusted"

@@ -172,6 +172,7 @@ def _derive_service(view: View, namespace: str, name: str) -> MapEntry:
             routes=record.spec.service.routes,
             open_ports=not has_reached(record.defaults_level, LEVEL),
             discovers_ports=discovers_ports(record.spec),
+            networks=record.spec.service.networks,
         ),
         workload_uid=record.uid,
         generation=trial.stable_generation if trial else 0,

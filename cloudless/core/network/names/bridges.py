@@ -16,6 +16,8 @@ from cloudless.core.network.service_map import MappedService, ServiceMap
 
 BRIDGE_PREFIX = "br-cl"
 SUBNET_BITS = 23
+CLUSTER = "cluster"
+"""Among a workload's `networks`: everybody finds it."""
 NODE = "node"
 """Owns the networks of kernel mode, where one agent has the host. Those of plain mode belong to a cluster's id."""
 
@@ -31,14 +33,19 @@ def network_name(owner: str, namespace: str) -> str:
 
 
 def plan_aliases(domain: str, service: MappedService, container: ContainerSettings) -> dict[str, tuple[str, ...]]:
-    """Return a container's names in plain mode, by the namespace of each network that it is on ("": that of all)."""
+    """Return a container's names in plain mode, by the namespace of each network that it is on ("": that of all).
+
+    Each of its workload's `networks` is one more. A private workload has no names but there.
+    """
     if container.host_network:
         return {}
     short = (service.name, *service.aliases)
     full = tuple(full_name(domain, service.namespace, name) for name in short)
-    own = {service.namespace: (*short, *full)}
+    is_public = not service.networks or CLUSTER in service.networks
+    own = {service.namespace: (*short, *full) if is_public else ()}
+    own |= {f"{service.namespace}_{name}": (*short, *full) for name in service.networks if name != CLUSTER}
     # Docker answers for a host name on all of a container's networks: it could be another namespace's `db`.
-    return own if container.hostname else {**own, "": full}
+    return own if container.hostname else {**own, "": full if is_public else ()}
 
 
 def list_avoided(services: ServiceMap) -> list[IPv4Network]:

@@ -20,6 +20,7 @@ from ipaddress import ip_address
 
 from cloudless.core.naming import Distance
 from cloudless.core.naming.zone import ADDRESSES_MAX, PRIORITY_STEP, SERVICES, SERVICES_MAX, task_label
+from cloudless.core.network.membership import Member, is_private, list_networks
 from cloudless.core.network.names.bridges import bridge_name
 from cloudless.core.network.names.domains import full_name, namespace_domain
 from cloudless.core.network.names.upstreams import address_name, upstream_name
@@ -48,6 +49,7 @@ class _Share:
 class NameTable:
     """`address`: where tasks ask. `searches`: by bridge, the domain in which its containers' names are tried first.
 
+    A container finds one of the `private` names only if `members` has one of that name's networks for its address.
     The next table takes over the `shares` of unchanged services, if it is made on the same `grounds`.
     """
 
@@ -55,12 +57,18 @@ class NameTable:
     address: str = ""
     names: Mapping[str, Records] = field(default_factory=dict)
     searches: Mapping[str, str] = field(default_factory=dict)
+    private: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    members: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     shares: Mapping[tuple[str, str], _Share] = field(default_factory=dict)
     grounds: object = None
 
 
 def build_table(
-    services: ServiceMap, node_id: str, resolved: Mapping[str, str], last: NameTable | None = None
+    services: ServiceMap,
+    node_id: str,
+    resolved: Mapping[str, str],
+    last: NameTable | None = None,
+    members: Sequence[Member] = (),
 ) -> NameTable:
     """Return the table of a node. `resolved` has the addresses of those hosts that are names, as far as known."""
     node, domain = _Viewpoint(services, node_id, resolved), services.domain
@@ -72,7 +80,8 @@ def build_table(
     kept = last.shares if last and last.grounds == grounds else {}
     shares = {(one.namespace, one.name): _build_share(node, one, kept) for one in services.services}
     # Of two ways to read a name below `svc`, that with the shorter namespace comes last, and wins.
-    for share in sorted(shares.values(), key=lambda one: -one.service.namespace.count(".")):
+    ranked = sorted(shares.values(), key=lambda one: -one.service.namespace.count("."))
+    for share in ranked:
         names.update(share.names)
         lesser.update(share.lesser)
     namespaces = sorted({service.namespace for service in services.services})
@@ -81,9 +90,24 @@ def build_table(
         address=services.name_server,
         names=_with_parents({**lesser, **names}, f".{SERVICES}.{domain}"),
         searches={bridge_name(namespace): namespace_domain(domain, namespace) for namespace in namespaces},
+        private=_map_private(ranked, domain),
+        members={member.address: member.networks for member in members},
         shares=shares,
         grounds=grounds,
     )
+
+
+def _map_private(ranked: Sequence[_Share], domain: str) -> dict[str, tuple[str, ...]]:
+    """Return the networks of each name that a private workload answers to. Of two that have a name, the last wins."""
+    if not any(is_private(share.service) for share in ranked):
+        return {}
+    owners = {name: share.service for share in ranked for name in share.lesser}
+    owners |= {name: share.service for share in ranked for name in share.names}
+    return {
+        name: list_networks(service)
+        for name, service in owners.items()
+        if is_private(service) and name != namespace_domain(domain, service.namespace)
+    }
 
 
 class _Viewpoint:
