@@ -52,7 +52,8 @@ def _merge(readers: list[Iterator[bytes | CloudlessError]]) -> Iterator[bytes | 
     for reader in readers:
         threading.Thread(target=pump, args=(reader,), name="logs", daemon=True).start()
     for _ in readers:
-        yield from iter(waiting.get, None)
+        while (item := waiting.get()) is not None:
+            yield item
 
 
 def _read_lines(client: Client, service: str, request: ReadLogsRequest, width: int) -> Iterator[bytes | CloudlessError]:

@@ -12,7 +12,7 @@ import stat
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import click
 
@@ -24,7 +24,7 @@ from cloudless.cli.compose.converted import Manifest, copy_manifest, tell_differ
 from cloudless.cli.compose.deployed import ONE_OFF_ANNOTATION, list_tasks
 from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.interruptions import ending_in_order, undisturbed
-from cloudless.cli.compose.moving_in import find_move, refuse_undecided
+from cloudless.cli.compose.offer import find_move, refuse_undecided
 from cloudless.cli.compose.orders import delete_workload
 from cloudless.cli.compose.supplies import read_values
 from cloudless.cli.compose.up import Manner, apply_and_start
@@ -71,8 +71,9 @@ def run_once(deployment: Deployment, call: Call, timeout_s: float) -> int:
                 if task.state == "RUNNING":
                     terminal = call.terminal and sys.stdin.isatty() and sys.stdout.isatty()
                     return run_command(client, task.desired.id, command, stdin=True, terminal=terminal)
-        why = f"`sleep` did not run ({task.observed.message})" if command else "--entrypoint has to say what is run"
-        click.echo(f"note: the command gets no input; for that {why}", err=True)
+        unknown = "this machine lacks the image, so its entrypoint is not known; give one by --entrypoint"
+        why = f"`sleep` did not run ({task.observed.message})" if command else unknown
+        click.echo(f"note: the command gets no input: {why}", err=True)
     with _running(deployment, call.service, manifest, timeout_s) as task:
         return _follow(client, task, timeout_s)
 
@@ -127,7 +128,7 @@ def removed_afterwards(client: Client, manifest: Manifest) -> Iterator[None]:
 
 
 def _prepare(deployment: Deployment, service: str, timeout_s: float) -> None:
-    tell_differences(deployment.conversion)
+    tell_differences(replace(deployment.conversion, warnings=deployment.project.warnings))
     values = read_values(deployment.conversion.needs)
     if (move := find_move(deployment)) is not None:
         raise refuse_undecided(move)

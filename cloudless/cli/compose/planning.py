@@ -11,7 +11,7 @@ from cloudless.cli.compose.applying import plan_manifests, without_lacking
 from cloudless.cli.compose.converted import tell_differences
 from cloudless.cli.compose.deployed import has_ended
 from cloudless.cli.compose.deployment import Deployment
-from cloudless.cli.compose.moving_in import describe_move, find_move
+from cloudless.cli.compose.offer import describe_move, find_move
 from cloudless.cli.compose.supplies import Values, list_lacking, list_local_images, list_outdated, read_values
 from cloudless.cli.compose.up import list_orphans
 from cloudless.core.keys import Kind

@@ -6,6 +6,7 @@ from here, when what it depends on is ready. One that fails is told of at once; 
 
 from __future__ import annotations
 
+import time
 from collections.abc import Collection, Mapping, Sequence
 
 import click
@@ -23,6 +24,9 @@ from cloudless.core.compose.project import Project
 from cloudless.errors import RolloutFailed, StoreTimeout
 from cloudless.rpc.v1.objects_pb2 import START_CONDITION_COMPLETED, START_CONDITION_STARTED, StartAfter
 from cloudless.rpc.v1.workload_pb2 import GetRolloutRequest, GetRolloutResponse, Workload
+
+CRASHING_S = 60.0
+"""Many a program ends until its database answers, and relies on being started again. For so long that is no failure."""
 
 
 def run_services(client: Client, services: Mapping[str, Workload], timeout_s: float, renewed: Collection[str]) -> None:
@@ -86,6 +90,7 @@ class _Start:
         self._done: set[str] = set()
         self._seen: dict[str, Workload] = {}
         self._goals: dict[str, Goal] = {}
+        self._crashing_s: dict[str, float] = {}
         self._jobs = {
             each.workload
             for one in services.values()
@@ -109,10 +114,9 @@ class _Start:
         try:
             missing = self._start(workload, awaited) if is_stopped(workload) else self._judge(answer)
         except RolloutFailed as error:
-            self.failed[name] = error.message + self._tell_ends(name)
+            self.failed[name] = error.message + self._tell_ends(name, self._goals[name].generation)
             click.echo(f"{self.service_of[name]} failed", err=True)
-            goal = self._goals.get(name)
-            show_last_output(self._client, self.namespace, name, goal.generation if goal else 0)
+            show_last_output(self._client, self.namespace, name, self._goals[name].generation)
             return ""
         if not missing:
             self._done.add(name)
@@ -134,10 +138,16 @@ class _Start:
         goal = self._goals.setdefault(record.name, present)
         if seen.failed and has_ended(answer.workload) and goal == present:
             raise RolloutFailed(f"{goal.words}: has ended and is not restarted")
+        if answer.crashing and self._may_recover(record.name):
+            return f"crashes ({answer.crashing})"
         is_done, missing = judge(answer, goal)
         if is_done:
             return "has not completed yet" if record.name in self._jobs and seen.active else ""
         return "; ".join(answer.hindrances) or missing.partition(", ")[0]
+
+    def _may_recover(self, name: str) -> bool:
+        now_s = time.monotonic()
+        return len(self.service_of) > 1 and now_s - self._crashing_s.setdefault(name, now_s) < CRASHING_S
 
     def _is_met(self, awaited: StartAfter) -> bool:
         name = awaited.workload
@@ -146,9 +156,10 @@ class _Start:
         begun = name in self.failed or (name in self._seen and self._seen[name].summary.running > 0)
         return begun and awaited.condition == START_CONDITION_STARTED
 
-    def _tell_ends(self, name: str) -> str:
+    def _tell_ends(self, name: str, generation: int) -> str:
         """Return what the node says of the last task that failed: one that never started has printed nothing."""
-        failed = [one for one in list_tasks(self._client, self.namespace, name) if one.state == "FAILED"]
+        tasks = list_tasks(self._client, self.namespace, name)
+        failed = [one for one in tasks if one.state == "FAILED" and one.desired.task_generation == generation]
         return "".join(f" (on {one.desired.node_id}: {one.observed.message})" for one in failed[-1:])
 
 

@@ -21,7 +21,7 @@ from cloudless.cli.compose.applying import apply_manifests
 from cloudless.cli.compose.converted import list_values, tell_differences
 from cloudless.cli.compose.deployed import Deployed, is_stopped, list_volumes, mounts, observe_project
 from cloudless.cli.compose.deployment import Deployment
-from cloudless.cli.compose.moving_in import decide_move, note_moved
+from cloudless.cli.compose.offer import decide_move
 from cloudless.cli.compose.orders import as_stopped, remove_workloads, restart_workload
 from cloudless.cli.compose.starting import run_services
 from cloudless.cli.compose.supplies import Values, list_outdated, push_folders, read_values
@@ -53,11 +53,9 @@ def bring_up(deployment: Deployment, manner: Manner) -> dict[str, ApplyResult]:
         remove_workloads(client, orphans, manner.timeout_s)
         click.echo(f"removed {_name(orphans)}", err=True)
     folders = deployment.conversion.needs.folders
-    with move.made() if move is not None and move.is_wanted else nullcontext():
+    with move.made() if move is not None else nullcontext():
         push_folders(client, namespace, [one for name, one in folders.items() if name in written], deployment.stock)
         results = apply_and_start(deployment, list(deployment.conversion.manifests), values, manner)
-    if move is not None:
-        note_moved(move)
     for result in results.values():
         if result.HasField("exposure"):
             result.exposure.CopyFrom(wait_exposed(client, result, manner.timeout_s))
@@ -120,8 +118,8 @@ def _tell_result(service: str, result: ApplyResult, *, outdated: bool) -> None:
     if result.action != "unchanged":
         fields = ", ".join((*result.changed_fields, *(["secrets or configs"] if outdated else [])))
         click.echo(f"{service} {result.action}{f': {fields}' if fields else ''}", err=True)
-    if outdated and result.warnings:
-        del result.warnings[:]  # one says that it keeps old values, which it no longer does
+    if outdated:  # that advice has just been followed
+        result.warnings[:] = [one for one in result.warnings if "--new-values" not in one]
     for warning in result.warnings:
         click.echo(f"warning: {service}: {warning}", err=True)
 

@@ -33,7 +33,7 @@ def _call_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.argument("service")
 @click.argument("command", nargs=-1, required=True, metavar="COMMAND…")
 @click.pass_context
-def exec_(ctx: click.Context, service: str, command: tuple[str, ...], index: int | None, **given: Any) -> None:
+def exec_(ctx: click.Context, /, service: str, command: tuple[str, ...], index: int | None, **given: Any) -> None:
     """Run COMMAND in a running task of SERVICE, and exit with its exit code.
 
     --env needs `env` in the image, --workdir needs `sh`.
@@ -69,7 +69,7 @@ def exec_(ctx: click.Context, service: str, command: tuple[str, ...], index: int
 @click.argument("service")
 @click.argument("command", nargs=-1, metavar="[COMMAND]…")
 @click.pass_context
-def run(ctx: click.Context, service: str, command: tuple[str, ...], **given: Any) -> None:
+def run(ctx: click.Context, /, service: str, command: tuple[str, ...], **given: Any) -> None:
     """Run COMMAND once with the settings of SERVICE, but without its ports and routes; exit with its exit code.
 
     With a terminal, pipe or file as input it is not the container's first process. That needs `sleep` in the image, and

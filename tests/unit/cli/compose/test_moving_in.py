@@ -90,6 +90,17 @@ def test_once_a_new_service_is_reached_from_outside_its_data_are_not_deleted(coo
     assert "`docker start old-db old-web`" in done.stderr
 
 
+def test_a_second_move_at_the_same_time_touches_nothing(coordinator, orders, monkeypatch):
+    def import_volume(*_):
+        second.append(run(coordinator, *UP, "--take-over").exit_code)
+        assert orders() == ["stop old-web", "stop old-db"]
+        fill_disk()
+
+    second = []
+    monkeypatch.setattr(moving_in, "import_volume", import_volume)
+    assert (run(coordinator, *UP, "--take-over").exit_code, second) == (3, [5])
+
+
 @pytest.mark.parametrize("words", [UP, ("compose", "run", "web")])
 def test_without_a_terminal_no_empty_database_is_started(coordinator, orders, words):
     done = run(coordinator, *words)

@@ -1,0 +1,101 @@
+"""Find out whether this machine's Docker has something of a project that could move in, and whether it is to.
+
+It is offered if the project is not in the cluster yet, or if Docker has a volume that the cluster lacks; and once only,
+unless the old containers run again after a move.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any
+
+import click
+
+from cloudless.cli.client.methods import GET_CONFIG
+from cloudless.cli.compose import docker, old_project
+from cloudless.cli.compose.converted import list_values, narrow
+from cloudless.cli.compose.deployed import list_volumes
+from cloudless.cli.compose.deployment import Deployment
+from cloudless.cli.compose.moving_in import NOTE, Move
+from cloudless.cli.operations import left_volumes
+from cloudless.errors import Conflict, Unavailable, UserError
+from cloudless.rpc.v1.secret_pb2 import GetConfigRequest
+
+
+def find_move(deployment: Deployment, *, again: bool = False) -> Move | None:
+    """Return what could move in, None if nothing can or it has been decided. `again`: whatever was decided."""
+    try:
+        containers = old_project.list_containers(deployment.project.name) if docker.is_installed() else []
+        names = old_project.list_volume_names() if docker.is_installed() else []
+    except Unavailable as error:
+        if not deployment.deployed.services:
+            click.echo(f"warning: not known whether this machine's Docker has the project: {error.message}", err=True)
+        return None
+    kept = {claim: one.docker_name for claim, one in deployment.whole.needs.volumes.items() if one.docker_name in names}
+    if not containers and not kept:
+        return None
+    held = {name: one.node_id for name, one in list_volumes(deployment.client, deployment.namespace).items()}
+    lacking = {claim: name for claim, name in kept.items() if claim not in held}
+    note = {} if again else _read_note(deployment)
+    settled = frozenset(note.get("volumes", ()))
+    has_gone_back = note.get("taken") and any(one.runs for one in containers)
+    is_first = bool(containers) and not deployment.deployed.services and (not note or has_gone_back)
+    if not is_first and settled.issuperset(lacking):
+        return None
+    order = {service: at for at, service in enumerate(narrow(deployment.whole, ()).manifests)}
+    containers.sort(key=lambda one: order.get(one.service, len(order)))
+    return Move(deployment=deployment, containers=containers, volumes=lacking, held=held, settled=settled)
+
+
+def decide_move(deployment: Deployment, take_over: bool | None) -> Move | None:
+    """Return the move with what the person wants of it. Raises UserError if nobody can be asked."""
+    move = find_move(deployment, again=bool(take_over))
+    if move is None or take_over is False:
+        return move
+    for line in describe_move(move):
+        click.echo(line, err=True)
+    if take_over is None and not left_volumes.has_person():
+        raise refuse_undecided(move)
+    question = "Stop its containers and take its data over? With no, volumes that the cluster lacks begin empty"
+    move.is_wanted = take_over or click.confirm(question, default=None, err=True)
+    claims = list_values(deployment.whole.manifests.values(), "volumes", "claim")
+    if move.is_wanted and not deployment.deployed.services and (earlier := [one for one in claims if one in move.held]):
+        delete = f"`cloudless volume delete -n {deployment.namespace} {' '.join(earlier)}`"
+        raise Conflict(
+            f"the cluster has volume {', '.join(earlier)} already, from an earlier try or run",
+            hint=f"for Docker's data {delete} first; for the cluster's stop Docker's containers and say --no-take-over",
+        )
+    return move
+
+
+def describe_move(move: Move) -> Iterator[str]:
+    running = ", ".join(one.name for one in move.containers if one.runs)
+    name = move.deployment.project.name
+    what = f"runs the project {name}: {running}" if running else f"has run the project {name}"
+    yield f"Docker on this machine {what}"
+    if move.volumes:
+        yield f"  volumes to take over: {', '.join(move.volumes.values())}"
+    for container in move.containers:
+        for path, volume in container.anonymous:
+            if old_project.holds_data(container, path):
+                yield f"  not taken over: {path} of {container.name}, which has data in the anonymous volume {volume}"
+
+
+def refuse_undecided(move: Move) -> UserError:
+    return UserError(
+        f"it is not said what becomes of the data that Docker has of {move.deployment.project.name}",
+        hint="`cloudless compose up --take-over` stops its containers and copies its volumes; "
+        "with --no-take-over they stay as they are, and the volumes here begin empty",
+    )
+
+
+def _read_note(deployment: Deployment) -> dict[str, Any]:
+    if NOTE not in deployment.stock.configs:
+        return {}
+    answer = deployment.client.call(GET_CONFIG, GetConfigRequest(namespace=deployment.namespace, name=NOTE))
+    with suppress(ValueError):
+        if isinstance(note := json.loads(answer.value), dict):
+            return note
+    return {}
