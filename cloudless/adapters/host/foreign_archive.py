@@ -90,16 +90,19 @@ class _Member(tarfile.TarInfo):
     """Is strict where `tarfile` takes a damaged header for the end, or reads one of any size into memory."""
 
     @classmethod
-    def frombuf(cls, buf: bytes | bytearray, encoding: str, errors: str) -> Any:
+    def fromtarfile(cls, files: tarfile.TarFile) -> Any:
         try:
-            member = super().frombuf(buf, encoding, errors)
+            return super().fromtarfile(files)
+        except tarfile.EOFHeaderError:  # type: ignore[attr-defined]
+            raise
         except tarfile.HeaderError as error:
-            if buf == bytes(tarfile.BLOCKSIZE):
-                raise
             raise tarfile.ReadError("it is cut off or damaged") from error
-        if member.size < 0 or (member.type in _HEADERS and member.size > HEADER_BYTES_MAX):
+
+    def _proc_member(self, files: tarfile.TarFile) -> Any:
+        """Is what `tarfile` offers subclasses to look at each header."""
+        if self.size < 0 or (self.type in _HEADERS and self.size > HEADER_BYTES_MAX):
             raise tarfile.ReadError("a header has an impossible size")
-        return member
+        return super()._proc_member(files)  # type: ignore[misc]
 
 
 class _Tree:
