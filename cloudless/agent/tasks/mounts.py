@@ -34,7 +34,8 @@ class TaskMounts:
     async def load(self) -> None:
         """Take away what a crash has left."""
         await self.folders.load()
-        await asyncio.to_thread(lambda: [pins.release(place) for place in self._pins.glob("*")])
+        for place in await asyncio.to_thread(lambda: list(self._pins.glob("*"))):
+            await asyncio.to_thread(pins.release, place)
 
     @asynccontextmanager
     async def add_to(self, request: StartRequest, desired: TaskDesired) -> AsyncIterator[StartRequest]:

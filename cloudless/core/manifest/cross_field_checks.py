@@ -63,7 +63,7 @@ def _check_volumes(spec: WorkloadSpec, fields: Fields) -> None:
         if volume.persistent and spec.mode is WorkloadMode.PER_NODE:
             message = "cannot be combined with mode PER_NODE: use hostPath, which keeps data on each node"
             fields.problems.add(fields.at(f"volumes[{index}].persistent"), message)
-        alone = (volume.persistent and not volume.shared and not volume.claim) or writes_alone(volume)
+        alone = volume.exclusive or writes_alone(volume)
         if writes_alone(volume):
             _check_one_writer(spec, index, fields)
         if alone and spec.rollout.strategy is RolloutStrategy.BLUE_GREEN:

@@ -116,12 +116,17 @@ def test_other_spellings_come_to_the_same():
 
 
 def test_a_claim_is_for_any_number_of_tasks():
-    read(**volume(persistent=True, claim="data"), replicas=3, rollout={"strategy": "BLUE_GREEN"})
+    read(**volume(persistent=True, claim="data"), replicas=3)
+    read(**volume(persistent=True, claim="data", shared=True), rollout={"strategy": "BLUE_GREEN"})
 
 
 @pytest.mark.parametrize(
     ("fields", "begins"),
     [
+        (
+            volume(persistent=True, claim="data") | {"rollout": {"strategy": "BLUE_GREEN"}},
+            "rollout.strategy: BLUE_GREEN",
+        ),
         (volume(claim="data"), "volumes[0].claim: requires persistent"),
         (volume(persistent=True, claim="db_data"), "volumes[0].claim: must be"),
         (volume(folder="../site"), "volumes[0].folder: must be"),
