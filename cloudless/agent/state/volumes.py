@@ -123,7 +123,7 @@ class VolumeStore:
             elif volume_id:
                 await self._require_there(self._notes[volume_id])
             if volume_id and (volume.claim or volume.sub_path):
-                await asyncio.to_thread(self._make_empty, volume_id, volume)
+                await self._provide(volume_id, volume)
 
     async def settle(self) -> None:
         """Note of new volumes that they are there; to be asked again, as the disk may refuse it just now.
@@ -175,6 +175,9 @@ class VolumeStore:
             await asyncio.to_thread(self._require_path, note)
         elif await asyncio.to_thread(volume_path(self._data_dir, note.held.id).is_dir):
             await self._note(replace(note, made=True))
+
+    async def _provide(self, volume_id: str, volume: Volume) -> None:
+        await asyncio.to_thread(self._make_empty, volume_id, volume)
 
     async def _note(self, note: Note) -> None:
         async with self._noting:  # tasks that start together have one claim, and would write one file

@@ -13,7 +13,7 @@ from typing import Any, Protocol
 from cloudless.agent.state.volumes import Note, VolumeStore
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.coordinator.api.storage.transfers import Measured
-from cloudless.core.model import HeldVolume
+from cloudless.core.model import HeldVolume, Volume
 from cloudless.core.volumes.moves import Transfer
 from cloudless.errors import AgentUnreachable, CloudlessError, Conflict, Temporary
 from cloudless.testing.sim.connections.network import Network
@@ -57,6 +57,9 @@ class SimVolumes(VolumeStore):
 
     async def _require_there(self, note: Note) -> None:
         return
+
+    async def _provide(self, volume_id: str, volume: Volume) -> None:
+        """A simulated volume is there once it is noted."""
 
     async def _note(self, note: Note) -> None:
         await asyncio.sleep(self._random.uniform(0, DISK_MAX_S))
