@@ -1,0 +1,147 @@
+"""ArtifactService between the real client and real stores of agents, over gRPC, with a store in memory."""
+
+import asyncio
+import os
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+
+from cloudless.adapters.grpc.channel import INSECURE
+from cloudless.adapters.grpc.server import GrpcServer
+from cloudless.agent.api.artifacts import SERVICE, AgentArtifacts
+from cloudless.agent.coordinators.artifacts import ArtifactFetcher
+from cloudless.agent.state.artifacts import ArtifactStore
+from cloudless.cli.client.sync_client import Client
+from cloudless.cli.operations.pushing import list_pushed, push_folder
+from cloudless.coordinator.api.services import SERVICES
+from cloudless.coordinator.api.storage.artifact_pushes import ArtifactPushes
+from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfers
+from cloudless.coordinator.api.storage.artifacts import Artifacts
+from cloudless.core import keys
+from cloudless.core.model import ClusterRecord, TaskDesired, Volume
+from cloudless.errors import Conflict, ExecutorAway, Unavailable
+from cloudless.rpc.v1 import artifact_pb2 as pb
+from cloudless.testing.builders import build_node, build_task_template
+from tests.unit.coordinator.api.test_rollouts import Serving
+from tests.unit.coordinator.leading import CLOCK, leading
+
+FULL_MB = 1 << 40
+
+
+@asynccontextmanager
+async def serving(root, level="0.3", **reserves_mb):
+    """Give a coordinator and agents by their names, each with what its disk keeps free."""
+    async with leading() as cluster, AsyncExitStack() as stack:
+
+        async def serve(service, resolve):
+            server = GrpcServer("127.0.0.1:0", "any")
+            server.add(service, resolve)
+            port = await server.start()
+            stack.push_async_callback(server.stop, 0)
+            return f"127.0.0.1:{port}"
+
+        async def ask_store_id():
+            return "store-1"
+
+        access = Serving(cluster).rollouts._access
+        transfers = ArtifactTransfers(cluster.replica.machine, INSECURE, ask_store_id)
+        calls, pushes = Artifacts(access, transfers), ArtifactPushes(access, transfers)
+        address = await serve(SERVICES["artifacts"], lambda name: getattr(calls, name, None) or getattr(pushes, name))
+        await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
+        stores = {}
+        for node, reserve_mb in reserves_mb.items():
+            (root / node).mkdir()
+            store = stores[node] = ArtifactStore(root / node, reserve_mb)
+            links = SimpleNamespace(primary=None, addresses=lambda: [address])
+            store.fetch = ArtifactFetcher(node, store, links, INSECURE, CLOCK).fetch
+            own = await serve(SERVICE, partial(getattr, AgentArtifacts(store, lambda: "disk", 4)))
+            await cluster.put(keys.node_info(node), build_node(node, address=own, agent_id="disk"))
+            await cluster.set_reachable(node, True)
+        client = stack.enter_context(Client([address]))
+        yield SimpleNamespace(
+            cluster=cluster,
+            calls=calls,
+            stores=stores,
+            push=partial(asyncio.to_thread, push_folder, client, "default", "site"),
+            list=partial(asyncio.to_thread, list_pushed, client, "default"),
+        )
+
+
+@pytest.fixture
+def site(tmp_path):
+    (tmp_path / "site").mkdir()
+    for name in "abcd":
+        (tmp_path / "site" / name).write_bytes(os.urandom(1 << 20))
+    return tmp_path / "site"
+
+
+@pytest.mark.parametrize("roomy", ["n1", "n2"])
+async def test_a_full_node_is_passed_over_and_the_push_says_that_one_copy_is_all(tmp_path, site, roomy):
+    async with serving(tmp_path, **{"n1": FULL_MB, "n2": FULL_MB, roomy: 0}) as made:
+        pushed = await made.push(site)
+        assert (pushed.changed, pushed.node_ids) == (True, (roomy,))
+        assert "disk is full" in pushed.warning
+
+
+async def test_one_node_is_enough_where_there_is_no_other(tmp_path):
+    async with serving(tmp_path, n1=0) as made:
+        first, again = await made.push(None), await made.push(None)
+        assert (first.changed, again.changed, first.warning) == (True, False, "")
+
+
+@pytest.mark.parametrize(
+    ("cluster", "error", "words"),
+    [
+        ({"n1": FULL_MB, "n2": FULL_MB}, Unavailable, "disk is full.*disk is full"),
+        ({}, Conflict, "no node can take"),
+        ({"level": "0.2", "n1": 0}, Conflict, "feature level 0.3"),
+    ],
+)
+async def test_a_push_that_cannot_be_taken_says_why_and_leaves_no_record(tmp_path, site, cluster, error, words):
+    async with serving(tmp_path, **cluster) as made:
+        with pytest.raises(error, match=words):
+            await made.push(site)
+        assert not await made.list()
+
+
+async def test_a_file_that_changes_during_a_push_is_named_and_the_next_push_goes_on(tmp_path, site):
+    async with serving(tmp_path, n1=0, n2=0) as made:
+        with pytest.raises(Conflict, match="site/d has changed"):
+            await made.push(site, lambda words: (site / "d").write_text("another"))
+        assert not await made.list()
+        pushed = await made.push(site)
+        assert (pushed.sent_bytes, len(pushed.node_ids)) == (len("another"), 2)
+
+
+async def test_a_node_fetches_only_what_its_tasks_name_and_from_a_holder_whose_copy_is_good(tmp_path, site):
+    async with serving(tmp_path, n1=0, n2=0, n3=0) as made:
+        pushed = await made.push(site)
+        (third,) = made.stores.keys() - set(pushed.node_ids)
+        with pytest.raises(ExecutorAway, match="no task of node"):
+            await made.stores[third].ensure("default", pushed.digest)
+
+        volume = Volume(name="site", mount_path="/site", folder="site", folder_digest=pushed.digest)
+        desired = TaskDesired(
+            id="t1", namespace="default", workload="web", workload_uid="uid-1", task_generation=1, slot=0,
+            node_id=third, spec=build_task_template(volumes=(volume,)),
+        )  # fmt: skip
+        await made.cluster.put(keys.task_desired("t1"), desired)
+        index = await made.stores[pushed.node_ids[0]].ensure("default", pushed.digest)
+        made.stores[pushed.node_ids[0]].blob_path(index[-1].sha256).write_bytes(bytes(1 << 20))
+        said = []
+        assert await made.stores[third].ensure("default", pushed.digest, said.append) == index
+        assert made.stores[third].blob_path(index[-1].sha256).read_bytes() == (site / "d").read_bytes()
+        assert said[0].startswith("fetching")
+
+
+async def test_an_agent_learns_what_is_not_on_record_for_the_namespace(tmp_path):
+    async with serving(tmp_path, n1=0) as made:
+        digest = (await made.push(None)).digest
+        held = [pb.ArtifactRef(namespace=namespace, digest=digest) for namespace in ("default", "other")]
+        report = partial(pb.ReportArtifactsRequest, node_id="n1", agent_id="disk")
+        answer = await made.calls.ReportArtifacts(report(held=held), None)
+        assert (list(answer.unknown), answer.store_id) == (held[1:], "store-1")
+        await made.calls.ReportArtifacts(report(), None)
+        assert [one.node_ids for one in await made.list()] == [()]
