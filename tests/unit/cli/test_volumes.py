@@ -1,10 +1,14 @@
 """`volume …`, and what other commands say of volumes: which stay, which keep a task on its node."""
 
+import io
+import tarfile
+
 import click
 import pytest
 
 from cloudless.cli.client import methods
 from cloudless.cli.main import cli
+from cloudless.cli.operations import volume_import
 from cloudless.rpc.v1 import node_pb2, objects_pb2, volume_pb2, workload_pb2
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 from tests.unit.cli.test_commands import run
@@ -157,3 +161,17 @@ def test_yes_is_taken_wherever_something_is_ended_or_deleted(command):
     for word in command.split():
         found = found.get_command(click.Context(found), word)
     assert "--yes" in {option for param in found.params for option in param.opts}
+
+
+@pytest.mark.parametrize("compression", ["gz", "bz2", "xz", ""])
+def test_an_archive_is_imported_without_its_compression(coordinator, tmp_path, monkeypatch, compression):
+    def take(client, namespace, claim, archive, node_id, say, request_id):
+        with tarfile.open(fileobj=io.BytesIO(b"".join(archive)), mode="r:") as files:
+            assert (namespace, claim, files.getnames()) == ("shop", "rows", ["a"])
+        return node_id
+
+    monkeypatch.setattr(volume_import, "import_volume", take)
+    with tarfile.open(tmp_path / "archive", f"w:{compression}") as files:
+        files.addfile(tarfile.TarInfo("a"))
+    result = run(coordinator, "volume", "import", "shop/rows", "-f", str(tmp_path / "archive"), "--node", "agent-2")
+    assert "imported on agent-2" in result.stdout
