@@ -25,6 +25,7 @@ services:
     labels:
       - traefik.http.routers.web.rule=Host(`app.test`)
       - traefik.http.routers.web.tls.certresolver=letsencrypt
+      - traefik.http.services.web.loadbalancer.server.port=8000
   worker:
     build: app
     restart: unless-stopped
@@ -47,7 +48,6 @@ volumes:
     "app/Dockerfile": f"""FROM {IMAGE}:1
 COPY order /www/cgi-bin/order
 ENTRYPOINT []
-EXPOSE 8000
 STOPSIGNAL SIGKILL
 CMD ["/bin/busybox", "httpd", "-f", "-p", "8000", "-h", "/www"]
 """,

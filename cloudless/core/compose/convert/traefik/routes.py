@@ -130,7 +130,8 @@ class Routers:
         """Return the lowest port that the container exposes, as Traefik does."""
         declared = (one.get("containerPort") for one in draft.spec.get("ports", ()) if "protocol" not in one)
         of_image = self._facts.image_ports.get(draft.service.key)
-        if numbers := [*filter(None, declared), *(of_image or ())]:
+        numbers: list[int] = [*filter(None, declared), *(of_image or ())]
+        if numbers:
             return min(numbers)
         if of_image is None and draft["build"]:
             rule.differ("goes to the port that the image exposes; until that is built, 80 stands for it")
