@@ -17,6 +17,7 @@ import pytest
 
 from cloudless.adapters.yaml_documents import load_documents
 from cloudless.cli.client.methods import DELETE_WORKLOAD, GET_WORKLOAD, LIST_NODES, LIST_TASKS, SET_CONFIG
+from cloudless.cli.operations.pushing import push_folder
 from cloudless.core.manifest.spec import read_spec
 from cloudless.core.manifest.unsupported import refuse_unsupported
 from cloudless.core.model import ExecutorKind, WorkloadMode, WorkloadSpec
@@ -135,6 +136,8 @@ def test_an_example_runs_or_is_refused_by_just_what_is_not_honoured_yet(example:
     name, content = STORED.get(example.stem, ("", b""))
     if name:
         cluster.call(SET_CONFIG, SetConfigRequest(name=name, value=content))
+    for folder in {volume.folder for document in wanted for volume in document.spec.volumes if volume.folder}:
+        push_folder(cluster.client(), "default", folder, example)
     try:
         cluster.apply(text)
         for document in wanted:
