@@ -28,7 +28,7 @@ AGENTS = {"agent-1": "zone-a", "agent-2": "zone-b", "agent-3": "zone-c"}
 OF_TODAY = "agent-3"
 SETTLED_S = 90.0
 POLL_S = 0.3
-_NEWER = "secrets config files container persistent start-order gpu network-drive names publish ingress".split()
+_NEWER = "secrets config files container persistent start-order gpu network-drive names publish ingress folder".split()
 EXAMPLES = sorted(path for path in (ROOT / "examples").glob("*.yaml") if path.stem not in _NEWER)
 """Without those that earlier releases do not know."""
 JSON = ("-o", "json")
