@@ -16,10 +16,11 @@ import pytest
 from cloudless.cli.client.methods import LIST_NODES
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from tests.architecture.tree import ROOT
-from tests.docker_engine import IMAGE, find_lack
+from tests.docker_engine import IMAGE, find_lack, image_layer
 from tests.free_ports import free_ports
 from tests.integration.cluster import LocalCluster
 from tests.integration.trusted import Trusted
+from tests.processes.image_registry import ImageRegistry
 
 pytestmark = [
     pytest.mark.integration,
@@ -215,11 +216,28 @@ def test_jobs_tell_their_output_and_how_they_end(shell):
             following.kill()
     assert list(shell.tasks().values()) == ["web"]
     assert "job has ended, and starts again" in shell.compose("up", "-d").stderr
+    before = shell.compose("ps", "-aq", "job").stdout
+    shell.compose("stop", "job")
+    shell.compose("start", "job")
+    assert shell.compose("ps", "-aq", "job").stdout not in ("", before)
 
     shell.write("compose.yaml", f"services: {{other: {{image: '{IMAGE}', command: 'true'}}}}")
     assert "no longer in the project: job, web" in shell.compose("up", "-d").stderr
     shell.compose("up", "-d", "--remove-orphans")
     assert shell.compose("ps", "-a", "--services").stdout == "other\n"
+
+
+def test_news_come_from_a_registry_by_pull_and_restart(shell):
+    with ImageRegistry(image_layer("old")) as registry, ImageRegistry(image_layer("new")) as newer:
+        shell.write("compose.yaml", f"services: {{web: {{image: '{registry.image}', command: sleep 999, {QUICK}}}}}")
+        shell.compose("up", "-d")
+        registry.blobs |= newer.blobs
+        registry.manifest = newer.manifest
+        assert "fetched on agent-1, agent-2" in shell.compose("pull").stderr
+        shell.compose("restart")
+        assert shell.compose("exec", "web", "cat", "/etc/mark").stdout == "new"
+        shell.write("compose.yaml", f"services: {{web: {{image: '{registry.address}/none:1'}}}}")
+        assert "web on agent-1" in shell.compose("pull", code=7).stderr
 
 
 def test_blog_moves_in_with_its_data_and_back_if_it_fails(shell):

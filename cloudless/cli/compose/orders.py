@@ -18,6 +18,7 @@ from cloudless.cli.operations.task_orders import ENDED
 from cloudless.cli.operations.waiting import wait_for
 from cloudless.errors import NotFound
 from cloudless.rpc.v1.common_pb2 import WriteOptions
+from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING
 from cloudless.rpc.v1.workload_pb2 import (
     ROLLOUT_ACTION_RESTART,
     ApplyWorkloadRequest,
@@ -61,6 +62,11 @@ def stop_workloads(client: Client, workloads: Sequence[Workload], timeout_s: flo
 
 
 def start_workload(client: Client, workload: Workload) -> None:
+    record = workload.record
+    tasks = (one for one in list_tasks(client, record.namespace, record.name) if one.state in ENDED)
+    # One that had ended by itself before the stop would still fill its slot.
+    if any(one.desired.desired == DESIRED_RUNNING for one in tasks):
+        restart_workload(client, workload)
     _change(client, workload, as_started)
 
 

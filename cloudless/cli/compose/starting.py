@@ -124,11 +124,14 @@ class _Start:
         elif lost := [self.service_of[one.workload] for one in awaited if one.workload in self.failed]:
             self.failed[name] = f"{self.namespace}/{name}: waits for {', '.join(lost)}"
             return ""
-        return missing
+        return self._tell_awaited(awaited) if missing and awaited and not workload.summary.updated else missing
+
+    def _tell_awaited(self, awaited: list[StartAfter]) -> str:
+        return f"after {', '.join(self.service_of[one.workload] for one in awaited)}"
 
     def _start(self, workload: Workload, awaited: list[StartAfter]) -> str:
         if awaited:
-            return f"after {', '.join(self.service_of[one.workload] for one in awaited)}"
+            return self._tell_awaited(awaited)
         start_workload(self._client, workload)
         return "starting"
 
@@ -141,7 +144,8 @@ class _Start:
         if answer.crashing and self._may_recover(record.name):
             return f"crashes ({answer.crashing})"
         is_done, missing = judge(answer, goal)
-        if is_done:
+        # More replicas are no rollout, which would wait until they have run for a while.
+        if is_done and (answer.available >= seen.desired or not answer.HasField("available")):
             return "has not completed yet" if record.name in self._jobs and seen.active else ""
         return "; ".join(answer.hindrances) or missing.partition(", ")[0]
 
