@@ -2,6 +2,7 @@
 
 Compose and Swarm read some of this differently: without a word Compose never restarts a container and Swarm always
 does, and only Swarm replaces one that is unhealthy. A project is read as a stack if it has a key that only Swarm knows.
+`placement` and `update_config` say that of their own service alone: people add them to Compose files for a cluster.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from cloudless.core.compose.convert.ledger import Line
 from cloudless.core.compose.convert.values import Needs
 from cloudless.core.manifest.probes import THRESHOLD_MAX
 
-_OF_SWARM = ("placement", "update_config", "rollback_config", "endpoint_mode", "labels")
+_OF_SWARM = ("rollback_config", "endpoint_mode", "labels")
 _RESTARTS = {
     **dict.fromkeys(("no", "none"), "NEVER"),
     **dict.fromkeys(("always", "unless-stopped", "any"), "ALWAYS"),
@@ -73,7 +74,8 @@ def _convert_restart(draft: Draft, *, stack: bool) -> None:
     restart, policy = draft["restart"], draft["deploy"]["restart_policy"]
     said, condition = str(restart.value or ""), policy["condition"]
     is_job = str(draft["deploy"]["mode"].value).endswith("-job")
-    default = "on-failure" if is_job else "any" if stack or policy else "no"
+    is_lasting = stack or policy or draft["deploy"]["update_config"] or draft["deploy"]["placement"].value
+    default = "on-failure" if is_job else "any" if is_lasting else "no"
     name, _, retries = (condition.value or said or default).partition(":")
     if name not in _RESTARTS:
         (condition or restart).refuse(f"must be one of {', '.join(_RESTARTS)}")

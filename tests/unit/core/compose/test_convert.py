@@ -164,6 +164,7 @@ def test_a_stack_restarts_and_replaces_what_is_unhealthy_as_swarm_does(convert):
             healthcheck: {test: [CMD, ok], start_period: 1m}
             deploy:
               replicas: 3
+              endpoint_mode: vip
               placement: {constraints: [node.labels.disk == ssd, node.role != manager], max_replicas_per_node: 1}
     """)
     assert (made["web"]["restartPolicy"]["policy"], made["web"]["livenessProbe"]["initialDelay"]) == ("ALWAYS", 60)
@@ -172,6 +173,14 @@ def test_a_stack_restarts_and_replaces_what_is_unhealthy_as_swarm_does(convert):
         {"key": "role", "operator": "NOT_IN", "values": ["manager"]},
     ]
     assert made["web"]["placement"]["antiAffinity"]["workloads"]["required"] == [{"workload": "web"}]
+
+
+def test_asking_for_a_rolling_update_changes_no_other_service(convert):
+    made = convert(
+        web("deploy: {update_config: {order: start-first}}\n    healthcheck: {test: ok}", "  job: {image: j}")
+    )
+    assert [made[name]["restartPolicy"]["policy"] for name in ("web", "job")] == ["ALWAYS", "NEVER"]
+    assert "livenessProbe" not in made["web"]
 
 
 def test_ports_are_moved_on_wish_and_fixed_where_no_node_publishes(convert):
