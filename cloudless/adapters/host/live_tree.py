@@ -42,6 +42,11 @@ class LiveTree:
         self._content = top.with_name("rewriting.content")
         self._path = top.with_name("rewriting.path")
 
+    def has(self, path: str) -> bool:
+        with _unless_in_the_way(), self._above(path) as (above, name):
+            return os.access(name, os.F_OK, dir_fd=above, follow_symlinks=False)
+        return False
+
     def observe(self, changed: Versions, new: Index) -> Disk:
         """Return what is at the paths that have changed; only files of a size that a version has are read."""
         self._finish_rewriting()

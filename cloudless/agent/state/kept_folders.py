@@ -22,6 +22,7 @@ from cloudless.adapters.host.durable import write_durably
 from cloudless.adapters.host.live_tree import LiveTree
 from cloudless.adapters.host.trees import ReadContent, fit_index
 from cloudless.core.artifacts.index import Entry, EntryKind, Index
+from cloudless.core.volumes.folder_guards import find_guarded
 from cloudless.core.volumes.folder_plan import TOP, find_changed, plan_folder
 
 NOTE = "folder.json"
@@ -68,12 +69,15 @@ def follow(volume: Path, wanted: Applied, read: ReadContent, mounted: Collection
             path=TOP, kind=EntryKind.DIRECTORY, mode=found.st_mode & 0o7777, user=found.st_uid, group=found.st_gid
         )
         applied = replace(applied, index=(top,))
-    tree, changed = LiveTree(volume), find_changed((applied.index, *applied.begun), new)
+    tree = LiveTree(volume)
+    guarded = find_guarded(applied.index, applied.begun, new, tree.has)
+    new, *before = (tuple(e for e in index if e.path not in guarded) for index in (new, applied.index, *applied.begun))
+    changed = find_changed(before, new)
     plan = plan_folder(changed, new, tree.observe(changed, new))
     _write(volume, replace(applied, begun=tuple(dict.fromkeys((*applied.begun, new)))))
     overtaken = tree.carry_out(plan, read, mounted)
     _write(volume, Applied(wanted.digest, max(wanted.since_ms, applied.since_ms), new))
-    return sorted({*plan.kept, *overtaken})
+    return sorted({*plan.kept, *overtaken, *guarded.values()})
 
 
 def _write(volume: Path, applied: Applied) -> None:

@@ -52,7 +52,7 @@ V2 = {"a": "2", "d": "2", "kind": None, "kind/z": "2", "link": "->d", "new": "2"
 
 
 def test_an_untouched_volume_is_each_version_of_its_folder(volume):
-    for files in (V1, V2, V1, {}):
+    for files in (V1, V2, V1, {"a": "1"}, {}):
         assert (bring(volume, files), read(volume)) == ([], files)
     assert volume.stat().st_mode & 0o777 == 0o750
 
@@ -131,6 +131,43 @@ def test_any_version_can_follow_an_update_that_was_killed_at_any_step(tmp_path, 
                 pass
         assert (bring(volume, then, mounted={"one"}), read(volume)) == ([], then), count
     assert count > 10
+
+
+def database(text, *files):
+    return {"code": text, "pg": None, "pg/PG_VERSION": "17", **{f"pg/{name}": text for name in files}}
+
+
+@pytest.mark.parametrize("then", [database("2", "control", "cold", "other"), {"code": "2", "pg": None}, {"code": "2"}])
+def test_a_database_is_never_mixed_with_another_or_taken_apart(volume, then):
+    bring(volume, database("1", "control", "cold"))
+    (volume / "pg/control").write_text("T")
+    whole = read(volume)
+    assert (bring(volume, then), read(volume)) == (["pg"], whole | {"code": "2"})
+    bring(volume, database("3", "control", "cold", "third"))
+    assert read(volume) == whole | {"code": "3"}
+
+
+def test_nothing_is_added_to_a_database_that_a_task_has_made(volume):
+    bring(volume, {})
+    for name in ("PG_VERSION", "control"):
+        (volume / name).write_text("T")
+    assert bring(volume, {"PG_VERSION": "T", "table": "1"}) == ["."]
+    assert read(volume) == {"PG_VERSION": "T", "control": "T"}
+
+
+def test_sqlite_gets_no_log_of_another_database_and_none_beneath_its_log(volume):
+    bring(volume, {"a.db": "1", "b.db": "1", "seed.db": "1"})
+    for name in ("a.db", "b.db-wal"):
+        (volume / name).write_text("T")
+    assert bring(volume, {"a.db": "1", "a.db-wal": "2", "b.db": "2", "seed.db": "2"}) == ["a.db", "b.db"]
+    assert read(volume) == {"a.db": "T", "b.db": "1", "b.db-wal": "T", "seed.db": "2"}
+
+
+def test_a_checkout_without_the_uploads_does_not_delete_them(volume):
+    code = {f"{number}.py": "1" for number in range(9)} | {"up": None, "up/.gitkeep": ""}
+    uploads = {f"up/{number}.png": "1" for number in range(5)}
+    bring(volume, code | uploads | {"old.py": "1"})
+    assert (bring(volume, code), read(volume)) == (["up"], code | uploads)
 
 
 def test_only_a_version_that_was_wanted_later_is_due(volume):
