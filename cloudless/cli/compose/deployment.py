@@ -12,7 +12,7 @@ from cloudless.cli.compose import facts
 from cloudless.cli.compose.applying import apply_manifests, without_lacking
 from cloudless.cli.compose.choice import Choice
 from cloudless.cli.compose.converted import Manifest, convert, narrow, require_accepted
-from cloudless.cli.compose.deployed import observe_project, require_own
+from cloudless.cli.compose.deployed import list_volumes, observe_project, require_own
 from cloudless.cli.compose.supplies import (
     Values,
     build_images,
@@ -53,7 +53,9 @@ class Deployment:
         self.deployed = observe_project(client, self.namespace, self.project.name)
         self.stock = observe_stock(client, self.namespace)
         nodes = [one for page in pages(client, LIST_NODES, ListNodesRequest()) for one in page.nodes]
-        local = replace(facts.observe_files(choice, self.project), pushed_folders=self.stock.folders)
+        volumes = frozenset(list_volumes(client, self.namespace))
+        local = replace(facts.observe_files(choice, self.project), pushed_folders=self.stock.folders, volumes=volumes)
+        self.own_node = facts.find_own_node(nodes)
         self._facts = facts.add_nodes(local, self.project, self.deployed, nodes)
         self.whole, self.conversion = self._convert()
         self.builds = [one for one in self.conversion.needs.builds.values() if self._is_due(one)]

@@ -85,6 +85,10 @@ def _choose_volumes(
     """Return those of the `free` volumes that are surely the project's, and no folder's."""
     folders = {each.claim for one in going for each in one.record.spec.volumes if each.folder}
     own = {name for name in free if any(mounts(one, name) for one in going)} - folders
+    if project is not None:
+        declared = project.document.get("volumes", {})
+        named = {name_object(key) for key, one in declared.items() if not (one or {}).get("external")}
+        own = {name for name in own if name in named or _workload_of(name) or _OF_PATH.fullmatch(name)}
     if removal.services:
         return sorted(own)
     if project is not None:

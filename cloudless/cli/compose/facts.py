@@ -37,7 +37,7 @@ def observe_files(choice: Choice, project: Project) -> Facts:
 
 def add_nodes(facts: Facts, project: Project, deployed: Deployed, nodes: Sequence[Node]) -> Facts:
     """Add where the services' absolute paths are, and whether ports can be published."""
-    here = _find_own_node(nodes) or (nodes[0].id if len(nodes) == 1 else "")
+    here = find_own_node(nodes) or (nodes[0].id if len(nodes) == 1 else "")
     held = {name: one.record.spec.placement.node_selector.get(NODE_LABEL) for name, one in deployed.services.items()}
     chosen = {service: held.get(service) or here for service in project.document.get("services", {})}
     return replace(
@@ -71,7 +71,7 @@ def _list_image_ports(project: Project, deployed: Deployed) -> Iterator[tuple[st
                 yield name, numbers
 
 
-def _find_own_node(nodes: Sequence[Node]) -> str:
+def find_own_node(nodes: Sequence[Node]) -> str:
     """Return the node that this machine is; of several, as in a test cluster, one that can run containers."""
     with suppress(OSError):
         booted = boot_id()

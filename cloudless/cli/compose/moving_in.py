@@ -29,6 +29,7 @@ from cloudless.cli.compose.homes import plan_homes
 from cloudless.cli.compose.interruptions import ending_in_order, undisturbed
 from cloudless.cli.compose.old_project import Container
 from cloudless.cli.compose.orders import delete_workload, wait_gone
+from cloudless.cli.compose.sharing import list_shared
 from cloudless.cli.operations.volume_import import import_volume
 from cloudless.cli.output.progress import Progress
 from cloudless.errors import CloudlessError, Conflict, Unavailable
@@ -42,7 +43,7 @@ UNDO_S = 120.0
 
 @dataclass(slots=True, kw_only=True)
 class Move:
-    """`containers` are in their start order. `volumes`: Docker's names by claim, of those that the cluster lacks.
+    """`containers` are in their start order. `volumes`: Docker's names or paths, by claim that the cluster lacks.
 
     `held`: the nodes of the volumes that the cluster had before. `settled`: the claims that were decided on earlier.
     """
@@ -78,6 +79,8 @@ class Move:
                         old_project.stop([container])
                 for claims, node_id in homes:
                     self._copy(sorted(claims.intersection(self.volumes)), node_id)
+                # Should this process be killed, no reboot may start them on the files of a new service.
+                old_project.keep_stopped([one for one in self.containers if list_shared(self.deployment, one)])
                 yield
             except BaseException:
                 with undisturbed():
@@ -111,6 +114,9 @@ class Move:
             wait_gone(self.deployment.client, made, UNDO_S)  # they may hold the ports of the old ones
         except (CloudlessError, OSError) as error:
             faults.append(f"new services may be left, see `cloudless compose ps`: {error}")
+            sharing = [one for one in stopped if list_shared(self.deployment, one)]
+            faults += [f"{one.name} stays stopped: a new service may write to its files" for one in sharing]
+            stopped = [one for one in stopped if one not in sharing]
         with suppress(Unavailable):  # one that is still ending would take a start for nothing, and end after it
             old_project.stop(stopped[:1])
         faults += old_project.start_again(stopped)
@@ -146,7 +152,10 @@ class Move:
 
     def _note(self) -> None:
         deployment = self.deployment
-        note = {"taken": self.is_wanted, "volumes": sorted(self.settled.union(deployment.whole.needs.volumes))}
+        note = {
+            "taken": self.is_wanted,
+            "volumes": sorted(self.settled.union(deployment.whole.needs.volumes, self.volumes)),
+        }
         request = SetConfigRequest(namespace=deployment.namespace, name=NOTE, value=json.dumps(note).encode())
         deployment.client.call(SET_CONFIG, request)
 

@@ -19,6 +19,7 @@ from cloudless.cli.compose.converted import list_values, narrow
 from cloudless.cli.compose.deployed import list_volumes
 from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.moving_in import NOTE, Move
+from cloudless.cli.compose.supplies import is_closed
 from cloudless.cli.operations import left_volumes
 from cloudless.errors import Conflict, Unavailable, UserError
 from cloudless.rpc.v1.secret_pb2 import GetConfigRequest
@@ -34,6 +35,8 @@ def find_move(deployment: Deployment, *, again: bool = False) -> Move | None:
             click.echo(f"warning: not known whether this machine's Docker has the project: {error.message}", err=True)
         return None
     kept = {claim: one.docker_name for claim, one in deployment.whole.needs.volumes.items() if one.docker_name in names}
+    if containers:
+        kept |= _find_closed_folders(deployment)
     if not containers and not kept:
         return None
     held = {name: one.node_id for name, one in list_volumes(deployment.client, deployment.namespace).items()}
@@ -89,6 +92,13 @@ def refuse_undecided(move: Move) -> UserError:
         hint="`cloudless compose up --take-over` stops its containers and copies its volumes; "
         "with --no-take-over they stay as they are, and the volumes here begin empty",
     )
+
+
+def _find_closed_folders(deployment: Deployment) -> dict[str, str]:
+    """Return by claim the paths that containers have closed to this user, as a database does: Docker can read them."""
+    claims = list_values(deployment.whole.manifests.values(), "volumes", "claim")
+    folders = (one for name, one in deployment.whole.needs.folders.items() if name in claims)
+    return {one.name: one.path for one in folders if is_closed(one)}
 
 
 def _read_note(deployment: Deployment) -> dict[str, Any]:

@@ -24,13 +24,17 @@ _EMPTY_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Container:
-    """`anonymous`: the names of its anonymous volumes, by where they are mounted."""
+    """`anonymous`: the names of its anonymous volumes, by where they are mounted.
+
+    `written`: the volumes and the paths of this machine that it may write to.
+    """
 
     name: str
     service: str
     runs: bool
     restarts_always: bool
     anonymous: tuple[tuple[str, str], ...] = ()
+    written: frozenset[str] = frozenset()
 
 
 def list_containers(project: str) -> list[Container]:
@@ -80,11 +84,16 @@ def holds_data(container: Container, path: str) -> bool:
 
 @contextmanager
 def read_volume(name: str) -> Iterator[Iterator[bytes]]:
-    """Give a volume as a tar stream. The engine reads it, for a container that never starts: that needs no root."""
+    """Give a volume, or the directory at an absolute path, as a tar stream.
+
+    The engine reads it, for a container that never starts: that needs no root.
+    """
     reader = f"cloudless-reader-{secrets.token_hex(4)}"
     try:
         docker.ask("import", "-", reader, given=_EMPTY_ARCHIVE)
-        mount = f"--mount=type=volume,source={name},target=/volume,readonly,volume-nocopy"
+        kind = "bind" if name.startswith("/") else "volume,volume-nocopy"
+        source = name.replace('"', '""')  # it is a line of CSV
+        mount = f'--mount=type={kind},"source={source}",target=/volume,readonly'
         docker.ask("create", f"--name={reader}", "--network=none", mount, reader, "none")
         with docker.stream("cp", f"{reader}:/volume/.", "-") as parts:
             yield parts
@@ -102,4 +111,7 @@ def _read_container(found: dict[str, Any]) -> Container:
         runs=found["State"]["Running"],
         restarts_always=found["HostConfig"]["RestartPolicy"]["Name"] == "always",
         anonymous=tuple((one["Destination"], one["Name"]) for one in volumes if _ANONYMOUS.fullmatch(one["Name"])),
+        written=frozenset(
+            one.get("Name") or one.get("Source", "") for one in found.get("Mounts") or () if one.get("RW")
+        ),
     )

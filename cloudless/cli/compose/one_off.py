@@ -26,8 +26,14 @@ from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.interruptions import ending_in_order, undisturbed
 from cloudless.cli.compose.offer import find_move, refuse_undecided
 from cloudless.cli.compose.orders import delete_workload
+from cloudless.cli.compose.sharing import (
+    require_no_data_covered,
+    require_no_orphan_beside,
+    require_no_twin,
+    require_none_in_docker,
+)
 from cloudless.cli.compose.supplies import read_values
-from cloudless.cli.compose.up import Manner, apply_and_start
+from cloudless.cli.compose.up import Manner, apply_and_start, list_orphans
 from cloudless.cli.operations.exec import run_command
 from cloudless.cli.operations.logs import read_logs
 from cloudless.cli.operations.rollouts import refuse_blocked
@@ -59,6 +65,8 @@ class Call:
 
 def run_once(deployment: Deployment, call: Call, timeout_s: float) -> int:
     """Start what the service depends on, run the command, and return its exit code."""
+    if not call.command and call.entrypoint is None:
+        require_no_twin(deployment, call.service)
     _prepare(deployment, call.service, timeout_s)
     manifest = build_one_off(deployment.conversion.manifests[call.service], call)
     if not deployment.wish.with_awaited:
@@ -132,9 +140,13 @@ def _prepare(deployment: Deployment, service: str, timeout_s: float) -> None:
     values = read_values(deployment.conversion.needs)
     if (move := find_move(deployment)) is not None:
         raise refuse_undecided(move)
+    awaited = [one for one in deployment.conversion.manifests if one != service]
+    require_no_orphan_beside(deployment, list_orphans(deployment), awaited)
+    require_no_data_covered(deployment)
+    require_none_in_docker(deployment)
     deployment.check(without=service)
     deployment.supply(values)
-    if awaited := [one for one in deployment.conversion.manifests if one != service]:
+    if awaited:
         apply_and_start(deployment, awaited, values, Manner(timeout_s=timeout_s))
 
 

@@ -6,8 +6,9 @@ written anywhere.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ import click
 from cloudless.cli.client.methods import LIST_CONFIGS, LIST_SECRETS, SET_CONFIG, SET_SECRET
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.compose import docker
+from cloudless.cli.compose.deployed import list_volumes
 from cloudless.cli.operations.pushing import Pushed, list_pushed, push_folder, push_image
 from cloudless.cli.output.progress import Progress
 from cloudless.core.artifacts.names import normalise_image
@@ -103,11 +105,24 @@ def list_outdated(client: Client, namespace: str, values: Values) -> set[str]:
 
 def push_folders(client: Client, namespace: str, folders: Iterable[Folder], stock: Stock) -> None:
     for folder in folders:
+        if is_closed(folder) and folder.name in list_volumes(client, namespace):
+            click.echo(f"warning: {folder.path} has what you may not read, so none of its changes are sent", err=True)
+            folder = replace(folder, missing=True)
         if not (folder.missing and folder.name in stock.folders):
             with Progress().step(f"push {folder.path}") as detail:
                 path = None if folder.missing else Path(folder.path)
                 pushed = push_folder(client, namespace, folder.name, path, detail)
             _tell_remarks(pushed)
+
+
+def is_closed(folder: Folder) -> bool:
+    """Return whether a directory has something that this user may not read."""
+    if folder.missing or folder.is_file:
+        return False
+    errors: list[OSError] = []
+    found = (os.path.join(top, name) for top, _, names in os.walk(folder.path, onerror=errors.append) for name in names)
+    closed = (one for one in found if not os.access(one, os.R_OK) and not os.path.islink(one))
+    return any(closed) or any(isinstance(one, PermissionError) for one in errors)
 
 
 def build_images(builds: Iterable[Build], variables: Mapping[str, str], options: Sequence[str] = ()) -> list[str]:

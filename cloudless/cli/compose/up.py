@@ -19,13 +19,15 @@ import click
 
 from cloudless.cli.compose.applying import apply_manifests
 from cloudless.cli.compose.converted import list_values, tell_differences
-from cloudless.cli.compose.deployed import Deployed, is_stopped, list_volumes, mounts, observe_project
+from cloudless.cli.compose.deployed import Deployed, is_stopped, list_tasks, list_volumes, mounts, observe_project
 from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.offer import decide_move
 from cloudless.cli.compose.orders import as_stopped, remove_workloads, restart_workload
+from cloudless.cli.compose.sharing import require_no_data_covered, require_no_orphan_beside, require_none_in_docker
 from cloudless.cli.compose.starting import run_services
 from cloudless.cli.compose.supplies import Values, list_outdated, push_folders, read_values
 from cloudless.cli.operations.waiting import wait_exposed
+from cloudless.core.volumes.folder_plan import KEEPS
 from cloudless.rpc.v1.workload_pb2 import ApplyResult, Workload
 
 
@@ -45,8 +47,13 @@ def bring_up(deployment: Deployment, manner: Manner) -> dict[str, ApplyResult]:
     tell_differences(deployment.conversion)
     values = read_values(deployment.conversion.needs)
     orphans = list_orphans(deployment) if manner.remove_orphans else []
+    if not manner.remove_orphans:
+        require_no_orphan_beside(deployment, list_orphans(deployment), deployment.conversion.manifests)
+    require_no_data_covered(deployment)
     deployment.check(leaving=orphans)
     move = decide_move(deployment, manner.take_over)
+    if move is None or not move.is_wanted:
+        require_none_in_docker(deployment)
     written = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
     deployment.supply(values, later=written)
     if orphans:
@@ -59,6 +66,7 @@ def bring_up(deployment: Deployment, manner: Manner) -> dict[str, ApplyResult]:
     for result in results.values():
         if result.HasField("exposure"):
             result.exposure.CopyFrom(wait_exposed(client, result, manner.timeout_s))
+    _tell_kept_files(deployment)
     _tell_leftovers(deployment)
     return results
 
@@ -122,6 +130,18 @@ def _tell_result(service: str, result: ApplyResult, *, outdated: bool) -> None:
         result.warnings[:] = [one for one in result.warnings if "--new-values" not in one]
     for warning in result.warnings:
         click.echo(f"warning: {service}: {warning}", err=True)
+
+
+def _tell_kept_files(deployment: Deployment) -> None:
+    known = {one.record.name: one.record.task_generation for one in deployment.deployed.services.values()}
+    tasks = list_tasks(deployment.client, deployment.namespace) if deployment.conversion.needs.folders else ()
+    new = (
+        one
+        for one in tasks
+        if one.state == "RUNNING" and one.desired.task_generation != known.get(one.desired.workload)
+    )
+    for message in dict.fromkeys(one.observed.message for one in new if KEEPS in one.observed.message):
+        click.echo(f"warning: {message}", err=True)
 
 
 def _tell_leftovers(deployment: Deployment) -> None:

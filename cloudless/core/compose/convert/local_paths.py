@@ -11,13 +11,14 @@ The rule looks at the path alone. Were it to depend on what this machine has, th
 would mount other data.
 
 What lies within a path that some service may write is part of that one folder, so all see the same files.
+But data that the cluster has in a volume stay there, whichever mounts and `:ro` come and go.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from posixpath import basename, normpath, relpath
+from posixpath import basename, dirname, normpath, relpath
 from typing import Any
 
 from cloudless.core.compose.convert.values import Facts, Folder, PathKind
@@ -35,11 +36,15 @@ _DIRECTORY = "dir-"
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """Where a mount finds its files: at `sub_path` of `folder`. `kept`: in a volume that is filled from that."""
+    """Where a mount finds its files: at `sub_path` of `folder`. `kept`: in a volume that is filled from that.
+
+    `is_left`: that is so only because the cluster has the volume.
+    """
 
     folder: Folder
     sub_path: str
     kept: bool
+    is_left: bool = False
 
 
 def list_local_paths(project: Project) -> tuple[str, ...]:
@@ -66,18 +71,42 @@ class LocalPaths:
         return path in self._project.local_paths or _is_within(path, self._project.directory)
 
     def find_source(self, path: str) -> Source:
-        top = next((one for one in self._written if _is_within(path, one)), path)
-        kind, label = self._facts.paths.get(top), self._label(top)
+        written = next((one for one in self._written if _is_within(path, one)), None)
+        top, label = self._find_held(path) or (written or path, self._label(written or path, written or path))
+        is_held = self._is_held(label)
+        kind = self._facts.paths.get(top)
+        if kind is None and top != path and path in self._facts.paths:
+            kind = PathKind.DIRECTORY
         as_file = name_path(_FILE + label)
         is_file = kind is PathKind.FILE or (kind is None and as_file in self._facts.pushed_folders)
         name = as_file if is_file else name_path(_DIRECTORY + label)
         inner = basename(top) if is_file else "" if path == top else relpath(path, top)
-        return Source(Folder(name=name, path=top, is_file=is_file, missing=kind is None), inner, top in self._written)
+        folder = Folder(name=name, path=top, is_file=is_file, missing=kind is None)
+        return Source(folder, inner, kept=is_held or written is not None, is_left=is_held and top != written)
 
-    def _label(self, path: str) -> str:
-        """Return a path as it is the same in every checkout."""
+    def list_apart(self, path: str) -> list[str]:
+        """Return the written paths within one that are in another volume than its own."""
+        own = self.find_source(path).folder.name
+        inner = (one for one in dict.fromkeys(self._written) if _is_within(one, path))
+        return [one for one in inner if self.find_source(one).folder.name != own]
+
+    def _find_held(self, path: str) -> tuple[str, str] | None:
+        """Return the nearest path around one that the cluster has a volume for, and its label."""
+        top = path
+        while top != dirname(top):
+            for label in (self._label(top, top), self._label(top, path)):
+                if self._is_held(label):
+                    return top, label
+            top = dirname(top)
+        return None
+
+    def _is_held(self, label: str) -> bool:
+        return any(name_path(kind + label) in self._facts.volumes for kind in (_DIRECTORY, _FILE))
+
+    def _label(self, path: str, mounted: str) -> str:
+        """Return a path as it is the same in every checkout, in the way that the file writes `mounted`."""
         directory, home = self._project.directory, self._facts.home
-        if self._project.local_paths.get(path, "").startswith("~") and home and _is_within(path, home):
+        if self._project.local_paths.get(mounted, "").startswith("~") and home and _is_within(path, home):
             return f"~/{relpath(path, home)}"
         return relpath(path, directory)
 

@@ -97,7 +97,13 @@ class Mounts:
             mount["source"].refuse(fault)
         self._needs.folders[source.folder.name] = source.folder
         fields: Fields = {"folder": source.folder.name} | ({"subPath": source.sub_path} if source.sub_path else {})
-        if source.folder.is_file and source.kept and not mount["read_only"].value:
+        if source.is_left:
+            mount["source"].differ(
+                f"stays in volume {source.folder.name}, with its data; to do without them, delete that after `down`"
+            )
+        elif apart := self._paths.list_apart(path):
+            mount["source"].differ(f"does not show what services write to {', '.join(apart)}: mount that, too")
+        elif source.folder.is_file and source.kept and not mount["read_only"].value:
             mount["source"].differ(
                 "may be written, so it stays on one node with its service; with :ro any node will do"
             )

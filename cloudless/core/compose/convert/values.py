@@ -22,8 +22,9 @@ class Facts:
     """What is so on this machine and in the cluster; the defaults do for a conversion without a cluster.
 
     `paths`: what is at each of `list_local_paths`; a missing one is left out. `home`: the user's directory.
-    `pushed_folders`: those that the namespace has. `image_ports`: the TCP ports that a service's image exposes, where
-    that is known. `nodes`: by service, the node on which the absolute paths of its mounts are; None without a cluster.
+    `pushed_folders`, `volumes`: those that the namespace has. `image_ports`: the TCP ports that a service's image
+    exposes, where that is known.
+    `nodes`: by service, the node on which the absolute paths of its mounts are; None without a cluster.
     `publishes`: some node can publish ports. `moved_ports`: published numbers that the user replaces by others.
     """
 
@@ -32,6 +33,7 @@ class Facts:
     paths: Mapping[str, PathKind] = field(default_factory=dict)
     home: str = ""
     pushed_folders: frozenset[str] = frozenset()
+    volumes: frozenset[str] = frozenset()
     image_ports: Mapping[str, tuple[int, ...]] = field(default_factory=dict)
     nodes: Mapping[str, str] | None = None
     publishes: bool = True

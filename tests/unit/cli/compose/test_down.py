@@ -28,12 +28,20 @@ def test_services_go_before_those_they_depend_on_and_volumes_stay(coordinator):
 
 
 def test_with_a_file_only_its_own_services_and_volumes_go_also_if_it_has_refused_lines(coordinator):
-    write({"db": {"image": "x", "runtime": "kata"}})
+    write({"db": {"image": "x", "runtime": "kata"}}, volumes={"data": None})
     held = hold(coordinator, service("db", volumes=MOUNTS), service("old"), volumes=VOLUMES)
     done = run(coordinator, "compose", "down", "-v")
     assert (list(held), deleted(coordinator, methods.DELETE_VOLUME)) == (["old"], ["data", "db.b.0"])
     assert f"volume {FOLDER}, renamed kept" in done.stderr
     assert "old left" in done.stderr
+
+
+def test_a_volume_that_the_file_calls_external_or_does_not_have_stays(coordinator):
+    write({"db": {"image": "x"}}, volumes={"data": {"external": True}})
+    for services in ((), ("db",)):
+        lent = {"name": "d", "persistent": True, "claim": "lent"}
+        hold(coordinator, service("db", volumes=[*MOUNTS, lent]), volumes=["data", "lent"])
+        assert "volume data, lent kept" in run(coordinator, "compose", "down", "-v", *services).stderr
 
 
 def test_by_name_alone_volumes_go_only_from_a_namespace_that_is_all_the_projects(coordinator):

@@ -1,15 +1,18 @@
 """Moving in, with a `docker` that is a script and notes what it is asked."""
 
 import json
+import os
 import signal
 
 import pytest
 
+from cloudless.adapters.host.procfs import boot_id
 from cloudless.cli.client import methods
-from cloudless.cli.compose import moving_in
+from cloudless.cli.compose import moving_in, supplies
 from cloudless.cli.operations import left_volumes
+from cloudless.cli.operations.pushing import Pushed
 from cloudless.errors import NoSpace
-from cloudless.rpc.v1 import workload_pb2
+from cloudless.rpc.v1 import node_pb2, workload_pb2
 from tests.unit.cli.compose.projects import asked, has_written, hold, service, write
 from tests.unit.cli.test_commands import run
 
@@ -22,6 +25,7 @@ def container(name):
         "Config": {"Labels": {"com.docker.compose.service": name}},
         "State": {"Running": True},
         "HostConfig": {"RestartPolicy": {"Name": "no"}},
+        "Mounts": [{"Type": "bind", "Source": f"/srv/{name}", "RW": True}],
     }
 
 
@@ -120,6 +124,50 @@ def test_a_copy_of_a_try_that_was_killed_is_neither_used_nor_deleted_unasked(coo
     done = run(coordinator, *UP, "--take-over")
     assert (done.exit_code, has_written(coordinator), orders()) == (5, False, [])
     assert "cloudless volume delete -n shop a" in done.stderr
+
+
+@pytest.fixture
+def on_a_path(coordinator, orders):
+    write({"db": {"image": "x", "volumes": ["/srv/db:/db"]}, "web": {"image": "x"}})
+    here = node_pb2.Node(id="n2", info={"boot_id": boot_id()})
+    coordinator.answer(methods.LIST_NODES, node_pb2.ListNodesResponse(nodes=[here]))
+
+
+def test_no_service_starts_on_the_files_of_its_running_container(coordinator, on_a_path):
+    done = run(coordinator, *UP, "--no-take-over")
+    assert (done.exit_code, has_written(coordinator)) == (5, False)
+    assert "/srv/db beside Docker's container old-db" in done.stderr
+
+
+def test_no_container_starts_again_on_the_files_of_a_service_that_may_run(coordinator, orders, on_a_path):
+    def apply(request):
+        if request.dry_run:
+            return workload_pb2.ApplyWorkloadResponse()
+        coordinator.answer(methods.LIST_WORKLOADS, NoSpace("no answer"))
+        return NoSpace("the answer is lost")
+
+    coordinator.answer(methods.APPLY_WORKLOAD, apply)
+    assert "old-db stays stopped" in run(coordinator, *UP, "--take-over").stderr
+    assert [one for one in orders() if one.startswith("start")] == ["start old-web"]
+
+
+def test_a_folder_that_only_docker_may_read_is_taken_over_and_then_left_alone(coordinator, orders, folder, monkeypatch):
+    def import_volume(client, namespace, claim, archive, node_id, say):
+        hold(coordinator, volumes=[claim])
+
+    def push_folder(client, namespace, name, path, say):
+        pushed.append(path)
+        return Pushed(kind=None, namespace=namespace, name=name, digest="")
+
+    pushed, access = [], os.access
+    (folder / "pg").mkdir()
+    (folder / "pg/closed").touch()
+    write({"db": {"image": "x", "volumes": ["./pg:/pg"]}, "web": {"image": "x"}})
+    monkeypatch.setattr(os, "access", lambda path, *rest: not str(path).endswith("/closed") and access(path, *rest))
+    monkeypatch.setattr(moving_in, "import_volume", import_volume)
+    monkeypatch.setattr(supplies, "push_folder", push_folder)
+    assert f"volumes to take over: {folder}/pg" in run(coordinator, *UP, "--take-over").stderr
+    assert pushed == [None]
 
 
 def test_nothing_is_stopped_for_a_service_that_no_node_can_run(coordinator, orders):

@@ -56,6 +56,22 @@ def test_what_lies_in_a_folder_that_is_written_is_part_of_its_volume(convert):
     assert mounts(made, "proxy") == {"/static": {**kept, "subPath": "static", "readOnly": True}}
 
 
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (["'./data:/data'"], ["'./data:/data:ro'"]),
+        (["'./data:/data'"], ["'./data:/data'", "'.:/app'"]),
+        (["'./data:/data'", "'.:/app'"], ["'./data:/data'"]),
+    ],
+)
+def test_data_stay_in_their_volume_when_mounts_change(convert, before, after):
+    first = mounts(convert(web(*before), ["data/x"]))["/data"]
+    second = convert(web(*after), ["data/x"], volumes=frozenset([first["claim"]]))
+    assert first.items() <= mounts(second)["/data"].items()
+    assert not any(folder.missing for folder in second.needs.folders.values())
+    assert "stays in volume" in second.said("differs")["services.web.volumes[0].source"]
+
+
 def test_another_checkout_names_the_same_volumes_also_without_the_files(convert, tmp_path):
     text = web("'./data:/data'", "'./app.db:/app.db'", "'../common:/common'")
     first = convert(text, ["data/x", "app.db", "../common/x"])
