@@ -43,9 +43,10 @@ class LiveTree:
         self._path = top.with_name("rewriting.path")
 
     def has(self, path: str) -> bool:
+        found = None
         with _unless_in_the_way(), self._above(path) as (above, name):
-            return os.access(name, os.F_OK, dir_fd=above, follow_symlinks=False)
-        return False
+            found = os.lstat(name, dir_fd=above)
+        return found is not None
 
     def observe(self, changed: Versions, new: Index) -> Disk:
         """Return what is at the paths that have changed; only files of a size that a version has are read."""
