@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import json
 import tarfile
 import zlib
 from collections.abc import Iterator
@@ -22,7 +21,7 @@ from cloudless.adapters.docker.images import PUSHED, Say, inspect_image
 from cloudless.adapters.docker.stream import Closed, ask_stream, json_lines
 from cloudless.core.artifacts.encoding import CHUNK_BYTES, SIZE_BYTES_MAX, Blob
 from cloudless.core.artifacts.index import Index
-from cloudless.core.artifacts.saved_image import SavedImage, read_saved_image
+from cloudless.core.artifacts.saved_image import SavedImage, read_saved_image, write_manifest
 from cloudless.errors import ImageMissing, Temporary
 from cloudless.ports import Artifacts
 
@@ -139,7 +138,7 @@ class _Load:
 
     def _write_archive(self, saved: SavedImage) -> Iterator[bytes]:
         config, layers = f"{saved.config.sha256}.json", [f"{layer.sha256}.tar" for layer in saved.layers]
-        manifest = json.dumps([{"Config": config, "RepoTags": [self._tag], "Layers": layers}]).encode()
+        manifest = write_manifest(config, layers, [self._tag])
         for name, blob in {config: saved.config, **dict(zip(layers, saved.layers, strict=True))}.items():
             yield from _write_member(name, blob.size_bytes, self._read(blob))
         # Last: an archive that is cut off loads nothing.

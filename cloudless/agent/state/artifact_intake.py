@@ -65,6 +65,8 @@ class Intake:
             self._unsynced_bytes += len(chunk)
             if self._unsynced_bytes >= BATCH_BYTES:
                 self._keep_verified()
+                if self._file is not None:  # a slow disk would take longer for a whole layer than the sender waits
+                    os.fsync(self._file.fileno())
                 self.require_room()
 
     def close(self) -> None:

@@ -172,9 +172,6 @@ class ArtifactStore:
 
     def _settle(self, known: Collection[Ref], unneeded: Collection[Ref], store_id: str, asked_at_s: float) -> None:
         files = self.files
-        for ref in known:
-            if files.read_seen(ref) != store_id:
-                files.write_seen(ref, store_id)
         for ref in unneeded:
             if files.read_seen(ref) == store_id and files.remove(ref, "", asked_at_s - GRACE_S):
                 logger.info("{} of namespace {} is deleted: nothing needs it", shorten(ref.digest), ref.namespace)
@@ -185,6 +182,9 @@ class ArtifactStore:
         if not self._swept:
             files.sweep()
             self._swept = True
+        for ref in known:  # last: on a full disk this fails, and the above makes room
+            if files.read_seen(ref) != store_id:
+                files.write_seen(ref, store_id)
 
 
 async def _take_all(intake: Intake, chunks: AsyncIterator[bytes]) -> None:

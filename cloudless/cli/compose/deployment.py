@@ -22,6 +22,7 @@ from cloudless.cli.compose.supplies import (
     push_folders,
     push_images,
     store_values,
+    tell_shadowed,
 )
 from cloudless.core.compose.convert.values import Build, Conversion
 from cloudless.errors import Conflict, InvalidSpec, NotFound
@@ -88,7 +89,9 @@ class Deployment:
         built = build_images(self.builds, self.project.variables)
         if built:
             self._convert_with_images(unbuilt=())
-        push_images(self.client, self.namespace, (*built, *list_local_images(self.conversion)))
+        images = (*built, *list_local_images(self.conversion))
+        push_images(self.client, self.namespace, images)
+        tell_shadowed(self.conversion, self.stock, images)
         folders = [one for name, one in self.conversion.needs.folders.items() if name not in later]
         push_folders(self.client, self.namespace, folders, self.stock)
         store_values(self.client, self.namespace, {key: value for key, value in values.items() if key not in new})

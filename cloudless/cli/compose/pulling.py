@@ -54,8 +54,11 @@ def _list_pulled(conversion: Conversion, stock: Stock) -> Iterator[tuple[str, Ma
         image = manifest["spec"]["image"]
         if image in built:
             click.echo(f"{service} is built: `cloudless compose build --pull` fetches its base anew", err=True)
+        elif manifest["spec"].get("imagePullPolicy") == "ALWAYS":
+            yield service, manifest
         elif image in local or stock.has_image(image):
             cure = f"`cloudless image push -n {conversion.namespace} {image}` sends a newer one"
+            cure += ", `pull_policy: always` takes the registry's"
             click.echo(f"{service} has its image from a push, not from a registry: {cure}", err=True)
         elif manifest["spec"].get("imagePullPolicy") == "NEVER":
             click.echo(f"{service} has `pull_policy: never`", err=True)

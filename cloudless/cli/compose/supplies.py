@@ -7,7 +7,7 @@ written anywhere.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -18,6 +18,7 @@ from cloudless.cli.client.methods import LIST_CONFIGS, LIST_SECRETS, SET_CONFIG,
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.compose import docker
 from cloudless.cli.compose.deployed import list_volumes
+from cloudless.cli.compose.origins import is_only_local
 from cloudless.cli.operations.pushing import Pushed, list_pushed, push_folder, push_image
 from cloudless.cli.output.progress import Progress
 from cloudless.core.artifacts.names import normalise_image
@@ -138,9 +139,16 @@ def build_images(builds: Iterable[Build], variables: Mapping[str, str], options:
 def list_local_images(conversion: Conversion) -> list[str]:
     """Return the images that no service builds and that this machine has, but not from a registry."""
     built = {one.image for one in conversion.needs.builds.values()}
-    specs = (one["spec"] for one in conversion.manifests.values())
-    named = dict.fromkeys(one["image"] for one in specs if one.get("imagePullPolicy") != "ALWAYS")
-    return [image for image in named if image not in built and _is_only_local(image)]
+    return [image for image in _list_unpulled(conversion) if image not in built and is_only_local(image)]
+
+
+def tell_shadowed(conversion: Conversion, stock: Stock, supplied: Collection[str]) -> None:
+    """Name the images that come from an earlier push, though the files no longer build them."""
+    own = {*supplied, *(one.image for one in conversion.needs.builds.values())}
+    for image in _list_unpulled(conversion):
+        if image not in own and stock.has_image(image):
+            cure = "`pull_policy: always` takes the registry's"
+            click.echo(f"note: image {image} is the one that was pushed to the cluster; {cure}", err=True)
 
 
 def push_images(client: Client, namespace: str, images: Iterable[str]) -> None:
@@ -150,19 +158,14 @@ def push_images(client: Client, namespace: str, images: Iterable[str]) -> None:
         _tell_remarks(pushed)
 
 
-def _is_only_local(image: str) -> bool:
-    found = None if "@" in image or image.startswith("sha256:") else docker.find_image(image)
-    # One that was pulled and then tagged anew has the digest of its first name only.
-    return found is not None and _repository(image) not in map(_repository, found.get("RepoDigests") or ())
+def _list_unpulled(conversion: Conversion) -> list[str]:
+    specs = (one["spec"] for one in conversion.manifests.values())
+    return list(dict.fromkeys(one["image"] for one in specs if one.get("imagePullPolicy") != "ALWAYS"))
 
 
 def _tell_remarks(pushed: Pushed) -> None:
     for remark in filter(None, (pushed.warning, *pushed.left_out)):
         click.echo(f"warning: {remark}", err=True)
-
-
-def _repository(image: str) -> str:
-    return normalise_image(image.partition("@")[0]).rpartition(":")[0]
 
 
 def _read_value(content: Content, bytes_max: int) -> bytes:

@@ -14,15 +14,18 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from cloudless.cli.client.failover import NobodyAnswers
-from cloudless.cli.client.methods import LIST_ARTIFACTS, PUSH_ARTIFACT
+from cloudless.cli.client.methods import LIST_ARTIFACTS, LIST_NODES, PUSH_ARTIFACT
+from cloudless.cli.client.paging import pages
 from cloudless.cli.client.sync_client import Client
-from cloudless.cli.operations.trees import Tree, find_image_id, read_folder, read_image
+from cloudless.cli.operations.trees import Tree, choose_image, find_image_id, read_folder, read_image
+from cloudless.core.artifacts.architectures import ARCH_LABEL
 from cloudless.core.artifacts.chunks import rechunk
 from cloudless.core.artifacts.encoding import Blob, check_index, digest_of, encode_index, list_blobs, require_few
 from cloudless.core.artifacts.names import read_name
-from cloudless.core.model import ArtifactKind
+from cloudless.core.model import ArtifactKind, ExecutorKind
 from cloudless.errors import CloudlessError, CommitUncertain, Unavailable
 from cloudless.rpc.v1 import artifact_pb2 as pb
+from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.objects_pb2 import ARTIFACT_KIND_FOLDER, ARTIFACT_KIND_IMAGE
 
 TRIES_MAX = 6
@@ -37,7 +40,7 @@ class Pushed:
     """The newest version of an image or a folder.
 
     After a push: `changed` says whether the content is new, and `sent_bytes` how much of it had to be sent. For the
-    caller to show are `warning`, why only one node has it, and `left_out`, a line for each socket, pipe or device.
+    caller to show are `warning`, as why only one node has it, and `left_out`, a line for each socket, pipe or device.
     """
 
     kind: ArtifactKind
@@ -67,7 +70,9 @@ def push_image(client: Client, namespace: str, image: str, say: Say = lambda wor
         begin = pb.PushArtifactRequest.Begin(
             namespace=namespace, kind=ARTIFACT_KIND_IMAGE, name=name, image_id=image_id
         )
-        return push_tree(client, begin, read_image(image_id, Path(spool)), say)
+        tree, warning = choose_image(read_image(image_id, Path(spool)), Path(spool), _list_machines(client))
+        pushed = push_tree(client, begin, tree, say)
+    return replace(pushed, warning="; ".join(filter(None, (warning, pushed.warning))))
 
 
 def push_folder(client: Client, namespace: str, name: str, path: Path | None, say: Say = lambda words: None) -> Pushed:
@@ -177,6 +182,13 @@ class _Push:
             yield chunk
             done_bytes += len(chunk)
             self._sent_bytes += len(chunk)
+
+
+def _list_machines(client: Client) -> dict[str, str]:
+    """Return the architectures of the nodes that run containers."""
+    nodes = (one for page in pages(client, LIST_NODES, ListNodesRequest()) for one in page.nodes)
+    labels = {one.id: one.info.labels for one in nodes if ExecutorKind.DOCKER.value in one.info.executors}
+    return {node: own[ARCH_LABEL] for node, own in labels.items() if ARCH_LABEL in own}
 
 
 def _to_pushed(one: pb.Artifact, changed: bool = False, sent_bytes: int = 0, warning: str = "") -> Pushed:

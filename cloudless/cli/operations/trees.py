@@ -14,12 +14,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
+from cloudless.core.artifacts.architectures import ARCH_LABEL, list_unfit
 from cloudless.core.artifacts.encoding import CHUNK_BYTES, MODE_BITS, Blob, require_few
 from cloudless.core.artifacts.index import Entry, EntryKind, Index
-from cloudless.core.artifacts.saved_image import read_saved_image
+from cloudless.core.artifacts.saved_image import list_saved_images, write_manifest
 from cloudless.errors import Conflict, NotFound, UserError
 
 DOCKER_TIMEOUT_S = 60.0
+_GZIP_HEAD = b"\x1f\x8b"
 _TOP = Entry(path=".", kind=EntryKind.DIRECTORY, mode=0o755)
 
 
@@ -152,10 +154,44 @@ def read_image(image_id: str, spool: Path) -> Tree:
                 said.seek(0)
                 raise UserError(f"`docker save` has failed: {said.read().decode(errors='replace').strip()}")
     except OSError as error:
-        hint = "it needs room for the whole image: TMPDIR names another place"
-        raise UserError(f"cannot save the image to {spool}: {error.strerror}", hint=hint) from error
-    read_saved_image(tree.index, lambda blob: b"".join(tree.read(blob)))
+        raise _unsaved(spool, error) from error
     return tree
+
+
+def choose_image(saved: Tree, spool: Path, machines: Mapping[str, str]) -> tuple[Tree, str]:
+    """Return configuration and layers of the platform that most nodes have, and a warning if some have another.
+
+    All else that `docker save` writes may differ between builds of the same image, and would have it rolled out.
+    `machines` are the architectures by node. Raises ImageMissing, UserError.
+    """
+    images = list_saved_images(saved.index, lambda blob: b"".join(saved.read(blob)))
+    image = min(images, key=lambda one: len(list_unfit(one.architecture, machines)))
+    for layer, diff_id in zip(image.layers, image.diff_ids, strict=True):
+        if layer.sha256 != diff_id and not next(saved.read(layer), b"").startswith(_GZIP_HEAD):
+            raise UserError("a layer of the image is neither plain nor gzip", hint="build it without zstd compression")
+    text = write_manifest(image.config.sha256, [layer.sha256 for layer in image.layers], [])
+    manifest = Blob(hashlib.sha256(text).hexdigest(), len(text))
+    try:
+        (spool / "manifest.json").write_bytes(text)
+    except OSError as error:
+        raise _unsaved(spool, error) from error
+    files = {blob.sha256: blob for blob in (image.config, *image.layers)} | {"manifest.json": manifest}
+    entries = (
+        Entry(path=path, kind=EntryKind.FILE, sha256=blob.sha256, size_bytes=blob.size_bytes)
+        for path, blob in files.items()
+    )
+    tree = Tree((_TOP, *entries), {**saved.paths, manifest.sha256: spool / "manifest.json"})
+    if not (unfit := list_unfit(image.architecture, machines)):
+        return tree, ""
+    return tree, (
+        f"the image is for {image.architecture}, but node {unfit[0]} is {machines[unfit[0]]}: build it with "
+        f"`--platform` (in a Compose file: `platform`), or place it by the label {ARCH_LABEL}"
+    )
+
+
+def _unsaved(spool: Path, error: OSError) -> UserError:
+    hint = "it needs room for the whole image: TMPDIR names another place"
+    return UserError(f"cannot save the image to {spool}: {error.strerror}", hint=hint)
 
 
 def read_archive(archive: IO[bytes], spool: Path) -> Tree:

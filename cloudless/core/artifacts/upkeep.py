@@ -18,6 +18,8 @@ from cloudless.core.state.view import Node, View
 GRACE_MS = 3_600_000
 PATIENCE_MS = 20_000
 """So long a silent node counts as a holder still, and the second copy is left to the push."""
+SLOW_BYTES_PER_MS = 5_000
+"""The push has longer for a large one: two copies at once would need twice the room, and take twice as long."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +63,8 @@ def _without_gone(view: View, version: ArtifactVersion) -> ArtifactVersion:
 
 def _plan_copy(view: View, stored: Stored, version: ArtifactVersion, now_ms: int) -> Copy | None:
     counted = sum(_counts(view.nodes[one.node_id], now_ms) for one in version.holders)
-    being_pushed = len(version.holders) < COPIES and 0 <= now_ms - version.pushed_at_ms < PATIENCE_MS
+    patience_ms = PATIENCE_MS + version.size_bytes // SLOW_BYTES_PER_MS
+    being_pushed = len(version.holders) < COPIES and 0 <= now_ms - version.pushed_at_ms < patience_ms
     if counted >= COPIES or being_pushed:
         return None
     sources = list_reachable(view, version)

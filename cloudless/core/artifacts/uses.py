@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from cloudless.core.artifacts.names import normalise_image, shorten
 from cloudless.core.artifacts.records import Stored, find_artifact, require_readable
-from cloudless.core.model import ArtifactKind, ExecutorKind, TaskSpec, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import ArtifactKind, ExecutorKind, ImagePullPolicy, TaskSpec, WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration.revisions import find_revision, is_settled
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.state.view import View
@@ -73,7 +73,9 @@ def pin_newest(view: View, namespace: str, spec: WorkloadSpec) -> WorkloadSpec:
     ]
     if problems:
         raise InvalidSpec(problems)
-    has_image = spec.executor is ExecutorKind.DOCKER and spec.image
+    # A pushed image cannot be deleted while it is used: without this there would be no way back to the registry.
+    is_pulled = spec.image_pull_policy is ImagePullPolicy.ALWAYS
+    has_image = spec.executor is ExecutorKind.DOCKER and spec.image and not is_pulled
     image_digest = find_digest(ArtifactKind.IMAGE, normalise_image(spec.image)) if has_image else ""
     return replace(spec, image_digest=image_digest, volumes=volumes)
 

@@ -1,10 +1,12 @@
 """The agent's store of images and folders, on a real disk."""
 
+import errno
 import os
 import time
 
 import pytest
 
+from cloudless.agent.state import artifact_files, artifact_intake
 from cloudless.agent.state.artifact_files import Ref
 from cloudless.agent.state.artifacts import GRACE_S, PART_KEPT_S, ArtifactStore
 from cloudless.cli.operations.trees import read_folder
@@ -124,3 +126,24 @@ def test_a_folder_is_read_without_times_setuid_and_pipes(site):
     (site / "a").write_text("FIRST")
     with pytest.raises(Conflict, match="has changed"):
         next(after.read(list_blobs(after.index)[0]))
+
+
+async def test_a_full_disk_does_not_keep_what_is_unneeded(store, site, monkeypatch):
+    def refuse(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    old, _ = await give(store, read_folder(site))
+    fetched, _ = await give(store, read_folder(None))
+    store.files.write_seen(fetched, "")
+    monkeypatch.setattr(artifact_files, "write_durably", refuse)
+    with pytest.raises(OSError, match="No space"):
+        await store.settle([fetched], [old], "store-1", time.time() + GRACE_S + 1)
+    assert (await store.list_held(), count_blobs(store)) == ([fetched], 0)
+
+
+async def test_a_large_file_is_put_on_the_disk_as_it_comes(store, site, monkeypatch):
+    sizes = []
+    monkeypatch.setattr(artifact_intake, "BATCH_BYTES", 1 << 20)
+    monkeypatch.setattr(os, "fsync", lambda descriptor: sizes.append(os.fstat(descriptor).st_size))
+    await give(store, read_folder(site / "d/c"))
+    assert {1 << 20, 2 << 20} <= set(sizes)

@@ -21,7 +21,7 @@ from cloudless.coordinator.identity.caller import current_actor
 from cloudless.core.artifacts.encoding import DIGEST_PATTERN, require_few
 from cloudless.core.artifacts.holders import COPIES, list_lasting, note_holder, rank_targets, with_holder
 from cloudless.core.artifacts.names import read_name, shorten
-from cloudless.core.artifacts.records import LEVEL, Stored, add_version, find_artifact, require_place
+from cloudless.core.artifacts.records import LEVEL, Stored, add_version, find_artifact, require_place, with_versions
 from cloudless.core.artifacts.uses import find_uses, map_uses
 from cloudless.core.model import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
 from cloudless.core.state import View
@@ -87,7 +87,10 @@ class ArtifactPushes:
         stored, holder = push.find(view), ArtifactHolder(node_id=node_id, agent_id=got.agent_id)
         version = stored.find(push.digest)
         if version is not None and version is stored.newest:
-            return Decided(note_holder(view, stored, push.digest, holder), {})
+            # An engine may give the same content a new id; the next push compares that.
+            again = replace(with_holder(view, version, holder), image_id=push.image_id)
+            versions, reason = (*stored.record.versions[:-1], again), f"{stored.title} is pushed again"
+            return Decided(with_versions(stored, versions, reason) if again != version else None, {})
         version = replace(
             version or ArtifactVersion(digest=push.digest, size_bytes=got.size_bytes, files=got.files),
             pushed_at_ms=self._access.clock.wall_ms(),

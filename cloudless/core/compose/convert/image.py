@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from posixpath import join
 
+from cloudless.core.artifacts.architectures import MACHINES
 from cloudless.core.compose.convert.draft import Draft
 from cloudless.core.compose.convert.ledger import Line
 from cloudless.core.compose.convert.values import Build, Needs
@@ -16,18 +17,6 @@ _PULL_POLICIES = {
     "if_not_present": "IF_NOT_PRESENT",
     "build": "IF_NOT_PRESENT",
 }
-_MACHINES = {
-    "amd64": ["x86_64"],
-    "x86_64": ["x86_64"],
-    "386": ["x86_64", "i686"],
-    "arm64": ["aarch64"],
-    "aarch64": ["aarch64"],
-    "arm": ["armv7l", "armv6l"],
-    "riscv64": ["riscv64"],
-    "ppc64le": ["ppc64le"],
-    "s390x": ["s390x"],
-}
-"""By Docker's name of an architecture, what nodes that run it call theirs."""
 _VALUES = {"target": "--target", "network": "--network", "shm_size": "--shm-size"}
 _LISTS = {
     "cache_from": "--cache-from",
@@ -59,7 +48,7 @@ def convert_image(draft: Draft, needs: Needs) -> None:
 
 def _convert_platform(draft: Draft, platform: Line) -> None:
     system, _, rest = str(platform.value).partition("/")
-    machines = _MACHINES.get(rest.partition("/")[0])
+    machines = MACHINES.get(rest.partition("/")[0])
     if system == "linux" and machines:
         draft.add("placement.affinity.nodes.required", {"key": "cloudless.io/arch", "values": machines}, platform)
     else:

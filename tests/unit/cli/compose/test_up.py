@@ -6,7 +6,7 @@ from cloudless.adapters.host.procfs import boot_id
 from cloudless.cli.client import methods
 from cloudless.core.compose.convert.placement import NODE_LABEL
 from cloudless.errors import Conflict, Denied
-from cloudless.rpc.v1 import node_pb2, objects_pb2, workload_pb2
+from cloudless.rpc.v1 import artifact_pb2, node_pb2, objects_pb2, workload_pb2
 from tests.unit.cli.compose.projects import asked, has_written, hold, service, specs, write
 from tests.unit.cli.test_commands import run
 
@@ -110,3 +110,17 @@ def test_a_build_without_docker_says_what_to_do(coordinator):
     write({"web": {"build": "."}})
     assert "install Docker" in run(coordinator, "compose", "up").stderr
     assert run(coordinator, "compose", "up", "--no-build").exit_code == 4
+
+
+@pytest.mark.parametrize(("web", "is_told"), [({}, True), ({"build": "."}, False), ({"pull_policy": "always"}, False)])
+def test_a_pushed_image_that_is_no_longer_built_is_named(coordinator, web, is_told):
+    def judge(request):
+        return workload_pb2.ApplyWorkloadResponse() if request.dry_run else Denied("this is far enough")
+
+    pushed = artifact_pb2.Artifact(kind=objects_pb2.ARTIFACT_KIND_IMAGE, name="x:latest")
+    coordinator.answer(methods.LIST_ARTIFACTS, artifact_pb2.ListArtifactsResponse(artifacts=[pushed]))
+    coordinator.answer(methods.APPLY_WORKLOAD, judge)
+    write({"web": {"image": "x", **web}})
+    said = run(coordinator, "compose", "up").stderr
+    assert "far enough" in said
+    assert ("image x is the one that was pushed" in said) is is_told

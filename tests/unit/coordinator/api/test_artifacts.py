@@ -14,7 +14,8 @@ from cloudless.agent.api.artifacts import SERVICE, AgentArtifacts
 from cloudless.agent.coordinators.artifacts import ArtifactFetcher
 from cloudless.agent.state.artifacts import ArtifactStore
 from cloudless.cli.client.sync_client import Client
-from cloudless.cli.operations.pushing import list_pushed, push_folder
+from cloudless.cli.operations.pushing import list_pushed, push_folder, push_tree
+from cloudless.cli.operations.trees import read_folder
 from cloudless.coordinator.api.services import SERVICES
 from cloudless.coordinator.api.storage.artifact_pushes import ArtifactPushes
 from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfers
@@ -23,6 +24,7 @@ from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, TaskDesired, Volume
 from cloudless.errors import Conflict, ExecutorAway, Unavailable
 from cloudless.rpc.v1 import artifact_pb2 as pb
+from cloudless.rpc.v1.objects_pb2 import ARTIFACT_KIND_IMAGE
 from cloudless.testing.builders import build_node, build_task_template
 from tests.unit.coordinator.api.test_rollouts import Serving
 from tests.unit.coordinator.leading import CLOCK, leading
@@ -63,6 +65,7 @@ async def serving(root, level="0.3", **reserves_mb):
         yield SimpleNamespace(
             cluster=cluster,
             calls=calls,
+            client=client,
             stores=stores,
             push=partial(asyncio.to_thread, push_folder, client, "default", "site"),
             list=partial(asyncio.to_thread, list_pushed, client, "default"),
@@ -145,3 +148,11 @@ async def test_an_agent_learns_what_is_not_on_record_for_the_namespace(tmp_path)
         assert (list(answer.unknown), answer.store_id) == (held[1:], "store-1")
         await made.calls.ReportArtifacts(report(), None)
         assert [one.node_ids for one in await made.list()] == [()]
+
+
+async def test_the_same_image_under_a_new_id_is_unchanged_and_known_by_that(tmp_path):
+    async with serving(tmp_path, n1=0) as made:
+        for image_id in ("first", "second"):
+            begin = pb.PushArtifactRequest.Begin(kind=ARTIFACT_KIND_IMAGE, name="web", image_id=image_id)
+            pushed = await asyncio.to_thread(push_tree, made.client, begin, read_folder(None), lambda words: None)
+        assert (pushed.changed, pushed.image_id) == (False, "second")

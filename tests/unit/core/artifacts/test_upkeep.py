@@ -9,7 +9,15 @@ from cloudless.core.artifacts.holders import list_sources, note_report, tell_unh
 from cloudless.core.artifacts.records import find_artifact
 from cloudless.core.artifacts.upkeep import GRACE_MS, PATIENCE_MS, plan_upkeep
 from cloudless.core.artifacts.uses import pin_newest, pinning, require_pushed
-from cloudless.core.model import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion, ExecutorKind, Volume
+from cloudless.core.model import (
+    ArtifactHolder,
+    ArtifactKind,
+    ArtifactRecord,
+    ArtifactVersion,
+    ExecutorKind,
+    ImagePullPolicy,
+    Volume,
+)
 from cloudless.core.plan import Change
 from cloudless.errors import Conflict, InvalidSpec
 from cloudless.testing.builders import TestCluster, build_spec, build_workload
@@ -105,3 +113,17 @@ def test_holders_follow_what_agents_report_and_a_workload_without_any_is_told_so
     assert "bring back n2," in line
     cluster.commit(note_report(cluster.machine, ArtifactHolder(node_id="n3", agent_id="disk"), {("default", "new")}))
     assert not list(tell_unheld(cluster.machine, web))
+
+
+def test_who_always_pulls_gets_the_image_of_the_registry_again():
+    spec = build_spec(image_digest="new", image_pull_policy=ImagePullPolicy.ALWAYS, **WEB)
+    assert pin_newest(build_cluster("new").machine, "default", spec).image_digest == ""
+
+
+def test_a_large_push_is_given_time_for_its_second_copy():
+    cluster = build_cluster("new")
+    record = find_artifact(cluster.machine, "default", ArtifactKind.IMAGE, "team/web:latest").record
+    large = replace(record.versions[0], size_bytes=2 << 30, holders=record.versions[0].holders[:1])
+    cluster.put(KEY, replace(record, versions=(large,)))
+    assert not list_copies(cluster, 200_000)
+    assert list_copies(cluster, 600_000)
