@@ -113,8 +113,10 @@ def test_public_files_run_on_three_nodes_and_their_services_answer_one_another(t
 def look_around(machines, folder, service, services):
     """Return who answers a service at a port that nobody has declared, and what its mounts hold."""
     reached = [other for other in services if shares_network(services[service], services[other])]
-    asks = [f"for _ in $(seq 40); do wget -qT2 -O- {one}:{UNDECLARED} && break; sleep 0.5; done" for one in reached]
-    asks += [f"wget -qT2 -O- {other}:{UNDECLARED}" for other in services if other not in reached]
+    asks = [
+        f"for _ in $(seq 40); do timeout 2 wget -qO- {one}:{UNDECLARED} && break; sleep 0.5; done" for one in reached
+    ]
+    asks += [f"timeout 2 wget -qO- {other}:{UNDECLARED}" for other in services if other not in reached]
     for source, target in samples.list_sent(services[service]):
         asks.append(f"cat {target if samples.is_file(source) else f'{target}/stand-in'}; echo")
     return machines.compose(folder, "exec", "-T", service, "sh", "-c", "; ".join([*asks, "true"])).stdout.split()
