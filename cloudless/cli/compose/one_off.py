@@ -92,6 +92,8 @@ def build_one_off(service: Manifest, call: Call) -> Manifest:
     spec = manifest["spec"] = {key: value for key, value in manifest["spec"].items() if key not in _OF_A_SERVICE}
     manifest["metadata"]["annotations"][ONE_OFF_ANNOTATION] = "true"
     spec["restartPolicy"] = {"policy": "NEVER"}
+    if str(spec.get("hostname")).lower() in (service["metadata"]["name"], *(service["spec"].get("aliases") or ())):
+        spec.pop("hostname", None)  # the name is to lead to the service
     spec.get("placement", {}).pop("antiAffinity", None)
     for volume in spec.get("volumes", ()):
         if "claim" not in volume and volume.pop("persistent", False):  # an anonymous one would stay for ever

@@ -15,7 +15,6 @@ _RENAMED = {
     "stdin_open": "stdin",
     "stop_signal": "stopSignal",
     "dns": "dns.servers",
-    "dns_search": "dns.search",
     "dns_opt": "dns.options",
     "privileged": "securityContext.privileged",
     "read_only": "securityContext.readOnlyRoot",
@@ -25,6 +24,7 @@ _RENAMED = {
 }
 _FOR_THE_COMMAND = ("attach", "develop", "profiles")
 _LOG_SIZE = re.compile(r"([0-9]{1,15}(?:\.[0-9]+)?) ?([kmg]?)b?", re.IGNORECASE)
+_KEPT_BY_NODES = "nodes keep the output, for `cloudless compose logs`"
 _LOG_FILES = {"json-file": 1, "local": 5}
 """The drivers whose output can be read back, and how many files each keeps by default."""
 
@@ -33,6 +33,11 @@ def convert_container(draft: Draft) -> None:
     _convert_command(draft)
     for key, field in _RENAMED.items():
         draft.copy(field, draft[key])
+    for domain in draft["dns_search"]:
+        if domain.value == ".":
+            domain.differ("is not set: the project's own domain is searched")
+        else:
+            draft.add("dns.search", domain.value, domain)
     for key in _FOR_THE_COMMAND:
         draft[key].pass_over("tells Compose's own commands what to do")
     # Ours has one by default, under which an image with s6 does not start.
@@ -86,7 +91,7 @@ def _convert_user(draft: Draft) -> None:
     for field, name in zip(("runAsUser", "runAsGroup"), str(line.value or "").split(":", 1), strict=False):
         if name:
             draft.put(f"securityContext.{field}", int(name) if is_number(name) else name, line)
-    if line.value == "":
+    if line.value in ("", ":"):  # as of `$UID:$GID`, which shells do not export
         line.pass_over("is empty, so the image's holds")
 
 
@@ -101,6 +106,8 @@ def _convert_isolation(draft: Draft) -> None:
     for device in draft["devices"]:
         source, target = device["source"], device["target"]
         other = {} if target.value in (None, source.value) else {"containerPath": target.value}
+        if "=" in source.value:
+            source.refuse("is not supported: name a device by its path, and ask for GPUs by `gpus`")
         draft.add("devices", {"path": source.value, **other}, source, target)
         device["permissions"].allow("rwm", "rw", "mrw", otherwise="is not supported: a device can be read and written")
     for mount in draft["tmpfs"]:
@@ -111,9 +118,15 @@ def _convert_isolation(draft: Draft) -> None:
 
 def _convert_logging(draft: Draft, logging: Line) -> None:
     driver, options = logging["driver"], logging["options"]
-    driver.allow(*_LOG_FILES, otherwise="is not supported: nodes keep the output, for `cloudless compose logs`")
+    if driver.value in ("journald", "none"):
+        driver.differ(f"is not used: {_KEPT_BY_NODES}")
+    else:
+        driver.allow(*_LOG_FILES, otherwise=f"is not supported: {_KEPT_BY_NODES}; if that will do, `--ignore logging`")
     size, files = options["max-size"], options["max-file"]
     options["compress"].pass_over("changes nothing that can be read")
+    for option in options:
+        if option.key not in ("max-size", "max-file", "compress"):
+            option.differ(f"is not used: {_KEPT_BY_NODES}")
     if not size:
         files.pass_over("needs max-size")
     elif (found := _LOG_SIZE.fullmatch(str(size.value))) and is_number(files.value or 1):

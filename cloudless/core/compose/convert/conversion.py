@@ -12,22 +12,24 @@ from cloudless.core.compose.convert.container import convert_container
 from cloudless.core.compose.convert.contents import convert_contents, pass_over_unused
 from cloudless.core.compose.convert.draft import Draft
 from cloudless.core.compose.convert.image import convert_image
+from cloudless.core.compose.convert.labels import convert_labels
 from cloudless.core.compose.convert.ledger import Ledger, Line
 from cloudless.core.compose.convert.lifecycle import convert_lifecycle, convert_start_order, is_stack
 from cloudless.core.compose.convert.mounts import Mounts, convert_volumes_from
-from cloudless.core.compose.convert.network import convert_links, convert_network, convert_networks
+from cloudless.core.compose.convert.names import convert_names, refuse_templates
+from cloudless.core.compose.convert.network import convert_network, convert_networks
 from cloudless.core.compose.convert.placement import convert_placement
 from cloudless.core.compose.convert.resources import convert_resources
-from cloudless.core.compose.convert.traefik.labels import PREFIX
 from cloudless.core.compose.convert.traefik.routes import Routers
+from cloudless.core.compose.convert.unsupported import judge_unsupported
 from cloudless.core.compose.convert.values import Conversion, Facts, Needs
 from cloudless.core.compose.convert.warnings import list_warnings
-from cloudless.core.compose.names import PROJECT_LABEL, SERVICE_ANNOTATION, name_object
+from cloudless.core.compose.names import PROJECT_LABEL, name_object
 from cloudless.core.compose.project import Project
 from cloudless.core.manifest.document import parse_manifest
 from cloudless.errors import InvalidSpec
 
-_REPLACED = "is not started, and its settings are not read: the cluster's own proxy serves the routes, with HTTPS"
+_REPLACED = "is not started, and its files are not read: the cluster's own proxy serves the routes, with HTTPS"
 
 
 def convert_project(project: Project, facts: Facts) -> Conversion:
@@ -36,24 +38,28 @@ def convert_project(project: Project, facts: Facts) -> Conversion:
     top, namespace = ledger.top, facts.namespace or name_object(project.name)
     routers, mounts = Routers(top["services"], facts, needs), Mounts(top, facts, needs)
     drafts = _begin_drafts(top["services"], routers.replaced)
+    stack = is_stack(project.document)
     for draft in drafts.values():
         convert_image(draft, needs)
         convert_container(draft)
         convert_resources(draft)
         convert_placement(draft, namespace)
-        convert_lifecycle(draft, stack=is_stack(project.document))
+        convert_lifecycle(draft, stack=stack)
         convert_network(draft, facts)
         convert_contents(draft, facts, needs)
         mounts.convert(draft)
         routers.convert(draft)
+        judge_unsupported(draft)
+        if stack:
+            refuse_templates(draft)
+    convert_names(drafts)
     for draft in drafts.values():
         convert_start_order(draft, drafts, needs)
-        convert_links(draft, drafts)
         convert_volumes_from(draft, drafts)
     manifests = {service: _finish(draft, namespace) for service, draft in drafts.items()}
     routers.pass_over_unused(list(drafts.values()))
     mounts.pass_over_unused()
-    _convert_rest(top, needs, has_routes=routers.has_routes)
+    _convert_rest(top, drafts, needs, has_routes=routers.has_routes)
     verdicts = ledger.close()
     warnings = (*project.warnings, *list_warnings(drafts, ledger.list_unused()))
     return Conversion(namespace=namespace, manifests=manifests, needs=needs, verdicts=verdicts, warnings=warnings)
@@ -73,14 +79,7 @@ def _begin_drafts(services: Line, replaced: list[Line]) -> dict[str, Draft]:
 
 
 def _finish(draft: Draft, namespace: str) -> dict[str, Any]:
-    annotations = {SERVICE_ANNOTATION: draft.service.key}
-    for label in draft["labels"]:
-        if not label.key.lower().startswith(PREFIX):
-            draft.enter("containerLabels", label.key, label.value, label)
-    for label in (*draft["deploy"]["labels"], *draft["annotations"]):
-        if not label.key.lower().startswith(PREFIX):
-            annotations[label.key] = label.value
-            label.honour("becomes an annotation of the workload")
+    annotations = convert_labels(draft)
     draft.overlay(draft["x-cloudless"])
     metadata = {"name": draft.name, "namespace": namespace, "labels": {PROJECT_LABEL: namespace}}
     manifest = {
@@ -97,9 +96,9 @@ def _finish(draft: Draft, namespace: str) -> dict[str, Any]:
     return manifest
 
 
-def _convert_rest(top: Line, needs: Needs, *, has_routes: bool) -> None:
+def _convert_rest(top: Line, drafts: dict[str, Draft], needs: Needs, *, has_routes: bool) -> None:
     top["name"].honour("names the namespace")
     top["version"].pass_over("is obsolete")
-    convert_networks(top["networks"], has_routes=has_routes)
+    convert_networks(top["networks"], drafts, has_routes=has_routes)
     pass_over_unused(top["secrets"], needs.secrets)
     pass_over_unused(top["configs"], needs.configs)

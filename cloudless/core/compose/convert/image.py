@@ -37,8 +37,10 @@ def convert_image(draft: Draft, needs: Needs) -> None:
         needs.builds[draft.service.key] = _plan_build(draft, image)
     elif not named:
         draft.service.refuse("has neither image nor build")
-    if policy.value not in _PULL_POLICIES:
-        policy.refuse(f"must be one of {', '.join(_PULL_POLICIES)}: nodes do not pull by a clock")
+    if str(policy.value).startswith(("daily", "weekly", "every_")):
+        policy.differ("is not used: nodes pull what they lack, or with `always` at each start")
+    elif policy.value not in _PULL_POLICIES:
+        policy.refuse(f"must be one of {', '.join(_PULL_POLICIES)}")
     elif build:
         policy.honour("the image is built here")
     else:

@@ -77,7 +77,8 @@ class Ledger:
         written, field = field, field.removeprefix("spec.")
         own = [one for one in self._verdicts.values() if one.path[:2] == ("services", service) and one.field]
         near = [one for one in own if _is_within(field, one.field)] or [o for o in own if _is_within(o.field, field)]
-        cause = max(near, key=lambda one: len(one.field), default=None)
+        # What is wrong with a key of a mapping is told of the whole mapping, and quotes the key.
+        cause = max(near, key=lambda one: (f'"{one.path[-1]}"' in words, len(one.field)), default=None)
         self.note(
             cause.path if cause else ("services", service),
             Fate.REFUSED,

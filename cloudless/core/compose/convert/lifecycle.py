@@ -7,7 +7,6 @@ does, and only Swarm replaces one that is unhealthy. A project is read as a stac
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -24,8 +23,7 @@ _RESTARTS = {
     "on-failure": "ON_FAILURE",
 }
 _CONDITIONS = {"service_started": "STARTED", "service_healthy": "READY", "service_completed_successfully": "COMPLETED"}
-_CHECK_DEFAULT = "30s"
-_RETRIES_DEFAULT = 3
+_CHECK_DEFAULTS = {"period": 30, "timeout": 30, "failureThreshold": 3}
 
 
 def is_stack(document: Mapping[str, Any]) -> bool:
@@ -93,24 +91,23 @@ def _convert_healthcheck(draft: Draft, check: Line, *, stack: bool) -> None:
     if check["disable"].value or kind == "NONE":
         check.honour("no check decides whether it is ready")
         return
-    if not check:
+    if not any(check[key] for key in ("test", "interval", "timeout", "retries", "start_period")):
+        check["disable"].honour("is always so")
+        check["start_interval"].pass_over("there is no check")
         return
-    question = {"exec": {"command": ["/bin/sh", "-c", " ".join(words)] if kind == "CMD-SHELL" else words}}
-    probe = (question if kind else {"image": {}}) | {
-        "period": to_seconds(check["interval"].value) or to_seconds(_CHECK_DEFAULT),
-        "timeout": to_seconds(check["timeout"].value) or to_seconds(_CHECK_DEFAULT),
-        "failureThreshold": min(check["retries"].value or _RETRIES_DEFAULT, THRESHOLD_MAX),
+    said = {
+        "period": to_seconds(check["interval"].value),
+        "timeout": to_seconds(check["timeout"].value),
+        "failureThreshold": min(check["retries"].value or 0, THRESHOLD_MAX),
     }
+    command = ["/bin/sh", "-c", " ".join(words)] if kind == "CMD-SHELL" else words
+    probe: dict[str, Any] = {"exec": {"command": command}, **_CHECK_DEFAULTS} if kind else {"image": {}}
+    probe |= {field: value for field, value in said.items() if value}
     draft.put("readinessProbe", probe, *(check[key] for key in ("test", "interval", "timeout", "retries", "disable")))
     check["start_period"].honour("a task is not ready until it has passed once")
     check["start_interval"].honour("a task that starts is asked more often")
     if stack:
         draft.put("livenessProbe", {**probe, "initialDelay": to_seconds(check["start_period"].value)})
-    # The service's name leads to ready tasks only, so a check that asks it would never pass.
-    own = draft.service.key
-    asks_itself = re.search(rf"(?:(?<![\w./-])|//){re.escape(own)}(?![\w.-])", " ".join(words))
-    if asks_itself and not draft["hostname"] and not draft["network_mode"]:
-        draft.put("hostname", own)
 
 
 def _convert_update(draft: Draft, update: Line) -> None:
@@ -125,6 +122,12 @@ def _convert_update(draft: Draft, update: Line) -> None:
     action = update["failure_action"]
     if action.value in ("rollback", "pause"):
         draft.put("rollout.autoRollback", action.value == "rollback", action)
+    elif action.value == "continue":
+        draft.put("rollout.autoRollback", False)
+        action.differ("is pause: an update does not go on past tasks that fail")
     else:
-        action.refuse("must be rollback or pause: an update does not go on past tasks that fail")
-    update["max_failure_ratio"].allow(0, otherwise="must be 0: an update does not go on past tasks that fail")
+        action.refuse("must be rollback, pause or continue")
+    ratio = update["max_failure_ratio"]
+    if ratio.value:
+        ratio.differ("is 0: an update does not go on past tasks that fail")
+    ratio.honour("is always so")

@@ -10,6 +10,7 @@ CPU_LEAST_MILLICORES = 50
 MEMORY_LEAST_BYTES = 32 << 20
 """Compose reserves nothing. With a manifest's own defaults a large project would not fit the machine it comes from."""
 _SHARES_A_CORE = 1024
+_PERIOD_US = 100_000
 
 
 def convert_resources(draft: Draft) -> None:
@@ -24,8 +25,10 @@ def convert_resources(draft: Draft) -> None:
 
 def _convert_cpu(draft: Draft, resources: Line) -> None:
     lines = (resources["limits"]["cpus"], draft["cpus"])
-    if limit := _choose(lines):
-        draft.put("resources.limits.cpu", to_millicores(limit), *lines)
+    quota, period = draft["cpu_quota"], draft["cpu_period"]
+    if limit := _choose(lines) or _choose((quota,)) / (_choose((period,)) or _PERIOD_US):
+        draft.put("resources.limits.cpu", to_millicores(limit), *lines, quota)
+    period.honour("is what cpu_quota is a share of")
     reserved, shares = resources["reservations"]["cpus"], draft["cpu_shares"]
     # Only among the project's own do shares count, so the default of 1024 is what a service gets anyway.
     by_shares = _choose((shares,)) / _SHARES_A_CORE * CPU_LEAST_MILLICORES / 1000
@@ -38,8 +41,8 @@ def _convert_memory(draft: Draft, resources: Line) -> None:
     if limit := _choose(lines):
         draft.put("resources.limits.memory", to_amount(int(limit)), *lines)
     swap = draft["memswap_limit"]
-    if swap and float(swap.value) != limit:
-        swap.refuse("must equal the memory limit: a task with a limit does not swap")
+    if swap and limit and float(swap.value) != limit:
+        swap.differ("is not set: a task with a memory limit does not swap")
     swap.honour("a task with a limit does not swap")
     lines = (resources["reservations"]["memory"], draft["mem_reservation"])
     request = _choose(lines) or min(MEMORY_LEAST_BYTES, limit or MEMORY_LEAST_BYTES)

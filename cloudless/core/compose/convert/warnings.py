@@ -6,9 +6,11 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 
 from cloudless.core.compose.convert.draft import Draft
+from cloudless.core.compose.convert.names import list_words
 
 _DATABASE = re.compile(r"(.*/)?(postgres|postgis|mysql|mariadb|mongo|influxdb|couchdb|neo4j|cassandra)([:@].*)?")
 """Images that declare a volume for their data, which Compose keeps over an update though the file names none."""
+_TASKS = re.compile(r"(?<![\w.])tasks\.([\w-]+)")
 
 
 def list_warnings(drafts: Mapping[str, Draft], unused_ignores: Sequence[str]) -> Iterator[str]:
@@ -28,8 +30,17 @@ def list_warnings(drafts: Mapping[str, Draft], unused_ignores: Sequence[str]) ->
         volumes = draft.service.value.get("volumes", ())
         if _DATABASE.fullmatch(str(draft.spec["image"])) and all(one.get("read_only") for one in volumes):
             yield f"{service}: has no volume, so its data go with each update; give it a named one"
+        if "." in service:
+            yield f"{service}: others have to call it {draft.name}, since names in the cluster have no dots"
+    yield from _list_task_lookups(drafts)
     for key in unused_ignores:
         yield f"--ignore {key} matches nothing in the project"
+
+
+def _list_task_lookups(drafts: Mapping[str, Draft]) -> Iterator[str]:
+    for service, draft in drafts.items():
+        for name in sorted({name for word in list_words(draft) for name in _TASKS.findall(word)} & drafts.keys()):
+            yield f"{service}: names tasks.{name}, which only Swarm has; {name} leads to one of its tasks"
 
 
 def _list_awaited(draft: Draft) -> list[dict[str, str]]:

@@ -47,6 +47,11 @@ def test_a_one_off_has_the_settings_of_its_service_and_nothing_that_leads_to_it(
     assert (bare.command, bare.args) == (("sh",), ())
 
 
+def test_a_one_off_that_calls_its_service_does_not_reach_itself():
+    manifest = manifests_of({"db": {"healthcheck": {"test": "pg_isready -h db"}}})["db"]
+    assert "hostname" not in build_one_off(manifest, Call(service="db"))["spec"]
+
+
 def test_volumes_share_a_node_if_services_link_them():
     mounts = {"s1": "a", "s2": "b", "s3": "ab", "s4": "c"}
     services = {name: {"volumes": [f"{one}:/{one}" for one in own]} for name, own in mounts.items()}

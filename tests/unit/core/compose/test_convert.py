@@ -79,6 +79,16 @@ def dig(spec, field):
             "ports",
             [{"name": "tcp-80", "containerPort": 80, "hostPort": 81}],
         ),
+        (
+            "ports: ['127.0.0.1:80:80', '80:80', '[::]:80:80', '81:80']",
+            "ports",
+            [{"name": "tcp-80", "containerPort": 80, "publish": 80, "hostPort": 81}],
+        ),
+        ("cpu_quota: 25000\n    cpu_period: 50000", "resources.limits.cpu", "500m"),
+        ("healthcheck: {interval: 5s}", "readinessProbe", {"image": {}, "period": 5}),
+        ("environment: {LISTENERS: 'PLAINTEXT://web:9092'}", "hostname", "web"),
+        ("container_name: broker\n    command: --voters 1@broker:9093", "hostname", "broker"),
+        ("container_name: front\n    healthcheck: {test: 'curl front'}", "hostname", "front"),
         ("container_name: Front_End", "aliases", ["front_end"]),
         ("healthcheck: {test: 'curl http://web/'}", "hostname", "web"),
         (
@@ -104,7 +114,13 @@ def test_a_line_becomes_its_field(convert, lines, field, value):
         (f"user: '{'1' * 5000}'", "user", "runAsUser"),
         ("network_mode: none", "network_mode", "only host"),
         ("networks: {default: {ipv4_address: 10.1.1.1}}", "networks.default.ipv4_address", "by name"),
-        ("ports: ['80:80', '81:80']", "ports[1]", "once more"),
+        ("ports: ['80:80', '81:80', '82:80']", "ports[2]", "once more"),
+        ("ports: ['127.0.0.1:80:80', '10.0.0.1:80:80']", "ports[1]", "once more"),
+        ("ports: ['9000-9100:9000-9100']", "ports", "network_mode: host"),
+        ("environment: {'A:B': x, LONGER_NAME: y}", "environment.A:B", "becomes spec.env"),
+        ("labels: {'a@b': x, longer.name: y}", "labels.a@b", "becomes spec.containerLabels"),
+        ("post_start: [{command: ls}]", "post_start", "entrypoint"),
+        ("deploy: {mode: global}\n    environment: {NODE: '{{.Node.ID}}'}", "environment.NODE", "template of Swarm"),
         ("sysctls: {vm.swappiness: 1}", "sysctls.vm.swappiness", "becomes spec.sysctls"),
         ("x-cloudless: {replicas: many}", "x-cloudless.replicas", "becomes spec.replicas"),
         ("deploy: {placement: {constraints: [node.id > 3]}}", "deploy.placement.constraints[0]", "by == or !="),
@@ -112,11 +128,76 @@ def test_a_line_becomes_its_field(convert, lines, field, value):
 )
 def test_what_cannot_work_is_refused_at_its_line_until_it_is_ignored(convert, lines, path, words):
     (verdict,) = convert(web(lines)).conversion.refused
-    assert str(verdict).partition("compose.yaml")[2].startswith(f":4: services.web.{path}: ")
+    assert (
+        str(verdict).partition("compose.yaml")[2].startswith(f":{3 + len(lines.splitlines())}: services.web.{path}: ")
+    )
     assert words in verdict.words
     ignoring = convert(web(lines), ignored=(path,))
     assert ignoring["web"]["image"] == "nginx"
     assert list(ignoring.said("ignored")) == [f"services.web.{path}"]
+
+
+@pytest.mark.parametrize(
+    ("lines", "field"),
+    [
+        ("healthcheck: {disable: false}", "readinessProbe"),  # an image without a check would fail
+        ("user: ':'", "securityContext"),
+        ("environment: {USER: web, URL: 'sql://web:password@db', IMAGE: 'web:1.2'}", "hostname"),
+        ("environment: {URL: 'http://web'}\n    scale: 2", "hostname"),
+    ],
+)
+def test_a_line_sets_no_field_that_it_does_not_mean(convert, lines, field):
+    assert field not in convert(web(lines))["web"]
+
+
+@pytest.mark.parametrize(
+    ("lines", "path"),
+    [
+        ("container_name: web.shop", "container_name"),
+        ("logging: {options: {tag: web}}", "logging.options.tag"),
+        ("logging: {driver: journald}", "logging.driver"),
+        ("mem_limit: 1g\n    memswap_limit: -1", "memswap_limit"),
+        ("oom_score_adj: -500", "oom_score_adj"),
+        ("dns_search: .", "dns_search[0]"),
+        ("pull_policy: daily", "pull_policy"),
+        ("ports: ['[::]:81:80']", "ports[0]"),
+        ("deploy: {endpoint_mode: dnsrr}", "deploy.endpoint_mode"),
+        ("deploy: {update_config: {failure_action: continue}}", "deploy.update_config.failure_action"),
+        ("deploy: {labels: {'caddy.@m': a}}", "deploy.labels.caddy.@m"),
+    ],
+)
+def test_what_only_tunes_a_service_is_told_and_stops_nothing(convert, lines, path):
+    made = convert(web(lines))
+    assert not made.conversion.refused
+    assert list(made.said("differs")) == [f"services.web.{path}"]
+
+
+def test_a_name_with_a_dot_is_refused_where_another_service_calls_it(convert):
+    made = convert(web("container_name: a.test", "  app.test: {image: x, environment: {URL: 'http://a.test/'}}"))
+    assert list(made.said("refused")) == ["services.web.container_name"]
+    assert "app.test: others have to call it app-test" in "".join(made.conversion.warnings)
+
+
+def test_services_may_have_the_same_host_name(convert):
+    made = convert("services: {a: {image: x, hostname: nas}, b: {image: x, hostname: nas}, c: {image: x, hostname: a}}")
+    assert not any("aliases" in made[one] for one in "abc")
+
+
+def test_swarms_name_for_all_tasks_is_warned_of(convert):
+    assert "names tasks.web" in "".join(convert(web("command: -H tcp://tasks.web:9001")).conversion.warnings)
+
+
+def test_an_internal_network_is_refused_only_if_it_shuts_a_service_in(convert):
+    networks = "networks: {back: {internal: true, ipam: {config: [{subnet: 10.1.0.0/24}]}}}"
+    assert convert(web("networks: [default, back]", networks))["web"]
+    assert "web could call" in convert(web("networks: [back]", networks)).said("refused")["networks.back.internal"]
+
+
+def test_where_no_node_has_rules_a_port_is_not_opened_unasked(convert):
+    text = web("ports: ['127.0.0.1:5432:5432']\n    expose: [6379]")
+    assert list(convert(text, publishes=False).said("refused")) == ["services.web.ports[0].host_ip"]
+    opened = convert(text, publishes=False, ignored=("host_ip",))
+    assert opened["web"]["ports"] == [{"name": "tcp-5432", "containerPort": 5432, "hostPort": 5432}]
 
 
 def test_an_ignored_key_has_no_effect_and_one_that_is_not_there_is_named(convert):

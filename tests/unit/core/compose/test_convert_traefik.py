@@ -16,10 +16,9 @@ TRAEFIK = {"image": "traefik:v3.1", "ports": ["80:80"], "volumes": ["/var/run/do
 
 @pytest.fixture
 def convert(tmp_path):
-    def convert(*labels, traefik=None, **facts):
-        services = {
-            "web": {"image": "web", "labels": ["traefik.enable=true", *(f"traefik.http.{one}" for one in labels)]}
-        }
+    def convert(*labels, traefik=None, others=None, **facts):
+        whole = (f"traefik.{one}" if one.startswith("tcp.") else f"traefik.http.{one}" for one in labels)
+        services = {"web": {"image": "web", "labels": ["traefik.enable=true", *whole]}, **(others or {})}
         if traefik:
             services["proxy"] = traefik
             services["web"]["depends_on"] = ["proxy"]
@@ -101,6 +100,54 @@ def test_middlewares_become_fields_of_the_route(convert):
 def test_a_guard_that_routes_lack_is_refused(convert, labels, words):
     (said,) = convert(RULE, PORT, "routers.web.middlewares=guard", *labels).said("refused").values()
     assert words in said
+
+
+@pytest.mark.parametrize(
+    ("traefik", "path"),
+    [
+        ({"command": ["--entryPoints.web.http.middlewares=sso@file"]}, "proxy.command[0]"),
+        ({"command": ["--entrypoints.web.http.middlewares", "sso@file"]}, "proxy.command[0]"),
+        ({"command": ["--entrypoints.web.http.tls.options=mutual@file"]}, "proxy.command[0]"),
+        (
+            {"environment": {"TRAEFIK_ENTRYPOINTS_WEB_HTTP_MIDDLEWARES": "sso@file"}},
+            "proxy.environment.TRAEFIK_ENTRYPOINTS_WEB_HTTP_MIDDLEWARES",
+        ),
+        ({"ports": ["10.8.0.1:80:80"]}, "proxy.ports[0].host_ip"),
+        (
+            {"command": ["--entrypoints.web.address=:81"], "ports": ["80:80", "10.8.0.1:81:81"]},
+            "proxy.ports[1].host_ip",
+        ),
+        ({"command": ["--entrypoints.web.address=:81"]}, "web.labels.traefik.http.routers.web.entrypoints"),
+    ],
+)
+def test_a_guard_of_an_entry_point_is_refused_until_it_is_ignored(convert, traefik, path):
+    labels, traefik = (RULE, PORT, "routers.web.entrypoints=web"), TRAEFIK | traefik
+    assert list(convert(*labels, traefik=traefik).said("refused")) == [f"services.{path}"]
+    assert convert(*labels, traefik=traefik, ignored=(path,))["web"]["ingress"]
+
+
+def test_the_logins_of_an_entry_point_guard_its_routes(convert):
+    traefik = TRAEFIK | {
+        "command": ["--entrypoints.web.address=:80", "--entrypoints.web.http.middlewares=auth@docker"],
+        "labels": [f"traefik.http.middlewares.auth.basicauth.users=ann:{BCRYPT}"],
+    }
+    assert convert(RULE, PORT, traefik=traefik)["web"]["ingress"][0]["basicAuth"] == "logins-auth"
+
+
+def test_a_service_that_traefik_did_not_serve_gets_no_route(convert):
+    admin = {"image": "admin", "expose": [80], "labels": ["traefik.http.routers.admin.rule=Host(`admin.test`)"]}
+    traefik = TRAEFIK | {"command": ["--providers.docker.exposedByDefault=false"]}
+    assert "ingress" not in convert(RULE, PORT, traefik=traefik, others={"admin": admin})["admin"]
+    assert "ingress" in convert(RULE, PORT, traefik=TRAEFIK, others={"admin": admin})["admin"]
+
+
+def test_a_router_that_passes_a_whole_port_on_publishes_it(convert):
+    traefik = TRAEFIK | {"command": ["--entrypoints.web.address=:80", "--entrypoints.ssh.address=:2222"]}
+    traefik["ports"] = ["80:80", "2022:2222"]
+    labels = (RULE, PORT, "tcp.routers.ssh.entrypoints=ssh", "tcp.services.ssh.loadbalancer.server.port=22")
+    made = convert(*labels, "tcp.routers.ssh.rule=HostSNI(`*`)", traefik=traefik)
+    assert made["web"]["ports"][1] == {"name": "tcp-22", "containerPort": 22, "publish": 2022}
+    assert convert(*labels, "tcp.routers.ssh.rule=HostSNI(`git.test`)", traefik=traefik).said("refused")
 
 
 def test_without_a_port_the_lowest_of_the_image_is_taken(convert):

@@ -22,12 +22,12 @@ def list_labels(service: Line) -> Iterator[Line]:
             yield label
 
 
-def group_labels(service: Line, kind: str) -> dict[str, Options]:
-    """Return a service's `routers`, `services` or `middlewares` for HTTP, by name."""
+def group_labels(service: Line, kind: str, protocol: str = "http") -> dict[str, Options]:
+    """Return a service's `routers`, `services` or `middlewares`, by name."""
     found: dict[str, Options] = {}
     for label in list_labels(service):
         match label.key.lower().split(".", 4):
-            case [_, "http", written, name, option] if written == kind:
+            case [_, *written, name, option] if written == [protocol, kind]:
                 found.setdefault(name, {})[option] = label
     return found
 
@@ -42,8 +42,9 @@ def is_true(line: Line | None) -> bool:
     return line is not None and str(line.value).lower() in ("true", "1")
 
 
-def is_enabled(service: Line) -> bool:
-    return all(is_true(label) for label in list_labels(service) if label.key.lower() == "traefik.enable")
+def is_enabled(service: Line, *, by_default: bool) -> bool:
+    switches = [label for label in list_labels(service) if label.key.lower() == "traefik.enable"]
+    return all(map(is_true, switches)) if switches else by_default
 
 
 def is_traefik(service: Line) -> bool:

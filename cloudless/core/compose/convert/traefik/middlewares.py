@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from cloudless.core.compose.convert.amounts import is_number
@@ -36,10 +36,10 @@ class Effects:
     body_bytes_max: int = 0
 
 
-def find_effects(named: Line | None, known: Mapping[str, Options]) -> Effects:
-    """Return what the middlewares do that a label names; `known` are those of the project."""
+def find_effects(lists: Iterable[Line | None], known: Mapping[str, Options]) -> Effects:
+    """Return what the middlewares do that the lists name; `known` are those of the project."""
     effects = Effects()
-    for options in _list_chain(named, known, set()):
+    for options in (one for named in lists for one in _list_chain(named, known, set())):
         for option, line in options.items():
             _apply(effects, option, line)
         _apply_strict_transport(effects, options)
@@ -75,6 +75,8 @@ def _apply(effects: Effects, option: str, line: Line) -> None:
         case ["headers", name] if name in _SWITCHES:
             effects.response_headers |= [_SWITCHES[name]] if is_true(line) else []
         case ["basicauth", "users"]:
+            if effects.logins and effects.logins.path != line.path:
+                line.refuse("is a second basicauth of a router: a route has one")
             effects.logins = line.having("\n".join(login.strip() for login in value.split(",")))
             for problem in read_logins(effects.logins.value.encode())[1]:
                 line.refuse(f"has a login that cannot be used: {problem}")

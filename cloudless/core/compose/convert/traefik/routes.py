@@ -12,7 +12,8 @@ from typing import Any
 from cloudless.core.compose.convert.amounts import is_number
 from cloudless.core.compose.convert.draft import Draft
 from cloudless.core.compose.convert.ledger import Line
-from cloudless.core.compose.convert.network import declare_port
+from cloudless.core.compose.convert.ports import declare_port, list_tcp_ports
+from cloudless.core.compose.convert.traefik.entry_points import EntryPoints
 from cloudless.core.compose.convert.traefik.labels import (
     Options,
     group_labels,
@@ -25,6 +26,7 @@ from cloudless.core.compose.convert.traefik.labels import (
 )
 from cloudless.core.compose.convert.traefik.middlewares import Effects, find_effects
 from cloudless.core.compose.convert.traefik.rules import Match, parse_rule
+from cloudless.core.compose.convert.traefik.streams import PROTOCOLS, convert_streams
 from cloudless.core.compose.convert.values import Content, Facts, Needs
 from cloudless.core.compose.names import name_object
 from cloudless.core.text.quantities import format_bytes
@@ -45,21 +47,24 @@ class Routers:
         self._needs = needs
         traefiks = [service for service in services if is_traefik(service)]
         others = [service for service in services if not is_traefik(service)]
-        self.has_routes = any(is_enabled(service) and group_labels(service, "routers") for service in others)
+        self._entry_points = EntryPoints(traefiks)
+        self.has_routes = any(self._is_enabled(service) and group_labels(service, "routers") for service in others)
         self.replaced = traefiks if self.has_routes else []
         self._redirects = any(map(redirects_all, traefiks))
         self._middlewares = {name: one for s in services for name, one in group_labels(s, "middlewares").items()}
 
     def convert(self, draft: Draft) -> None:
-        enabled = is_enabled(draft.service)
+        enabled = self._is_enabled(draft.service)
         for label in list_labels(draft.service):
             key = label.key.lower()
             if not enabled or key.startswith(_FOR_TRAEFIK):
                 label.pass_over("only tells Traefik whether and how to find the container")
-            elif not key.startswith("traefik.http."):
-                label.refuse("is not supported: routes are for HTTP, by the labels of Traefik 2 and 3; publish a port")
+            elif key.split(".")[1] not in ("http", *PROTOCOLS):
+                label.refuse("is not supported: write the labels of Traefik 2 and 3, or `x-cloudless: {ingress: …}`")
         if enabled:
             self._convert_routers(draft)
+            # A Traefik that is started keeps its ports.
+            convert_streams(draft, self._entry_points if self.replaced else EntryPoints(()), self._facts)
 
     def pass_over_unused(self, drafts: list[Draft]) -> None:
         """Judge the middlewares and services that no router names."""
@@ -69,11 +74,19 @@ class Routers:
                     if not line.ledger.has_verdict(line.path):
                         line.pass_over("no router uses it")
 
+    def _is_enabled(self, service: Line) -> bool:
+        return is_enabled(service, by_default=self._entry_points.serves_unlabelled)
+
+    def _find_effects(self, router: Options) -> Effects:
+        lists = (*self._entry_points.list_middlewares(router), router.get("middlewares"))
+        return find_effects(lists, self._middlewares)
+
     def _convert_routers(self, draft: Draft) -> None:
         found: dict[Match, tuple[Route, Line]] = {}
-        routers = [(one, find_effects(one.get("middlewares"), self._middlewares)) for one in _list_routers(draft)]
-        for options, effects in sorted(routers, key=lambda one: one[1].redirects and not _has_tls(one[0])):
+        routers = [(one, self._find_effects(one)) for one in _list_routers(draft)]
+        for options, effects in sorted(routers, key=lambda one: (not _has_tls(one[0]), one[1].redirects)):
             rule, is_plain = options["rule"], not _has_tls(options)
+            self._entry_points.require_open(options)
             for match in _read_matches(rule):
                 if is_plain and effects.redirects and match in found:
                     continue
@@ -89,7 +102,7 @@ class Routers:
 
     def _build_route(self, draft: Draft, match: Match, options: Options, effects: Effects) -> Route:
         if effects.stripped and match.path not in effects.stripped:
-            options["middlewares"].refuse("strips a prefix that is not the router's PathPrefix")
+            options.get("middlewares", options["rule"]).refuse("strips a prefix that is not the router's PathPrefix")
         fields = {
             "host": match.host,
             "path": match.path,
@@ -128,9 +141,8 @@ class Routers:
 
     def _guess_port(self, draft: Draft, rule: Line) -> int:
         """Return the lowest port that the container exposes, as Traefik does."""
-        declared = (one.get("containerPort") for one in draft.spec.get("ports", ()) if "protocol" not in one)
         of_image = self._facts.image_ports.get(draft.service.key)
-        numbers: list[int] = [*filter(None, declared), *(of_image or ())]
+        numbers = [*list_tcp_ports(draft), *(of_image or ())]
         if numbers:
             return min(numbers)
         if of_image is None and draft["build"]:

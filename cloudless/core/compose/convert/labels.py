@@ -1,0 +1,25 @@
+"""The labels of a service, but those for Traefik."""
+
+from __future__ import annotations
+
+from cloudless.core.compose.convert.draft import Draft
+from cloudless.core.compose.convert.traefik.labels import PREFIX
+from cloudless.core.compose.names import SERVICE_ANNOTATION
+from cloudless.core.manifest.names import is_label_name
+
+
+def convert_labels(draft: Draft) -> dict[str, str]:
+    """Put those of the container into the draft, and return the workload's annotations."""
+    annotations = {SERVICE_ANNOTATION: draft.service.key}
+    for label in draft["labels"]:
+        if not label.key.lower().startswith(PREFIX):
+            draft.enter("containerLabels", label.key, label.value, label)
+    for label in (*draft["deploy"]["labels"], *draft["annotations"]):
+        if label.key.lower().startswith(PREFIX):
+            continue
+        if is_label_name(label.key):
+            annotations[label.key] = label.value
+            label.honour("becomes an annotation of the workload")
+        else:
+            label.differ("is left out: no annotation of a workload can have this name")
+    return annotations
