@@ -41,8 +41,8 @@ def find_guarded(applied: Index, begun: Sequence[Index], new: Index, has: Callab
     databases.intersection_update(top for path in changed for top in _list_tops(path))
     guarded = _find_deleted_in_bulk(applied, new)
     directories = {one.path for one in (*applied, *new) if one.kind is EntryKind.DIRECTORY}
-    for main in {_name_sqlite_file(path) for path in changed} - directories:
-        beside = {main + ending for ending in _BESIDE_SQLITE} - directories
+    for main in sorted({_name_sqlite_file(path) for path in changed} - directories):
+        beside = [main + ending for ending in _BESIDE_SQLITE if main + ending not in directories]
         if is_in_use(main) and any(one in paths or has(one) for one in beside):
             guarded |= dict.fromkeys((main, *beside), main)
     return guarded | {path: top for path in paths if databases for top in _list_tops(path) if top in databases}
