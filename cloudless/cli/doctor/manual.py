@@ -35,8 +35,8 @@ removed, stored objects are never included. Still, read it before you pass it on
 ## Space in etcd
 
 From 90 % of etcd's quota on (`CLOUDLESS_ETCD_QUOTA_MB`, default 2048) users' writes are refused with `no-space`;
-deleting, cordoning and draining still work. When etcd itself is full (alarm NOSPACE), only deleting does: a workload's
-tasks then end at once, without a report.
+deleting, cordoning, draining and renewing certificates still work. When etcd itself is full (alarm NOSPACE), only
+deleting does: a workload's tasks then end at once, without a report.
 
 The leader compacts and defragments by itself. `cloudless cluster maintenance run` does so at once, even without a
 leader; `cloudless cluster maintenance status` shows each member's usage. To raise the quota, restart all coordinators

@@ -81,7 +81,7 @@ def test_a_node_is_assembled_from_its_records_and_goes_with_the_last() -> None:
         build_stored(keys.node_spec("n1"), NodeSpec(labels={"a": "b"}), 1),
         build_stored(keys.node_info("n1"), build_node("n1", labels={"a": "x", "c": "d"}), 2),
     )
-    assert machine.nodes["n1"].labels == {"a": "b", "c": "d"}
+    assert machine.nodes["n1"].labels == {"a": "b", "c": "d", "cloudless.io/node": "n1", "cloudless.io/hostname": "n1"}
     machine.apply(3, [Removed(keys.node_info("n1"), 3)])
     assert machine.nodes["n1"].info is None
     machine.apply(4, [Removed(keys.node_spec("n1"), 4)])

@@ -55,6 +55,7 @@ WITHOUT_CREDENTIALS = {
 FOR_AGENTS = {
     "cloudless.rpc.v1.AgentService/Session", "cloudless.rpc.v1.IdentityService/Renew",
     "cloudless.rpc.v1.IdentityService/WhoAmI", "grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
+    "cloudless.rpc.v1.ArtifactService/FetchArtifact", "cloudless.rpc.v1.ArtifactService/ReportArtifacts",
 }  # fmt: skip
 
 
@@ -73,7 +74,7 @@ def test_without_credentials_nothing_answers_but_liveness_and_joining(name: str)
 
 
 @pytest.mark.parametrize("name", METHODS)
-def test_an_agent_may_open_its_session_and_renew_and_nothing_else(name: str) -> None:
+def test_an_agent_may_open_its_session_renew_and_keep_artifacts_and_nothing_else(name: str) -> None:
     own = RequestFacts(speaks_for=("a1",))
     assert isinstance(authorise(AGENT, name, own), Allowed) == (name in FOR_AGENTS | WITHOUT_CREDENTIALS)
 

@@ -74,7 +74,20 @@ LINES: dict[str, tuple[WorkloadSpec, ...]] = {
         secured(CONTAINER, add_capabilities=("ALL",)),
     ),
     "container: `privileged`": (secured(CONTAINER, privileged=True),),
-    "container: `hostNetwork`": (contained(host_network=True),),
+    "container: `hostNetwork`, `hostPid`, `hostIpc`": (
+        contained(host_network=True),
+        contained(host_pid=True),
+        contained(host_ipc=True),
+    ),
+    "container: `options`: `no-new-privileges`, Docker's own AppArmor profile, an SELinux level or container type": (
+        secured(CONTAINER, options=("no-new-privileges", "apparmor=docker-default")),
+        secured(CONTAINER, options=("label=level:s0:c1,c2", "label=type:container_t")),
+    ),
+    "container: other `options`, `propagation` of mounts": (
+        secured(CONTAINER, options=("seccomp=unconfined",)),
+        secured(CONTAINER, options=("label=disable",)),
+        replace(CONTAINER, volumes=(replace(HOST_PATH[0], propagation="rslave"),)),
+    ),
     "container: `devices`": (contained(devices=(Device(path="/dev/snd"),)),),
     "container: `sysctls` that Kubernetes calls safe": (contained(sysctls={"net.ipv4.tcp_syncookies": "1"}),),
     "container: other `sysctls`": (contained(sysctls={"net.core.somaxconn": "1024"}),),
