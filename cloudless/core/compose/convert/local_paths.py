@@ -28,8 +28,11 @@ from cloudless.core.compose.project import Project
 _OF_SYSTEM = (
     "/boot /dev /etc/ca-certificates /etc/group /etc/hostname /etc/hosts /etc/localtime /etc/machine-id "
     "/etc/os-release /etc/passwd /etc/pki /etc/resolv.conf /etc/ssl/certs /etc/timezone /lib /proc /run /sys "
-    "/tmp/.X11-unix /usr/lib /usr/share/zoneinfo /usr/src /var/lib/docker /var/log /var/run"
+    "/tmp/.X11-unix /usr/lib /usr/share/zoneinfo /var/lib/docker/containers /var/log/journal /var/run"
 ).split()
+_TOPS_OF_SYSTEM = ("/", "/usr/src", "/var/lib/docker", "/var/lib/docker/volumes", "/var/log")
+"""Below these, people keep data of their own."""
+_REMOVABLE = "/run/media"
 _FILE = "file-"
 _DIRECTORY = "dir-"
 
@@ -55,7 +58,8 @@ def list_local_paths(project: Project) -> tuple[str, ...]:
 
 
 def is_of_system(path: str) -> bool:
-    return path == "/" or any(_is_within(path, top) for top in _OF_SYSTEM)
+    is_below = any(_is_within(path, top) for top in _OF_SYSTEM)
+    return path in _TOPS_OF_SYSTEM or (is_below and not _is_within(path, _REMOVABLE))
 
 
 class LocalPaths:

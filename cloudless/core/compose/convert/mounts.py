@@ -91,6 +91,8 @@ class Mounts:
         if not self._paths.is_sent(path):
             if not is_of_system(path):
                 self._keep_on_node(draft, mount, path)
+            elif basename(path) == "docker.sock":
+                mount["source"].differ("shows the containers of one node only, under the cluster's names for them")
             return {"hostPath": path}
         source = self._paths.find_source(path)
         if fault := self._find_fault(mount, path, is_pushed=source.folder.name in self._facts.pushed_folders):

@@ -10,6 +10,7 @@ from cloudless.core.compose.names import PROJECT_LABEL
 
 NODE_LABEL = "cloudless.io/node"
 _CONSTRAINT = re.compile(r"\s*([\w./-]+)\s*(==|!=)\s*(.*?)\s*")
+_NAMES_NODES = re.compile(r"\s*(node\.id|node\.hostname|(node|engine)\.labels\.[\w./-]+)\s*==")
 _LABELS = {
     "node.id": NODE_LABEL,
     "node.hostname": "cloudless.io/hostname",
@@ -45,7 +46,8 @@ def is_placed(draft: Draft) -> bool:
     """Return whether the file says on which nodes the service runs."""
     deploy = draft["deploy"]
     own = (draft["x-cloudless"].value or {}).get("placement") if isinstance(draft["x-cloudless"].value, dict) else None
-    return str(deploy["mode"].value).startswith("global") or bool(deploy["placement"]["constraints"].value or own)
+    named = any(_NAMES_NODES.match(one.value) for one in deploy["placement"]["constraints"])
+    return str(deploy["mode"].value).startswith("global") or named or bool(own)
 
 
 def _convert_constraint(draft: Draft, line: Line) -> None:

@@ -32,9 +32,20 @@ def list_warnings(drafts: Mapping[str, Draft], unused_ignores: Sequence[str]) ->
             yield f"{service}: has no volume, so its data go with each update; give it a named one"
         if "." in service:
             yield f"{service}: others have to call it {draft.name}, since names in the cluster have no dots"
+    if copied := [service for service, draft in drafts.items() if _writes_to_folder(draft)]:
+        yield (
+            f"{', '.join(copied)}: mounted local files are copies; "
+            "changes here arrive with the next `up`, and nothing that is written there comes back"
+        )
     yield from _list_task_lookups(drafts)
     for key in unused_ignores:
         yield f"--ignore {key} matches nothing in the project"
+
+
+def _writes_to_folder(draft: Draft) -> bool:
+    volumes = draft.spec.get("volumes")
+    mounts = [one for one in volumes if isinstance(one, dict)] if isinstance(volumes, list) else []
+    return any(one.get("folder") and not one.get("readOnly") for one in mounts)
 
 
 def _list_task_lookups(drafts: Mapping[str, Draft]) -> Iterator[str]:

@@ -111,3 +111,17 @@ def test_a_network_drive_is_mounted_by_the_engine(convert):
     options = {"type": "nfs", "o": "addr=10.0.0.9", "device": ":/export"}
     made = convert(web("'nas:/data'", rest=f"volumes: {{nas: {{driver_opts: {options}}}}}"))
     assert mounts(made) == {"/data": {"driver": "local", "driverOptions": options, "shared": True}}
+
+
+@pytest.mark.parametrize(
+    "path", ["/var/log/app", "/run/media/ann/disk", "/usr/src/app", "/var/lib/docker/volumes/a/_data"]
+)
+def test_data_below_a_folder_of_the_system_keep_their_service_on_one_node_whatever_its_platform(convert, path):
+    deploy = "deploy: {placement: {constraints: [node.platform.os == linux]}}"
+    made = convert(f"services: {{web: {{image: web, volumes: ['{path}:/data'], {deploy}}}}}", nodes={"web": "pi"})
+    assert made["web"]["placement"]["nodeSelector"] == {"cloudless.io/node": "pi"}
+
+
+def test_a_person_is_told_that_a_writable_folder_is_a_copy(convert):
+    assert "are copies" in "".join(convert(web("'./in:/in'"), ["in/a"]).conversion.warnings)
+    assert "are copies" not in "".join(convert(web("'./in:/in:ro'"), ["in/a"]).conversion.warnings)

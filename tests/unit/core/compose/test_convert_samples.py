@@ -11,6 +11,7 @@ NOT_SIMPLY_HONOURED = {
     "nginx-flask-mongo": {5: "differs"},
     "nginx-wsgi-flask": {6: "differs"},
     "plex": {4: "no-effect", 10: "differs"},  # a name on the host's network; the media stay on their machine
+    "portainer": {9: "differs"},  # Docker's socket shows one node
     "traefik-golang": {
         **dict.fromkeys((2, 3, 4, 5, 7, 8, 10, 11, 12), "differs"),  # the cluster's proxy takes Traefik's place
         16: "no-effect",
