@@ -54,7 +54,7 @@ pytestmark = pytest.mark.integration
 MODULES = (agent_pb2, cluster_pb2, event_pb2, maintenance_pb2, node_pb2, peer_pb2, workload_pb2)
 AT_ONCE = 32
 ANSWER_S = 2.0
-PATIENCE_S = 20.0
+PATIENCE_S = 60.0
 """For whom got no answer in time: on a busy machine it may be late, but has to come."""
 RANDOM_BYTES_EACH = 60
 ABSURD_EACH = 60

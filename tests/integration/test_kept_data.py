@@ -199,6 +199,8 @@ def test_agents_take_up_what_their_journals_hold(opened: Opened) -> None:
         )
 
     until(missing, "one task runs in each slot, and it is the kept one where it may return")
+    # The kept state says that they run, before their agents have said anything.
+    until(lambda: returning - set(attempts(opened.home) - attempts(opened.fresh)), "each is started")
     started = attempts(opened.home) - attempts(opened.fresh)
     assert {task: started[task] for task in returning} == dict.fromkeys(returning, 1), "each was started once more"
     assert not set(started) & (set(attempts(opened.fresh)) - returning), "what had ended was not started again"

@@ -36,6 +36,8 @@ NOT_RUN = {
     r"--no-rollout": "needs files of its reader: tests/unit/coordinator/api/test_secrets.py",
     r"certificate (set|delete)|--acme-roots|logins\.txt": "needs files of its reader, and a cluster with TLS: test_tls",
     r"certificate (renew|root)|ingress explain|example:ingress": "needs a route with its proxy: test_examples",
+    r"cloudless compose ": "needs a project and Docker: test_compose_commands",
+    r"(image|folder) push|volume import": "needs files or images of its reader: test_pushed_images, test_claims",
     r"--acme-directory": "names a public authority, which no test may ask",
     r" -f$|--follow": "goes on for ever: test_logs",
     r"-it? ": "talks with its reader: test_exec",
