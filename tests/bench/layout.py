@@ -152,9 +152,10 @@ LAYOUTS = (
     Layout(("services",), "Service addresses and HTTPS",
         "200 services with a route each and 1,000 tasks on three nodes. *Plain* is one nftables rule, or Caddy with "
         "one site.", (
-        Table(("from `apply` until", "in every kernel, s", "slowest", "in every proxy, s", "slowest"), (
-            ("an endpoint is gone", "gone_kernel", "gone_kernel_max", "gone_proxy", "gone_proxy_max"),
-            ("a new task answers", "new_kernel", "new_kernel_max", "new_proxy", "new_proxy_max"),
+        Table(("until it holds", "in every kernel, s", "slowest", "in every proxy, s", "slowest"), (
+            ("an endpoint is gone, from `apply`", "gone_kernel", "gone_kernel_max", "gone_proxy", "gone_proxy_max"),
+            ("a new task answers, from its start", "new_kernel", "new_kernel_max", "new_proxy", "new_proxy_max"),
+            ("the same from `apply`", "applied_kernel", "applied_kernel_max", "applied_proxy", "applied_proxy_max"),
         )),
         Table(("16 in flight", "per second", "plain", "÷ plain"), (
             ("new connections to a service address", "connections", "connections_plain", "connections_to_plain"),
