@@ -169,6 +169,8 @@ class Layout:
             "LOG_LEVEL": "INFO",
         }
         settings |= {key: value for key in _OBSERVABILITY if (value := environ.get(f"CLOUDLESS_{key}"))}
+        if isinstance(plan, AgentPlan):
+            settings |= _find_engine(environ)
         fetching = {k: v for k, v in environ.items() if k.upper() in _FOR_CADDY and isinstance(plan, AgentPlan)}
         return {**_kept(environ), **fetching, **{f"CLOUDLESS_{key}": value for key, value in settings.items()}}
 
@@ -246,6 +248,13 @@ def build_layout(state_dir: Path, port_offset: int = 0, *, tls: bool = False) ->
         for n, (zone, kind, cores, memory, storage, bandwidth) in enumerate(_AGENTS, 1)
     )
     return Layout(state_dir.resolve(), port_offset, coordinators, agents, tls)
+
+
+def _find_engine(environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the setting for the Docker engine that the person uses, if it is on this machine."""
+    theirs = environ.get("DOCKER_HOST", "")
+    host = environ.get("CLOUDLESS_DOCKER_HOST") or (theirs if theirs.startswith("unix:///") else "")
+    return {"DOCKER_HOST": host} if host else {}
 
 
 def _kept(environ: Mapping[str, str]) -> dict[str, str]:

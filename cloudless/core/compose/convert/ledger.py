@@ -108,7 +108,8 @@ class Ledger:
         if path and str(path[-1]).startswith("x-") and path not in self._asked:
             self.note(path, Fate.NO_EFFECT, "is an extension")
         elif path not in self._asked or not isinstance(value, Mapping | list | None):
-            near = difflib.get_close_matches(str(path[-1]), set(self._asked.get(path[:-1], ())) - {path[-1]}, 1, 0.85)
+            known = (key for key in self._asked.get(path[:-1], ()) if key != path[-1] and "." not in key)  # no labels
+            near = difflib.get_close_matches(str(path[-1]), sorted(set(known)), 1, 0.85)
             self.note(path, Fate.REFUSED, "is not supported" + "".join(f"; did you mean {one}?" for one in near))
         else:
             for key, inner in _list_children(value):

@@ -110,6 +110,18 @@ def test_how_to_log_and_trace_is_passed_on(tmp_path: Path) -> None:
         assert settings.trace_ratio == 1.0
 
 
+@pytest.mark.parametrize(
+    ("environ", "host"),
+    [
+        ({"DOCKER_HOST": "unix:///run/user/7/docker.sock"}, "unix:///run/user/7/docker.sock"),
+        ({"DOCKER_HOST": "unix:///a.sock", "CLOUDLESS_DOCKER_HOST": "unix:///b.sock"}, "unix:///b.sock"),
+        ({"DOCKER_HOST": "ssh://elsewhere"}, "unix:///var/run/docker.sock"),
+    ],
+)
+def test_agents_use_the_persons_engine_if_it_is_on_this_machine(tmp_path, environ, host):
+    assert read_agent_settings(build_layout(tmp_path).environment("agent-1", environ, "")).docker_host == host
+
+
 def test_children_inherit_little(tmp_path: Path) -> None:
     environ = {"PATH": "/bin", "HOME": "/h", "XDG_CACHE_HOME": "/c", "SECRET": "s", "CLOUDLESS_COORDINATORS": "a:1"}
     given = build_layout(tmp_path).environment("agent-1", environ, "")
