@@ -227,6 +227,70 @@ def test_jobs_tell_their_output_and_how_they_end(shell):
     assert shell.compose("ps", "-a", "--services").stdout == "other\n"
 
 
+def test_order_holds_whenever_a_job_runs_again(shell):
+    shell.write(
+        "compose.yaml",
+        f"""
+        services:
+          job:
+            <<: {{image: "{IMAGE}", volumes: ["data:/data"], secrets: [key], {QUICK}}}
+            command: sh -c 'echo begun $J >> /data/log; sleep 2; cat /run/secrets/key | tee -a /data/log'
+          web:
+            <<: {{image: "{IMAGE}", volumes: ["data:/data"], {QUICK}}}
+            command: sh -c 'echo web $V >> /data/log; exec sleep 999'
+            depends_on: {{job: {{condition: service_completed_successfully}}}}
+        volumes: {{data: }}
+        secrets: {{key: {{file: key}}}}
+        """,
+    )
+
+    def run(*words, job, web, key):
+        shell.write(".env", f"J={job}\nV={web}\n")
+        shell.write("key", f"{key}\n")
+        said = shell.compose(*words).stderr
+        log = shell.compose("exec", "web", "sh", "-c", "cat /data/log; rm /data/log").stdout
+        assert log.splitlines() == [f"begun {job}", key, f"web {web}"]
+        return said
+
+    run("up", "-d", job=1, web=1, key="a")
+    said = run("up", "-d", job=1, web=2, key="a")
+    assert "job has ended, and starts again" in said
+    assert "job changed" not in said
+    run("up", "-d", job=1, web=3, key="b")
+    run("up", "-d", job=2, web=4, key="c")
+    run("restart", job=2, web=4, key="c")
+    shell.compose("stop", "web")
+    run("start", job=2, web=4, key="c")
+    shell.compose("stop", "job")
+    run("up", "-d", job=2, web=5, key="d")
+    assert shell.compose("logs", "--tail", "1", "job").stdout == "job-1 | d\n"
+
+
+def test_ended_or_stopped_database_is_back_before_a_changed_service(shell):
+    shell.write(
+        "compose.yaml",
+        f"""
+        services:
+          db:
+            <<: {{image: "{IMAGE}", volumes: ["data:/data"], {QUICK}}}
+            command: sh -c 'sleep 2; touch /data/up /ready; while test -f /data/up; do sleep 0.1; done'
+            healthcheck: {{test: test -f /ready, interval: 1s}}
+          web:
+            <<: {{image: "{IMAGE}", volumes: ["data:/data"], {QUICK}}}
+            command: sh -c 'test -f /data/up && exec sleep 99$V'
+            depends_on: {{db: {{condition: service_healthy}}}}
+        volumes: {{data: }}
+        """,
+    )
+    for version in (1, 2, 3):
+        shell.write(".env", f"V={version}\n")
+        shell.compose("up", "-d")
+        shell.compose("exec", "web", "rm", "/data/up")
+        shell.cluster.until(lambda: "db" not in shell.tasks().values(), "the database has ended")
+        if version == 2:
+            shell.compose("stop", "db")
+
+
 def test_news_come_from_a_registry_by_pull_and_restart(shell):
     with ImageRegistry(image_layer("old")) as registry, ImageRegistry(image_layer("new")) as newer:
         shell.write("compose.yaml", f"services: {{web: {{image: '{registry.image}', command: sleep 999, {QUICK}}}}}")

@@ -40,7 +40,7 @@ def narrow(conversion: Conversion, services: Sequence[str], *, with_awaited: boo
         raise NotFound(f"the project starts no service {', '.join(unknown)}", hint=f"it has: {', '.join(manifests)}")
     by_name = {one["metadata"]["name"]: service for service, one in manifests.items()}
     awaited = {
-        service: [by_name[name] for name in _list_awaited(one) if name in by_name] for service, one in manifests.items()
+        service: [by_name[name] for name in list_awaited(one) if name in by_name] for service, one in manifests.items()
     }
     order, wanted = in_start_order(awaited), set(services or manifests)
     for service in reversed(order):
@@ -92,7 +92,7 @@ def list_values(manifests: Iterable[Manifest], field: str, key: str) -> list[str
     return list(dict.fromkeys(item[key] for item in items if isinstance(item, dict) and item.get(key)))
 
 
-def _list_awaited(manifest: Manifest) -> Iterator[str]:
+def list_awaited(manifest: Manifest) -> Iterator[str]:
     for one in manifest["spec"].get("after") or ():
         yield str(one.get("workload") if isinstance(one, dict) else one)
 

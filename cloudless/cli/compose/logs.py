@@ -12,7 +12,9 @@ import click
 
 from cloudless.cli.client.methods import GET_TASK
 from cloudless.cli.client.sync_client import Client
+from cloudless.cli.compose.deployed import list_tasks
 from cloudless.cli.operations.logs import LineBuffer, read_logs
+from cloudless.cli.operations.task_orders import ENDED
 from cloudless.errors import AgentUnreachable, CloudlessError
 from cloudless.rpc.v1.workload_pb2 import GetTaskRequest, ReadLogsRequest
 
@@ -60,7 +62,11 @@ def _read_lines(client: Client, service: str, request: ReadLogsRequest, width: i
     tasks: dict[str, tuple[bytes, LineBuffer]] = {}
     try:
         with client:
+            past = _list_past_runs(client, request) if request.tail_lines >= 0 else set()
             for part in filter(None, read_logs(client, request)):
+                # The oldest tasks are those left out.
+                if part.task_id in past or 0 < part.tasks_left_out <= len(past):
+                    continue
                 if part.stream == "error":
                     yield AgentUnreachable(f"{service}: {part.data.decode(errors='replace')}")
                 elif part.tasks_left_out:
@@ -74,6 +80,14 @@ def _read_lines(client: Client, service: str, request: ReadLogsRequest, width: i
     except CloudlessError as error:
         yield error
     yield b"".join(mark + line for mark, buffer in tasks.values() for line in buffer.flush())
+
+
+def _list_past_runs(client: Client, request: ReadLogsRequest) -> set[str]:
+    """Return the ended tasks that a later one has followed: the last lines of a replica are those of its last run."""
+    tasks = list_tasks(client, request.namespace, request.workload)
+    begun = [one for one in tasks if one.observed.started_at_ms]
+    last = {one.desired.slot: one.desired.id for one in begun}
+    return {one.desired.id for one in begun if one.state in ENDED} - set(last.values())
 
 
 def _mark(client: Client, service: str, task_id: str, width: int) -> bytes:

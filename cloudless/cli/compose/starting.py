@@ -32,23 +32,28 @@ CRASHING_S = 60.0
 def run_services(client: Client, services: Mapping[str, Workload], timeout_s: float, renewed: Collection[str]) -> None:
     """Start what is stopped or has ended, and wait until all run or have completed. Raises RolloutFailed, StoreTimeout.
 
-    `services` are in their start order. The `renewed` ones have just been given new tasks.
+    `services` are in their start order. The `renewed` ones have had their new tasks, and are not started again.
     """
     for service, workload in services.items():
         if service not in renewed and not is_stopped(workload) and has_ended(workload):
             restart_workload(client, workload)
-            click.echo(f"{service} has ended, and starts again", err=True)
+            tell_started_again(service)
     start = _Start(client, services)
     try:
         wait_for(start.look, timeout_s, "running")
     except StoreTimeout as error:
         for name in start.list_open():
             show_last_output(client, start.namespace, name)
+        if failed := start.crashing | start.failed:
+            raise _explain(start, failed, error.message) from error
         error.hint = "`cloudless compose ps` shows how they go on; --wait-timeout waits longer"
         raise
     if start.failed:
-        logs = f"`cloudless compose logs {' '.join(start.service_of[name] for name in start.failed)}`"
-        raise RolloutFailed("\n".join(start.failed.values()), hint=f"{logs} shows their output")
+        raise _explain(start, start.failed)
+
+
+def tell_started_again(service: str) -> None:
+    click.echo(f"{service} has ended, and starts again", err=True)
 
 
 def restart_services(
@@ -87,6 +92,7 @@ class _Start:
         self.service_of = {one.record.name: service for service, one in services.items()}
         self.namespace = next((one.record.namespace for one in services.values()), "")
         self.failed: dict[str, str] = {}
+        self.crashing: dict[str, str] = {}
         self._done: set[str] = set()
         self._seen: dict[str, Workload] = {}
         self._goals: dict[str, Goal] = {}
@@ -110,6 +116,7 @@ class _Start:
         """Return what a workload lacks, "" if it has come to an end."""
         answer = self._client.call(GET_ROLLOUT, GetRolloutRequest(namespace=self.namespace, name=name))
         workload = self._seen[name] = answer.workload
+        self.crashing.pop(name, None)
         awaited = [one for one in workload.record.spec.after if not self._is_met(one)]
         try:
             missing = self._start(workload, awaited) if is_stopped(workload) else self._judge(answer)
@@ -142,6 +149,7 @@ class _Start:
         if seen.failed and has_ended(answer.workload) and goal == present:
             raise RolloutFailed(f"{goal.words}: has ended and is not restarted")
         if answer.crashing and self._may_recover(record.name):
+            self.crashing[record.name] = f"{goal.words}: its tasks crash ({answer.crashing})"
             return f"crashes ({answer.crashing})"
         is_done, missing = judge(answer, goal)
         # More replicas are no rollout, which would wait until they have run for a while.
@@ -150,8 +158,15 @@ class _Start:
         return "; ".join(answer.hindrances) or missing.partition(", ")[0]
 
     def _may_recover(self, name: str) -> bool:
+        """Return whether it may be waiting for another service: a job that was over before it began is none."""
+        others = self.service_of.keys() - {name} - self._list_jobs_before(name)
         now_s = time.monotonic()
-        return len(self.service_of) > 1 and now_s - self._crashing_s.setdefault(name, now_s) < CRASHING_S
+        return bool(others) and now_s - self._crashing_s.setdefault(name, now_s) < CRASHING_S
+
+    def _list_jobs_before(self, name: str) -> set[str]:
+        after = self._seen[name].record.spec.after if name in self._seen else ()
+        jobs = {one.workload for one in after if one.condition == START_CONDITION_COMPLETED}
+        return jobs.union(*map(self._list_jobs_before, jobs))
 
     def _is_met(self, awaited: StartAfter) -> bool:
         name = awaited.workload
@@ -165,6 +180,11 @@ class _Start:
         tasks = list_tasks(self._client, self.namespace, name)
         failed = [one for one in tasks if one.state == "FAILED" and one.desired.task_generation == generation]
         return "".join(f" (on {one.desired.node_id}: {one.observed.message})" for one in failed[-1:])
+
+
+def _explain(start: _Start, failed: Mapping[str, str], *more: str) -> RolloutFailed:
+    logs = f"`cloudless compose logs {' '.join(start.service_of[name] for name in failed)}`"
+    return RolloutFailed("\n".join((*failed.values(), *more)), hint=f"{logs} shows their output")
 
 
 def _tell_state(workload: Workload) -> str:

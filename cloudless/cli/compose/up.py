@@ -18,13 +18,21 @@ from dataclasses import dataclass
 import click
 
 from cloudless.cli.compose.applying import apply_manifests
-from cloudless.cli.compose.converted import list_values, tell_differences
-from cloudless.cli.compose.deployed import Deployed, is_stopped, list_tasks, list_volumes, mounts, observe_project
+from cloudless.cli.compose.converted import Manifest, list_awaited, list_values, tell_differences
+from cloudless.cli.compose.deployed import (
+    Deployed,
+    has_ended,
+    is_stopped,
+    list_tasks,
+    list_volumes,
+    mounts,
+    observe_project,
+)
 from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.offer import decide_move
 from cloudless.cli.compose.orders import as_stopped, remove_workloads, restart_workload
 from cloudless.cli.compose.sharing import require_no_data_covered, require_no_orphan_beside, require_none_in_docker
-from cloudless.cli.compose.starting import run_services
+from cloudless.cli.compose.starting import run_services, tell_started_again
 from cloudless.cli.compose.supplies import Values, list_outdated, push_folders, read_values
 from cloudless.cli.operations.waiting import wait_exposed
 from cloudless.core.volumes.folder_plan import KEEPS
@@ -75,22 +83,56 @@ def apply_and_start(
     deployment: Deployment, services: Sequence[str], values: Values, manner: Manner
 ) -> dict[str, ApplyResult]:
     """Apply the manifests of services whose images, folders and values are there, and wait until they run."""
-    client, before = deployment.client, deployment.deployed.services
+    client = deployment.client
+    before = observe_project(client, deployment.namespace).services  # a job may have ended while images were built
     manifests = {service: deployment.conversion.manifests[service] for service in services}
-    # They stay stopped until their turn has come.
-    manifests |= {
-        name: as_stopped(one) for name, one in manifests.items() if name in before and is_stopped(before[name])
-    }
-    results = dict(zip(manifests, apply_manifests(client, deployment.conversion, manifests), strict=True))
+    held = _list_held(before, manifests, list_outdated(client, deployment.namespace, values))
+    results = _apply(deployment, before, manifests, held)
     now = observe_project(client, deployment.namespace)
     chosen = {service: one for service, one in now.services.items() if service in manifests}
     outdated = list_outdated(client, deployment.namespace, values)
-    renewed = _renew(deployment, now, outdated, list(chosen) if manner.recreate else [], list(chosen))
+    renewed = _renew(deployment, now, outdated, list(chosen) if manner.recreate else [], list(chosen), held)
     for service, result in results.items():
         result.action = "changed" if result.action == "unchanged" and service in renewed else result.action
         _tell_result(service, result, outdated=result.name in outdated)
     dependents = {service: one for service, one in now.services.items() if service in chosen or service in renewed}
-    run_services(client, dependents, manner.timeout_s, renewed)
+    for service in held:
+        if service not in renewed:
+            tell_started_again(service)
+    # What has ended only since the apply has had its run.
+    under_way = {service for service, one in before.items() if not has_ended(one)}
+    run_services(client, dependents, manner.timeout_s, renewed | under_way)
+    return results
+
+
+def _list_held(before: Mapping[str, Workload], manifests: Mapping[str, Manifest], outdated: set[str]) -> list[str]:
+    """Return the services that have ended, and that the apply has to stop until their turn has come.
+
+    Else new tasks of others would take the last run for the one they wait for, or it would run with old values first.
+    """
+    awaited = {each.workload for one in before.values() for each in one.record.spec.after}
+    awaited |= {name for one in manifests.values() for name in list_awaited(one)}
+    ended = {service: one for service, one in before.items() if has_ended(one) and not one.summary.active}
+    return [
+        service
+        for service, one in ended.items()
+        if service in manifests and not is_stopped(one) and one.record.name in awaited | outdated
+    ]
+
+
+def _apply(
+    deployment: Deployment, before: Mapping[str, Workload], manifests: Mapping[str, Manifest], held: Sequence[str]
+) -> dict[str, ApplyResult]:
+    """Apply all at once. What is stopped stays so, and what is `held` is stopped, which is not told as a change."""
+    client, conversion = deployment.client, deployment.conversion
+    meant = apply_manifests(client, conversion, manifests, dry_run=True) if held else ()
+    stopped = {*held, *(service for service, one in before.items() if is_stopped(one))}
+    written = {service: as_stopped(one) if service in stopped else one for service, one in manifests.items()}
+    results = dict(zip(written, apply_manifests(client, conversion, written), strict=True))
+    for service, one in zip(manifests, meant, strict=False):
+        if service in held:
+            results[service].action = one.action
+            results[service].changed_fields[:] = one.changed_fields
     return results
 
 
@@ -103,7 +145,12 @@ def list_orphans(deployment: Deployment) -> list[Workload]:
 
 
 def _renew(
-    deployment: Deployment, now: Deployed, outdated: set[str], forced: Sequence[str], chosen: Sequence[str]
+    deployment: Deployment,
+    now: Deployed,
+    outdated: set[str],
+    forced: Sequence[str],
+    chosen: Sequence[str],
+    held: Sequence[str],
 ) -> set[str]:
     """Restart what the apply has left as it was and should not be. Return all services that get new tasks."""
     before, restarts = deployment.deployed.services, deployment.conversion.needs.restarts
@@ -111,7 +158,8 @@ def _renew(
     renewed = updated | {service for service in chosen if service not in before}
     for service, workload in now.services.items():
         needs_values = service in chosen and workload.record.name in outdated
-        follows = not is_stopped(workload) and not updated.isdisjoint(restarts.get(service, ()))
+        is_wanted = service in held or not is_stopped(workload)
+        follows = is_wanted and not updated.isdisjoint(restarts.get(service, ()))
         if needs_values or (service not in renewed and (follows or service in forced)):
             restart_workload(deployment.client, workload, new_values=needs_values)
             updated.add(service)

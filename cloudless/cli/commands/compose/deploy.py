@@ -49,7 +49,8 @@ def _wish_options(command: Callable[..., Any]) -> Callable[..., Any]:
 def up(services: tuple[str, ...], detach: bool, **given: Any) -> None:
     """Build, push and start the services, or update those that have changed; then follow their output.
 
-    Waits until they run, and exits with 10 if one fails. Ctrl-C leaves them running.
+    Waits until they run. Exits with 10 if one fails or keeps crashing, with 3 if they are still starting after
+    --wait-timeout. Ctrl-C leaves them running.
     """
     from cloudless.cli.compose.deployment import Deployment, Wish
     from cloudless.cli.compose.up import Manner, bring_up

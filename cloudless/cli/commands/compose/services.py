@@ -74,7 +74,9 @@ def _read_tail(ctx: click.Context, parameter: click.Parameter, given: str) -> in
 @click.command("logs", cls=ProjectCommand)
 @services_argument
 @click.option("--follow", "-f", is_flag=True, help="Keep printing new output.")
-@click.option("--tail", default="all", callback=_read_tail, metavar="LINES", help="Last lines per task. Default: all.")
+@click.option(
+    "--tail", default="all", callback=_read_tail, metavar="LINES", help="Last lines per replica. Default: all."
+)
 @click.option("--since", type=Duration(), metavar="DURATION", help="Only output of the last 90s, 30m, 24h or 7d.")
 @click.option("--timestamps", "-t", is_flag=True, help="Prefix each line with its time (UTC).")
 @click.option("--previous", is_flag=True, help="Output from before the last restart, such as the reason of a crash.")
