@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import click
 
@@ -57,9 +57,15 @@ def take_down(client: Client, choice: Choice, removal: Removal) -> list[tuple[st
         client.call(DELETE_VOLUME, DeleteVolumeRequest(namespace=namespace, name=name, id=volumes[name].id))
     if not going and not doomed:
         click.echo(f"nothing of the project runs in namespace {namespace}", err=True)
-    if kept := [name for name in free if name not in doomed]:
-        cure = f"cloudless volume delete -n {namespace} NAME" if removal.volumes else "cloudless compose down -v"
-        click.echo(f"volume {', '.join(kept)} kept, with the data: see `{cure}`", err=True)
+    kept = [name for name in free if name not in doomed]
+    # What `down -v` would delete from now on, when the workloads no longer say which volumes are theirs.
+    asks = kept and not removal.volumes
+    later = _choose_volumes(kept, [], deployed, choice, project, replace(removal, services=())) if asks else []
+    if later:
+        click.echo(f"volume {', '.join(later)} kept, with the data: see `cloudless compose down -v`", err=True)
+    if lasting := [name for name in kept if name not in later]:
+        cure = f"`cloudless volume delete -n {namespace} NAME` deletes one"
+        click.echo(f"volume {', '.join(lasting)} kept, with the data, even with -v: {cure}", err=True)
     if not removal.services and (left := [name for name, one in deployed.services.items() if one in staying]):
         click.echo(f"warning: {', '.join(left)} left: name the profile, or say --remove-orphans", err=True)
     return [*(("service", service_of(one)) for one in going), *(("volume", name) for name in doomed)]

@@ -63,3 +63,15 @@ def test_a_person_is_asked_before_anything_goes(coordinator, monkeypatch):
 
 def test_without_a_file_the_name_is_asked_for(coordinator):
     assert "`-p NAME`" in run(coordinator, "compose", "down").stderr
+
+
+def test_down_v_is_advised_only_for_volumes_that_it_deletes(coordinator):
+    write({"db": {"image": "x", "volumes": ["data:/data", "./files:/files"]}}, volumes={"data": None})
+    for name in ((), ("-p", "shop")):
+        hold(coordinator, service("db", volumes=MOUNTS), volumes=["data", FOLDER])
+        advised, lasting = (
+            one for one in run(coordinator, "compose", *name, "down").stderr.splitlines() if "kept" in one
+        )
+        assert advised == "volume data kept, with the data: see `cloudless compose down -v`"
+        assert lasting.startswith(f"volume {FOLDER} kept")
+        assert "`cloudless volume delete -n shop NAME`" in lasting
