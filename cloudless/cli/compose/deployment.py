@@ -25,9 +25,16 @@ from cloudless.cli.compose.supplies import (
     tell_shadowed,
 )
 from cloudless.core.compose.convert.values import Build, Conversion
-from cloudless.errors import Conflict, InvalidSpec, NotFound
+from cloudless.core.model import ExecutorKind
+from cloudless.errors import Conflict, InvalidSpec, NotFound, UserError
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.workload_pb2 import Workload
+
+NO_DOCKER = "no node has Docker, so none can run a container"
+DOCKER_CURE = (
+    "install and start Docker on the nodes; if it listens elsewhere than at /var/run/docker.sock, "
+    "set CLOUDLESS_DOCKER_HOST for their agents"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,6 +63,7 @@ class Deployment:
         nodes = [one for page in pages(client, LIST_NODES, ListNodesRequest()) for one in page.nodes]
         volumes = frozenset(list_volumes(client, self.namespace))
         local = replace(facts.observe_files(choice, self.project), pushed_folders=self.stock.folders, volumes=volumes)
+        self._nodes = nodes
         self.own_node = facts.find_own_node(nodes)
         self._facts = facts.add_nodes(local, self.project, self.deployed, nodes)
         self.whole, self.conversion = self._convert()
@@ -63,11 +71,20 @@ class Deployment:
         self._convert_with_images(unbuilt=[one.service for one in self.builds])
         require_own(self.deployed, self.conversion.manifests)
 
+    @property
+    def lacks_docker(self) -> bool:
+        """Whether there are nodes, and none could run the containers."""
+        docker = ExecutorKind.DOCKER.value
+        needed = any(one["spec"].get("executor", docker) == docker for one in self.conversion.manifests.values())
+        return needed and bool(self._nodes) and not any(docker in one.info.executors for one in self._nodes)
+
     def check(self, leaving: Sequence[Workload] = (), without: str = "") -> None:
-        """Raise what a coordinator would refuse, as far as that shows before anything is stored or pushed.
+        """Raise what a coordinator would refuse or no node could run, before anything is stored or pushed.
 
         The ports and hosts of workloads that are `leaving` count as free. The service `without` is not applied.
         """
+        if self.lacks_docker:
+            raise UserError(NO_DOCKER, hint=DOCKER_CURE)
         if lacking := list(list_lacking(self.conversion, self.stock)):
             raise InvalidSpec(lacking)
         if self.wish.build is False and self.builds:

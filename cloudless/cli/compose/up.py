@@ -11,8 +11,8 @@ Each step looks at what is, so `up` can be repeated after any interruption, and 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from contextlib import nullcontext
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 
 import click
@@ -36,6 +36,7 @@ from cloudless.cli.compose.starting import run_services, tell_started_again
 from cloudless.cli.compose.supplies import Values, list_outdated, push_folders, read_values
 from cloudless.cli.operations.waiting import wait_exposed
 from cloudless.core.volumes.folder_plan import KEEPS
+from cloudless.errors import RolloutFailed, StoreTimeout, Unavailable
 from cloudless.rpc.v1.workload_pb2 import ApplyResult, Workload
 
 
@@ -68,13 +69,12 @@ def bring_up(deployment: Deployment, manner: Manner) -> dict[str, ApplyResult]:
         remove_workloads(client, orphans, manner.timeout_s)
         click.echo(f"removed {_name(orphans)}", err=True)
     folders = deployment.conversion.needs.folders
-    with move.made() if move is not None else nullcontext():
+    with move.made() if move is not None else nullcontext(), _telling_kept_files(deployment):
         push_folders(client, namespace, [one for name, one in folders.items() if name in written], deployment.stock)
         results = apply_and_start(deployment, list(deployment.conversion.manifests), values, manner)
     for result in results.values():
         if result.HasField("exposure"):
             result.exposure.CopyFrom(wait_exposed(client, result, manner.timeout_s))
-    _tell_kept_files(deployment)
     _tell_leftovers(deployment)
     return results
 
@@ -180,16 +180,32 @@ def _tell_result(service: str, result: ApplyResult, *, outdated: bool) -> None:
         click.echo(f"warning: {service}: {warning}", err=True)
 
 
-def _tell_kept_files(deployment: Deployment) -> None:
-    known = {one.record.name: one.record.task_generation for one in deployment.deployed.services.values()}
+@contextmanager
+def _telling_kept_files(deployment: Deployment) -> Iterator[None]:
+    """Name the files that volumes keep from their folders meanwhile.
+
+    Only the task that first brings a folder's version says so. It may have ended since, or failed for that very reason.
+    """
+    known = _find_kept_files(deployment)
+
+    def tell() -> None:
+        for message in dict.fromkeys(one for task, one in _find_kept_files(deployment).items() if task not in known):
+            click.echo(f"warning: {message}", err=True)
+
+    try:
+        yield
+    except (RolloutFailed, StoreTimeout):
+        with suppress(Unavailable):
+            tell()
+        raise
+    tell()
+
+
+def _find_kept_files(deployment: Deployment) -> dict[str, str]:
+    """Return, by task, what its node says of kept files."""
     tasks = list_tasks(deployment.client, deployment.namespace) if deployment.conversion.needs.folders else ()
-    new = (
-        one
-        for one in tasks
-        if one.state == "RUNNING" and one.desired.task_generation != known.get(one.desired.workload)
-    )
-    for message in dict.fromkeys(one.observed.message for one in new if KEEPS in one.observed.message):
-        click.echo(f"warning: {message}", err=True)
+    said = {one.desired.id: one.observed.message for one in tasks if KEEPS in one.observed.message}
+    return {task: "; ".join(part for part in words.split("; ") if KEEPS in part) for task, words in said.items()}
 
 
 def _tell_leftovers(deployment: Deployment) -> None:

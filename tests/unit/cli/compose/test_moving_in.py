@@ -129,7 +129,7 @@ def test_a_copy_of_a_try_that_was_killed_is_neither_used_nor_deleted_unasked(coo
 @pytest.fixture
 def on_a_path(coordinator, orders):
     write({"db": {"image": "x", "volumes": ["/srv/db:/db"]}, "web": {"image": "x"}})
-    here = node_pb2.Node(id="n2", info={"boot_id": boot_id()})
+    here = node_pb2.Node(id="n2", info={"boot_id": boot_id(), "executors": ["docker"]})
     coordinator.answer(methods.LIST_NODES, node_pb2.ListNodesResponse(nodes=[here]))
 
 

@@ -4,8 +4,9 @@ import pytest
 
 from cloudless.adapters.host.procfs import boot_id
 from cloudless.cli.client import methods
+from cloudless.cli.compose import up
 from cloudless.core.compose.convert.placement import NODE_LABEL
-from cloudless.errors import Conflict, Denied
+from cloudless.errors import Conflict, Denied, RolloutFailed
 from cloudless.rpc.v1 import artifact_pb2, node_pb2, objects_pb2, workload_pb2
 from tests.unit.cli.compose.projects import asked, has_written, hold, service, specs, write
 from tests.unit.cli.test_commands import run
@@ -124,3 +125,38 @@ def test_a_pushed_image_that_is_no_longer_built_is_named(coordinator, web, is_to
     said = run(coordinator, "compose", "up").stderr
     assert "far enough" in said
     assert ("image x is the one that was pushed" in said) is is_told
+
+
+def test_a_cluster_without_docker_is_refused_before_the_build(coordinator):
+    write({"web": {"build": "."}})
+    bare = node("a", executors=["process"])
+    plan(coordinator, bare)
+    assert "warning: no node has Docker" in run(coordinator, "compose", "plan").stderr
+    done = run(coordinator, "compose", "up")
+    assert (done.exit_code, has_written(coordinator), "building" in done.stderr) == (2, False, False)
+    assert "no node has Docker" in done.stderr
+    assert "CLOUDLESS_DOCKER_HOST" in done.stderr
+    plan(coordinator, bare, node("b", executors=["process", "docker"]))
+    assert "building web" in run(coordinator, "compose", "up").stderr
+
+
+@pytest.mark.parametrize(("state", "code"), [("RUNNING", 0), ("COMPLETED", 0), ("FAILED", 10)])
+def test_kept_files_are_named_once_however_the_task_goes_on(coordinator, monkeypatch, state, code):
+    def task(name):
+        said = {"message": f"exit code 0; volume v keeps its own {name}"}
+        return workload_pb2.Task(state=state, desired={"id": name}, observed=said)
+
+    def start(*_):
+        tasks.append(task("new"))
+        if code:
+            raise RolloutFailed("it has failed")
+        return {}
+
+    tasks = [task("old")]
+    coordinator.answer(methods.LIST_TASKS, lambda _: workload_pb2.ListTasksResponse(tasks=tasks))
+    monkeypatch.setattr(up, "push_folders", lambda *_: None)
+    monkeypatch.setattr(up, "apply_and_start", start)
+    write({"web": {"image": "x", "volumes": ["./data:/data"]}})
+    done = run(coordinator, "compose", "up", "-d")
+    assert done.exit_code == code
+    assert [one for one in done.stderr.splitlines() if "keeps" in one] == ["warning: volume v keeps its own new"]
