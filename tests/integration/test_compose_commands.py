@@ -159,7 +159,7 @@ def test_shop_is_built_run_changed_stopped_and_removed(shell):
     assert sorted(first.values()) == ["db", "each", "each", "web"]
     assert "building" not in shell.compose(*moved, "up", "-d").stderr
     assert shell.tasks() == first
-    shell.compose("plan", *moved)
+    assert "shop/db may change" in shell.compose("plan", *moved, code=1).stdout
     assert "db-1 | db is up" in shell.compose("logs", "db").stdout
 
     shell.write("password", "second\n")
@@ -185,6 +185,22 @@ def test_shop_is_built_run_changed_stopped_and_removed(shell):
     assert shell.volumes() == ["db-data"]
     shell.compose("down", "-v")
     assert shell.volumes() == []
+
+
+def test_notes_that_a_service_has_changed_are_kept_and_named(shell):
+    shell.write("data/f", "first\n")
+    shell.write(
+        "compose.yaml",
+        f"services: {{app: {{image: '{IMAGE}', command: sleep 999, volumes: ['./data:/data'], {QUICK}}}}}",
+    )
+    shell.compose("up", "-d")
+    shell.compose("plan")
+    shell.compose("exec", "app", "sh", "-c", "echo theirs > /data/f")
+    shell.write("data/f", "mine\n")
+    assert "notes/app would be changed" in shell.compose("plan", code=1).stdout
+    assert "keeps its own f," in shell.compose("up", "-d").stderr
+    assert shell.compose("exec", "app", "cat", "/data/f").stdout == "theirs\n"
+    assert "keeps its own" not in shell.compose("up", "-d").stderr
 
 
 def test_jobs_tell_their_output_and_how_they_end(shell):

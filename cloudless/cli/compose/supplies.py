@@ -106,7 +106,7 @@ def list_outdated(client: Client, namespace: str, values: Values) -> set[str]:
 
 def push_folders(client: Client, namespace: str, folders: Iterable[Folder], stock: Stock) -> None:
     for folder in folders:
-        if is_closed(folder) and folder.name in list_volumes(client, namespace):
+        if is_held_back(client, namespace, folder):
             click.echo(f"warning: {folder.path} has what you may not read, so none of its changes are sent", err=True)
             folder = replace(folder, missing=True)
         if not (folder.missing and folder.name in stock.folders):
@@ -114,6 +114,11 @@ def push_folders(client: Client, namespace: str, folders: Iterable[Folder], stoc
                 path = None if folder.missing else Path(folder.path)
                 pushed = push_folder(client, namespace, folder.name, path, detail)
             _tell_remarks(pushed)
+
+
+def is_held_back(client: Client, namespace: str, folder: Folder) -> bool:
+    """Return whether a folder cannot be read in whole, and its volume does without it."""
+    return is_closed(folder) and folder.name in list_volumes(client, namespace)
 
 
 def is_closed(folder: Folder) -> bool:

@@ -1,0 +1,90 @@
+"""Which images, folders and values `up` would send, found without storing anything.
+
+A folder is compared by its digest, an image by its id, a configuration file by its content. The cluster tells nothing
+of a secret's value, and what a build yields shows only afterwards: these may change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from cloudless.cli.client.methods import GET_CONFIG
+from cloudless.cli.compose.converted import Manifest, list_values
+from cloudless.cli.compose.deployment import Deployment
+from cloudless.cli.compose.supplies import Values, is_held_back, list_local_images
+from cloudless.cli.operations.pushing import list_pushed
+from cloudless.cli.operations.trees import find_image_id, read_folder
+from cloudless.core.artifacts.encoding import digest_of, encode_index
+from cloudless.core.artifacts.names import normalise_image
+from cloudless.core.keys import Kind
+from cloudless.core.model import ArtifactKind
+from cloudless.errors import UserError
+from cloudless.rpc.v1.secret_pb2 import GetConfigRequest
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """What would be sent, and the `services` that have it. Unless it `is_sure`, it may be what the cluster has."""
+
+    words: str
+    services: frozenset[str]
+    is_sure: bool = True
+
+
+def list_differences(deployment: Deployment, values: Values) -> list[Difference]:
+    pushed = list_pushed(deployment.client, deployment.namespace)
+    return [
+        *_compare_images(deployment, {one.name: one.image_id for one in pushed if one.kind is ArtifactKind.IMAGE}),
+        *_compare_folders(deployment, {one.name: one.digest for one in pushed if one.kind is ArtifactKind.FOLDER}),
+        *_compare_values(deployment, values),
+    ]
+
+
+def _compare_images(deployment: Deployment, ids: Mapping[str, str]) -> Iterator[Difference]:
+    for image in dict.fromkeys(one.image for one in deployment.builds):
+        users = _find_users(deployment, "image", image)
+        yield Difference(f"image {image} would be built", users, is_sure=normalise_image(image) not in ids)
+    for image in list_local_images(deployment.conversion):
+        if (name := normalise_image(image)) not in ids or ids[name] != find_image_id(name):
+            yield Difference(f"image {image} would be pushed", _find_users(deployment, "image", image))
+
+
+def _compare_folders(deployment: Deployment, digests: Mapping[str, str]) -> Iterator[Difference]:
+    for name, folder in deployment.conversion.needs.folders.items():
+        users = _find_users(deployment, "folder", name)
+        if name not in digests:
+            yield Difference(f"{folder.path} would be pushed", users)
+        elif not folder.missing and not is_held_back(deployment.client, deployment.namespace, folder):
+            try:
+                if digest_of(encode_index(read_folder(Path(folder.path)).index)) != digests[name]:
+                    yield Difference(f"{folder.path} has changed, and would be pushed", users)
+            except UserError as error:
+                yield Difference(f"{folder.path} cannot be compared: {error.message}", users, is_sure=False)
+
+
+def _compare_values(deployment: Deployment, values: Values) -> Iterator[Difference]:
+    for (kind, name), value in values.items():
+        users = _find_users(deployment, kind.value, name)
+        request = GetConfigRequest(namespace=deployment.namespace, name=name)
+        if not deployment.stock.has_value(kind, name):
+            yield Difference(f"{kind.value} {name} would be stored", users)
+        elif kind is Kind.SECRET:
+            yield Difference(f"secret {name} cannot be compared, and would be stored if changed", users, is_sure=False)
+        elif deployment.client.call(GET_CONFIG, request).value != value:
+            yield Difference(f"config {name} would be changed, and its services restarted", users)
+
+
+def _find_users(deployment: Deployment, kind: str, name: str) -> frozenset[str]:
+    manifests = deployment.conversion.manifests
+    return frozenset(service for service, one in manifests.items() if name in _list_used(one)[kind])
+
+
+def _list_used(manifest: Manifest) -> dict[str, list[str]]:
+    return {
+        "image": [manifest["spec"].get("image", "")],
+        "folder": list_values([manifest], "volumes", "folder"),
+        "config": list_values([manifest], "files", "config"),
+        "secret": list_values([manifest], "secrets", "name") + list_values([manifest], "ingress", "basicAuth"),
+    }

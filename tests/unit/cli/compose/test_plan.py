@@ -1,0 +1,65 @@
+"""What `compose plan` says of folders, configuration files and secrets, which a coordinator's plan does not see."""
+
+import json
+
+import pytest
+
+from cloudless.cli.client import methods
+from cloudless.cli.operations.trees import read_folder
+from cloudless.core.artifacts.encoding import digest_of, encode_index
+from cloudless.core.compose.names import name_path
+from cloudless.rpc.v1 import artifact_pb2, objects_pb2, secret_pb2, workload_pb2
+from tests.unit.cli.compose.projects import has_written, specs, write
+from tests.unit.cli.test_commands import run
+
+
+@pytest.fixture(autouse=True)
+def project(coordinator, folder):
+    """All is in the cluster as the files have it."""
+
+    def plan(request):
+        plans = [{"namespace": "shop", "name": name, "action": "unchanged"} for name in specs(request.manifest)]
+        return workload_pb2.PlanWorkloadResponse(workloads=plans)
+
+    (folder / "site").mkdir()
+    for name in ("site/index.html", "conf", "key"):
+        (folder / name).write_text("one")
+    services = {
+        "web": {"image": "x", "volumes": ["./site:/site:ro"]},
+        "front": {"image": "x", "depends_on": {"web": {"condition": "service_started", "restart": True}}},
+        "proxy": {"image": "x", "configs": ["conf"]},
+        "db": {"image": "x", "secrets": ["key"]},
+    }
+    write(services, configs={"conf": {"file": "conf"}}, secrets={"key": {"file": "key"}})
+    digest = digest_of(encode_index(read_folder(folder / "site").index))
+    site = artifact_pb2.Artifact(kind=objects_pb2.ARTIFACT_KIND_FOLDER, name=name_path("dir-site"), digest=digest)
+    coordinator.answer(methods.LIST_ARTIFACTS, artifact_pb2.ListArtifactsResponse(artifacts=[site]))
+    coordinator.answer(methods.LIST_SECRETS, secret_pb2.ListSecretsResponse(secrets=[{"name": "key"}]))
+    coordinator.answer(methods.LIST_CONFIGS, secret_pb2.ListConfigsResponse(configs=[{"name": "conf"}]))
+    coordinator.answer(methods.GET_CONFIG, secret_pb2.GetConfigResponse(value=b"one"))
+    coordinator.answer(methods.PLAN_WORKLOAD, plan)
+
+
+@pytest.mark.parametrize(
+    ("edited", "changed"), [("other", []), ("site/index.html", ["web", "front"]), ("conf", ["proxy"])]
+)
+def test_an_edited_file_changes_the_services_that_have_it(coordinator, folder, edited, changed):
+    (folder / edited).write_text("two")
+    done = run(coordinator, "compose", "plan", "-o", "json", "front", "proxy")
+    actions = {one["name"]: one["action"] for one in json.loads(done.stdout)}
+    assert actions == dict.fromkeys(("web", "front", "proxy"), "unchanged") | dict.fromkeys(changed, "changed")
+    assert (done.exit_code, has_written(coordinator)) == (int(bool(changed)), False)
+
+
+def test_a_service_with_a_secret_may_change(coordinator):
+    done = run(coordinator, "compose", "plan", "db")
+    assert done.stdout.splitlines()[:2] == [
+        "secret key cannot be compared, and would be stored if changed",
+        "workload/shop/db may change",
+    ]
+    assert (done.exit_code, has_written(coordinator)) == (1, False)
+
+
+def test_a_secret_that_is_not_stored_yet_changes_its_service(coordinator):
+    coordinator.answer(methods.LIST_SECRETS, secret_pb2.ListSecretsResponse())
+    assert "workload/shop/db would be changed" in run(coordinator, "compose", "plan", "db").stdout
