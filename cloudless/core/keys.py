@@ -16,6 +16,10 @@ PREFIX = "/cloudless/v1/"
 NAME_PATTERN = re.compile(r"[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?")
 """Names of nodes, coordinators, namespaces and workloads: a DNS label that may also hold dots, at most 63 long."""
 
+PLAIN_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
+"""Names of claims, folders and networks."""
+PLAIN_WORDS = "1 to 63 lower-case letters, digits or '-', beginning and ending with a letter or digit"
+
 SECRET_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}")
 """Names of secrets: they are names of files, and many are written as variables are."""
 

@@ -21,7 +21,7 @@ from cloudless.agent.state.artifact_files import Ref
 from cloudless.agent.state.artifacts import SILENCE_S, ArtifactStore
 from cloudless.core.artifacts.encoding import require_few
 from cloudless.core.artifacts.index import Index
-from cloudless.core.artifacts.uses import list_pins
+from cloudless.core.artifacts.pins import list_pins
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.errors import CloudlessError, Denied, Temporary, Unavailable
 from cloudless.ports import Clock

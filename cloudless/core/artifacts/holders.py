@@ -11,8 +11,8 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 from cloudless.core.artifacts.names import shorten
+from cloudless.core.artifacts.pins import list_pins
 from cloudless.core.artifacts.records import Stored, find_artifact, list_artifacts, with_versions
-from cloudless.core.artifacts.uses import list_pins
 from cloudless.core.model import ArtifactHolder, ArtifactKind, ArtifactVersion, ExecutorKind, WorkloadRecord
 from cloudless.core.plan import Change
 from cloudless.core.state.view import Node, View

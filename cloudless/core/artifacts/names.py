@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from cloudless.core import keys
-from cloudless.core.manifest.names import PLAIN_NAME, PLAIN_WORDS
 from cloudless.core.model import ArtifactKind
 from cloudless.core.tasks.image_name import find_fault
 from cloudless.errors import InvalidSpec, Problem
@@ -46,4 +45,4 @@ def _find_image_fault(name: str) -> str:
 
 
 def _find_folder_fault(name: str) -> str:
-    return "" if PLAIN_NAME.fullmatch(name) else f"must be {PLAIN_WORDS}"
+    return "" if keys.PLAIN_NAME.fullmatch(name) else f"must be {keys.PLAIN_WORDS}"

@@ -11,20 +11,13 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from cloudless.core.artifacts.names import normalise_image, shorten
+from cloudless.core.artifacts.pins import list_pins
 from cloudless.core.artifacts.records import Stored, find_artifact, require_readable
 from cloudless.core.model import ArtifactKind, ExecutorKind, ImagePullPolicy, TaskSpec, WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration.revisions import find_revision, is_settled
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.state.view import View
 from cloudless.errors import Conflict, InvalidSpec, Problem
-
-
-class Pin(NamedTuple):
-    """A version that a specification names."""
-
-    kind: ArtifactKind
-    name: str
-    digest: str
 
 
 class Use(NamedTuple):
@@ -37,12 +30,6 @@ class Use(NamedTuple):
 
 Uses = dict[tuple[str, ArtifactKind, str], list[Use]]
 """By namespace, kind and name."""
-
-
-def list_pins(spec: TaskSpec | WorkloadSpec) -> tuple[Pin, ...]:
-    image = (Pin(ArtifactKind.IMAGE, normalise_image(spec.image), spec.image_digest),) if spec.image_digest else ()
-    folders = (Pin(ArtifactKind.FOLDER, one.folder, one.folder_digest) for one in spec.volumes if one.folder_digest)
-    return (*image, *folders)
 
 
 def describe_pins(spec: WorkloadSpec) -> tuple[str, ...]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from cloudless.core.keys import NAME_PATTERN
+from cloudless.core.keys import NAME_PATTERN, PLAIN_NAME, PLAIN_WORDS
 from cloudless.core.text.fields import Fields, describe, quote
 from cloudless.errors import InvalidSpec, Problem
 
@@ -18,9 +18,6 @@ ALIASES_MAX = 16
 _ALIAS = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_-]{0,61}[A-Za-z0-9])?")
 _ALIAS_WORDS = "1 to 63 letters, digits, '-' or '_', beginning and ending with a letter or digit"
 NETWORKS_MAX = 32
-PLAIN_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
-"""Of a claim, a folder or a network."""
-PLAIN_WORDS = "1 to 63 lower-case letters, digits or '-', beginning and ending with a letter or digit"
 _PART_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?")
 _PART_WORDS = "1 to 32 lower-case letters, digits or '-', beginning and ending with a letter or digit"
 

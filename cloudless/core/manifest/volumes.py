@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 
-from cloudless.core.manifest.names import PLAIN_NAME, PLAIN_WORDS, read_part_name
+from cloudless.core.keys import PLAIN_NAME, PLAIN_WORDS
+from cloudless.core.manifest.names import read_part_name
 from cloudless.core.model import Volume
 from cloudless.core.redaction import is_secret_name
 from cloudless.core.tasks.network_drives import LOCAL, SLOT, find_flags
