@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import gc
 import os
+import signal
 from collections.abc import Generator
 
 import pytest
@@ -15,6 +16,9 @@ from hypothesis import HealthCheck, settings
 
 # A developer who has signed in somewhere runs the same tests as one who has not.
 os.environ["CLOUDLESS_CONFIG"] = "/nonexistent/cloudless"
+# A shell's background job ignores Ctrl-C, and so would every program that a test sends it to.
+if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 pytest_plugins = [
     "tests.caddy_binary",
