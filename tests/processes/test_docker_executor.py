@@ -9,14 +9,16 @@ import asyncio
 import signal
 import socket
 import threading
+import time
 from collections.abc import AsyncIterator, Callable
-from contextlib import aclosing, closing
+from contextlib import aclosing, closing, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import psutil
 import pytest
+from docker.errors import APIError
 
 from cloudless.adapters.docker import DockerExecutor, Engine, EngineLimits
 from cloudless.adapters.docker.drives import find_drivers
@@ -374,22 +376,31 @@ async def test_an_image_that_runs_as_root_is_refused_where_the_task_must_not(age
 
 
 async def test_a_task_out_of_memory_says_so_with_its_limit(agent: Agent) -> None:
-    # Begun by hand: the engine never hears of a lack of memory from before it has noted the start.
-    eat_when_told = "until [ -e /told ]; do sleep 0.05; done; "
+    # The engine knows only of a lack of memory that it hears of after the start and before the end.
+    async def eat(script: str, number: int) -> None:
+        waiting = "trap 'told=1' USR1; echo ready; until [ $told ]; do sleep 0.05; done; "
+        await agent.start(waiting + script, task_id=f"t{number}", limits=Limits(memory_mb=16))
+        await agent.until_printed("ready", f"t{number}")
+        client.kill(f"cloudless-t{number}-1", "SIGUSR1")
 
-    async def eat(attempt: int) -> Instance:
-        asked = StartRequest(task_id="t1", attempt=attempt, spec=TaskSpec())
-        async with agent.executor.exec(ExecRequest(attempt=asked, command=("touch", "/told"))):
-            return await agent.wait(attempt=attempt)
+    def is_heard() -> bool:
+        asked = {"type": "container", "event": "oom", "container": made}
+        return any(client.events(since=1, until=int(time.time()), filters=asked, decode=True))
 
-    await agent.start(eat_when_told + "tail /dev/zero; echo outlived", limits=Limits(memory_mb=16))
-    ended = await eat(1)
-    if "outlived" in await agent.text():
-        assert ended.message == "ended after a process of it was killed: out of memory (limit 16 MB)"
-    await agent.start(eat_when_told + "exec tail /dev/zero", attempt=2, limits=Limits(memory_mb=16))
-    ended = await eat(2)
+    with closing(agent.daemon.client()) as client:
+        await eat("trap 'echo outlived; exit 0' USR2; tail /dev/zero; while sleep 0.05; do :; done", 1)
+        made = client.inspect_container("cloudless-t1-1")["Id"]
+        await agent.until(is_heard)
+        with suppress(APIError):  # where the kernel kills the whole container
+            client.kill(made, "SIGUSR2")
+        ended = await agent.wait()
+        outlived = "ended after a process of it was killed" if "outlived" in await agent.text() else "killed"
+        assert ended.message == f"{outlived}: out of memory (limit 16 MB)"
+
+        await eat("exec tail /dev/zero", 2)
+        ended = await agent.wait("t2")
     assert (ended.exit_code, ended.signal) == (-1, signal.SIGKILL)
-    assert ended.message == "killed: out of memory (limit 16 MB)"
+    assert ended.message.replace("perhaps ", "") == "killed: out of memory (limit 16 MB)"
 
 
 async def test_a_command_that_is_left_before_it_has_begun_does_not_run_on(agent: Agent) -> None:

@@ -1,6 +1,7 @@
 """ArtifactService between the real client and real stores of agents, over gRPC, with a store in memory."""
 
 import asyncio
+import hashlib
 import os
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
@@ -28,6 +29,7 @@ from cloudless.rpc.v1.objects_pb2 import ARTIFACT_KIND_IMAGE
 from cloudless.testing.builders import build_node, build_task_template
 from tests.unit.coordinator.api.test_rollouts import Serving
 from tests.unit.coordinator.leading import CLOCK, leading
+from tests.waiting import until
 
 FULL_MB = 1 << 40
 
@@ -110,12 +112,23 @@ async def test_a_push_that_cannot_be_taken_says_why_and_leaves_no_record(tmp_pat
 
 
 async def test_a_file_that_changes_during_a_push_is_named_and_the_next_push_goes_on(tmp_path, site):
+    (site / "e").write_text("short")
     async with serving(tmp_path, n1=0, n2=0) as made:
-        with pytest.raises(Conflict, match="site/d has changed"):
-            await made.push(site, lambda words: (site / "d").write_text("another"))
+        second, third = (hashlib.sha256((site / name).read_bytes()).hexdigest() for name in "bc")
+        loop = asyncio.get_running_loop()
+
+        def change_when_two_have_arrived(words):
+            if words.endswith("3.1 of 4.2 MB"):
+                asyncio.run_coroutine_threadsafe(until(lambda: any(tmp_path.rglob(third))), loop).result()
+                (site / "e").write_text("another")
+
+        with pytest.raises(Conflict, match="site/e has changed"):
+            await made.push(site, change_when_two_have_arrived)
+        await until(lambda: any(store.blob_path(second).exists() for store in made.stores.values()))
         assert not await made.list()
         pushed = await made.push(site)
-        assert (pushed.sent_bytes, len(pushed.node_ids)) == (len("another"), 2)
+        assert len(pushed.node_ids) == 2
+        assert pushed.sent_bytes - len("another") in (0, 1 << 20, 2 << 20)  # c and d were on their way
 
 
 async def test_a_node_fetches_only_what_its_tasks_name_and_from_a_holder_whose_copy_is_good(tmp_path, site):
