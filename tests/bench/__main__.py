@@ -40,6 +40,7 @@ SECTIONS = {
     "failover": "gaps after faults beside bare etcd losing its leader",
     "memory": "each process idle, and after a minute of writes",
     "agents": "1,000 simulated agents given tasks, 5,000 held through a leader's death",
+    "growth": "what 100 to 10,000 workloads and 3 to 1,000 nodes cost",
     "scheduler": "placements a second on 1,000 to 10,000 nodes",
     "services": "200 services with 1,000 endpoints beside plain nftables and plain Caddy",
 }

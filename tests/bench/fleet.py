@@ -14,10 +14,15 @@ from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
 
+import psutil
+
+from cloudless.cli.client.methods import LIST_NODES
 from cloudless.coordinator.bootstrap.resources import prefer_coordinator
+from cloudless.rpc.v1.node_pb2 import ListNodesRequest, Node
 from cloudless.testing.fleet.news import News, Order
 from etcd.find import Search, find
 from tests.architecture.tree import ROOT
+from tests.bench.bench import Bench
 from tests.bench.children import PROFILED
 from tests.integration.cluster import LocalCluster, Loopback
 from tests.integration.trusted import Trusted
@@ -25,6 +30,8 @@ from tests.integration.trusted import Trusted
 PREFIX = "fleet"
 _END_S = 30.0
 _LOOK_S = 0.1
+_COME_LEAST_S, _COME_S_PER_AGENT = 120.0, 0.15
+_CALL_S = 60.0
 
 
 class Fleet:
@@ -94,7 +101,7 @@ def trusted_cluster(profile_to: Path | None = None) -> Iterator[LocalCluster]:
     """Run three coordinators until the block is left; then everything of them is gone."""
     with tempfile.TemporaryDirectory(prefix="cloudless-bench-") as root:
         place = _Profiled(profile_to) if profile_to else Loopback()
-        cluster = LocalCluster(Path(root), Path(find(Search()).path), place, Trusted(Path(root)))
+        cluster = LocalCluster(Path(root), Path(find(Search()).path), place, Trusted(Path(root)), preloaded=False)
         try:
             cluster.add_coordinators()
             cluster.found_together()
@@ -130,3 +137,44 @@ def start_profiles(cluster: LocalCluster) -> None:
     """Profile every coordinator from now on; only for a cluster made with `profile_to`."""
     for process in cluster.coordinators:
         cluster.signal(process.name, signal.SIGUSR1)
+
+
+def await_agents(bench: Bench, cluster: LocalCluster, fleet: Fleet, count: int) -> None:
+    """Return when every agent has two sessions and its node is READY."""
+    timeout_s = _COME_LEAST_S + _COME_S_PER_AGENT * count
+    fleet.until(lambda news: news.entered == count, "all agents are let in", timeout_s)
+    bench.say(f"{count:,} agents are let in")
+    fleet.until(lambda news: news.primary == news.warm == count, "all agents have two sessions", timeout_s)
+    bench.say(f"{count:,} agents have two sessions")
+
+    def ready() -> bool:
+        return sum(node.phase == "READY" for node in list_nodes(cluster)) == count
+
+    cluster.until(ready, "all READY", timeout_s)
+
+
+def list_nodes(cluster: LocalCluster) -> Iterator[Node]:
+    client, token = cluster.new_client(), ""
+    try:
+        while True:
+            page = client.call(LIST_NODES, ListNodesRequest(limit=1000, page_token=token), timeout_s=_CALL_S)
+            yield from page.nodes
+            if not (token := page.next_token):
+                return
+    finally:
+        client.close()
+
+
+def processor_shares(cluster: LocalCluster, fleet: Fleet, seconds: float) -> dict[str, float]:
+    """Return what each kind of process takes of one processor while nothing happens but heartbeats."""
+    coordinators = [psutil.Process(process.pid) for process in cluster.coordinators]
+    etcds = [psutil.Process(found.pid) for one in cluster.coordinators if (found := cluster.etcd_of(one.name))]
+    groups = {"coordinators": coordinators, "etcd": etcds, "agents": [psutil.Process(fleet.pid)]}
+    before = {name: sum(map(_cpu_s, group)) for name, group in groups.items()}
+    time.sleep(seconds)
+    return {name: (sum(map(_cpu_s, group)) - before[name]) / seconds for name, group in groups.items()}
+
+
+def _cpu_s(process: psutil.Process) -> float:
+    times = process.cpu_times()
+    return float(times.user + times.system)

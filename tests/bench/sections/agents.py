@@ -17,22 +17,26 @@ import asyncio
 import time
 from collections.abc import Iterator
 
-import psutil
-
-from cloudless.cli.client.methods import APPLY_WORKLOAD, DELETE_WORKLOAD, LIST_NODES, LIST_WORKLOADS
-from cloudless.rpc.v1.node_pb2 import ListNodesRequest, Node
+from cloudless.cli.client.methods import APPLY_WORKLOAD, DELETE_WORKLOAD, LIST_WORKLOADS
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, DeleteWorkloadRequest, ListWorkloadsRequest
 from cloudless.testing.fleet.agent import CAPACITY
 from tests.bench.bench import Bench
 from tests.bench.figures import Figure, at_least, at_most
-from tests.bench.fleet import PREFIX, Fleet, fleet_of, start_profiles, trusted_cluster
+from tests.bench.fleet import (
+    PREFIX,
+    await_agents,
+    fleet_of,
+    list_nodes,
+    processor_shares,
+    start_profiles,
+    trusted_cluster,
+)
 from tests.bench.machine import additions_per_s
 from tests.integration.cluster import LocalCluster, manifest_of
 
 NODES_PLACING, NODES_HELD = 1_000, 5_000
 TASKS, TASKS_A_WORKLOAD, ROUNDS_PLACING = 20_000, 400, 3
 QUIET_S, HELD_AFTER_S = 10.0, 20.0
-_COME_LEAST_S, _COME_S_PER_AGENT = 120.0, 0.15
 _PLACED_S, _TOGETHER_AGAIN_S = 300.0, 180.0
 _CALL_S = 60.0
 
@@ -71,8 +75,8 @@ def _placing(bench: Bench, nodes: int) -> list[Figure]:
         return tasks / took_s
 
     with trusted_cluster(bench.profile_dir) as cluster, fleet_of(cluster, nodes) as fleet:
-        _come(bench, cluster, fleet, nodes)
-        idle = _processor_shares(cluster, fleet, QUIET_S * bench.slice_s)
+        await_agents(bench, cluster, fleet, nodes)
+        idle = processor_shares(cluster, fleet, QUIET_S * bench.slice_s)
         if bench.profile_dir:
             start_profiles(cluster)
         for number in range(rounds):
@@ -94,8 +98,8 @@ def _placing(bench: Bench, nodes: int) -> list[Figure]:
 
 def _holding(bench: Bench, nodes: int) -> list[Figure]:
     with trusted_cluster() as cluster, fleet_of(cluster, nodes) as fleet:
-        _come(bench, cluster, fleet, nodes)
-        idle = _processor_shares(cluster, fleet, QUIET_S * bench.slice_s)
+        await_agents(bench, cluster, fleet, nodes)
+        idle = processor_shares(cluster, fleet, QUIET_S * bench.slice_s)
         before = _changed_since(cluster, 0)
         assert len(before) == nodes
         leader = cluster.leader()
@@ -118,20 +122,6 @@ def _holding(bench: Bench, nodes: int) -> list[Figure]:
         Figure("coordinator_rss", f"{nodes:,} agents: a coordinator's memory", "MB", tuple(rss_mb)),
         *_share_figures("held", f"{nodes:,} agents, nothing to do", idle),
     ]
-
-
-def _come(bench: Bench, cluster: LocalCluster, fleet: Fleet, count: int) -> None:
-    """Return when every agent has two sessions and its node is READY."""
-    timeout_s = _COME_LEAST_S + _COME_S_PER_AGENT * count
-    fleet.until(lambda news: news.entered == count, "all agents are let in", timeout_s)
-    bench.say(f"{count:,} agents are let in")
-    fleet.until(lambda news: news.primary == news.warm == count, "all agents have two sessions", timeout_s)
-    bench.say(f"{count:,} agents have two sessions")
-
-    def ready() -> bool:
-        return sum(node.phase == "READY" for node in _nodes(cluster)) == count
-
-    cluster.until(ready, "all READY", timeout_s)
 
 
 def _apply(cluster: LocalCluster, number: int, tasks: int, cpu: str) -> None:
@@ -171,36 +161,9 @@ def _require_stored(cluster: LocalCluster, count: int) -> None:
     assert running == count, f"{running} of {count} tasks are stored as running"
 
 
-def _nodes(cluster: LocalCluster) -> Iterator[Node]:
-    client, token = cluster.new_client(), ""
-    try:
-        while True:
-            page = client.call(LIST_NODES, ListNodesRequest(limit=1000, page_token=token), timeout_s=_CALL_S)
-            yield from page.nodes
-            if not (token := page.next_token):
-                return
-    finally:
-        client.close()
-
-
 def _changed_since(cluster: LocalCluster, since_ms: int) -> list[str]:
     """Return the nodes whose reachability was found anew since then: lost, or lost and back."""
-    return [node.id for node in _nodes(cluster) if node.id.startswith(PREFIX) and node.status.since_ms >= since_ms]
-
-
-def _processor_shares(cluster: LocalCluster, fleet: Fleet, seconds: float) -> dict[str, float]:
-    """Return what each kind of process takes of one processor while nothing happens but heartbeats."""
-    coordinators = [psutil.Process(process.pid) for process in cluster.coordinators]
-    etcds = [psutil.Process(found.pid) for one in cluster.coordinators if (found := cluster.etcd_of(one.name))]
-    groups = {"coordinators": coordinators, "etcd": etcds, "agents": [psutil.Process(fleet.pid)]}
-    before = {name: sum(map(_cpu_s, group)) for name, group in groups.items()}
-    time.sleep(seconds)
-    return {name: (sum(map(_cpu_s, group)) - before[name]) / seconds for name, group in groups.items()}
-
-
-def _cpu_s(process: psutil.Process) -> float:
-    times = process.cpu_times()
-    return float(times.user + times.system)
+    return [node.id for node in list_nodes(cluster) if node.id.startswith(PREFIX) and node.status.since_ms >= since_ms]
 
 
 def _share_figures(name: str, text: str, shares: dict[str, float]) -> list[Figure]:
