@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
 
 from loguru import logger
@@ -104,6 +104,7 @@ class WorkloadScheduler:
         self._settings = settings or WorkloadSchedulerSettings()
         self._failing = FailingWorkloads(replica, set_aside or SetAside(clock), make_plan)
         self._dirty: dict[Ref, None] = {}
+        self._resyncing: dict[Ref, None] = {}
         self._blocked: dict[Ref, frozenset[ClusterEvent]] = {}
         self._unplaced: dict[Ref, tuple[str, ...]] = {}
         self._claiming: dict[Ref, None] = {}
@@ -129,9 +130,10 @@ class WorkloadScheduler:
             self._note_unreachable()
             next_resync_s = self._clock.monotonic_s()
             while True:
-                if self._clock.monotonic_s() >= next_resync_s:
-                    self._mark_all()
+                if self._clock.monotonic_s() >= next_resync_s and not self._resyncing:
+                    self._begin_resync()
                     next_resync_s = self._clock.monotonic_s() + self._settings.resync_period_s
+                self._mark_resyncing()
                 self._mark_due()
                 if self._dirty:
                     await self._plan_round(term, committer)
@@ -145,11 +147,11 @@ class WorkloadScheduler:
         finally:
             stop_listening()
 
-    def _next_refs(self) -> list[Ref]:
-        """Return the workloads of the next round: bounded in number and in tasks, at least one."""
+    def _take_round(self, waiting: Iterable[Ref]) -> list[Ref]:
+        """Return the first workloads that make a round: bounded in number and in tasks, at least one."""
         refs: list[Ref] = []
         tasks = 0
-        for ref in in_order_of_priority(self._replica.machine, self._dirty):
+        for ref in waiting:
             tasks += count_planned(self._replica.machine, *ref)
             if refs and (len(refs) >= self._settings.round_size_max or tasks > self._settings.round_tasks_max):
                 break
@@ -158,7 +160,7 @@ class WorkloadScheduler:
 
     async def _plan_round(self, term: int, committer: Committer) -> None:
         claiming = in_order_of_priority(self._replica.machine, self._claiming)[: self._settings.round_claiming_max]
-        refs = [*claiming, *self._next_refs()]
+        refs = [*claiming, *self._take_round(in_order_of_priority(self._replica.machine, self._dirty))]
         for ref in refs:
             for held in (self._dirty, self._blocked, self._due_s, self._claiming, self._unplaced):
                 held.pop(ref, None)
@@ -288,6 +290,7 @@ class WorkloadScheduler:
         """What this one saw when it led before says nothing of the time between."""
         for held in (
             self._dirty,
+            self._resyncing,
             self._blocked,
             self._unplaced,
             self._claiming,
@@ -299,18 +302,26 @@ class WorkloadScheduler:
         self._scratch = None
         self._rebalancer.begin(self._clock.monotonic_s())
 
-    def _mark_all(self) -> None:
+    def _begin_resync(self) -> None:
         machine = self._replica.machine
         self._scratch = None  # so that nothing is carried on for ever that a notification too few has left wrong
         for ref, workload in machine.workloads.items():
-            self._dirty[ref] = None
             self._note_mode(ref, workload.record)
-        for task in machine.tasks.values():
-            self._dirty[task.desired.namespace, task.desired.workload] = None
+        refs = [
+            *machine.workloads,
+            *((task.desired.namespace, task.desired.workload) for task in machine.tasks.values()),
+        ]
         for key in machine.quarantined:
             parsed = keys.parse(key)
             if parsed is not None and parsed.kind is Kind.WORKLOAD:
-                self._dirty[parsed.parts[0], parsed.parts[1]] = None
+                refs.append((parsed.parts[0], parsed.parts[1]))
+        self._resyncing = dict.fromkeys(in_order_of_priority(machine, refs))
+
+    def _mark_resyncing(self) -> None:
+        """Let one round of the resync in at a time, so that a change does not wait until all workloads are planned."""
+        for ref in self._take_round(self._resyncing):
+            del self._resyncing[ref]
+            self._dirty[ref] = None
 
     def _mark_due(self) -> None:
         now_s = self._clock.monotonic_s()

@@ -38,7 +38,9 @@ from tests.integration.cluster import LocalCluster, manifest_of
 
 WORKLOADS, NODES = (100, 1_000, 10_000), (3, 100, 1_000)
 UNITS = {"memory": "MB", "idle": "% of a processor", "takeover": "ms", "list": "ms", "plan": "ms"}
-QUIET_S, TAKEOVERS_MAX = 5.0, 3
+QUIET_S = {"workloads": 30.0, "nodes": 10.0}
+"""The leader plans all workloads again twice a minute."""
+TAKEOVERS_MAX = 3
 _AT_ONCE = 100
 _PLACED_S, _CALL_S, _LOOK_S = 300.0, 60.0, 0.005
 
@@ -53,13 +55,13 @@ def _measure(bench: Bench) -> list[Figure]:
     figures: list[Figure] = []
     if bench.wants("workloads"):
         with _stage(bench, bench.size(NODES[1])) as stage:
-            costs = {size: stage.measure(bench.size(size), stage.list_workloads) for size in WORKLOADS}
+            costs = {size: stage.measure(bench.size(size), "workloads") for size in WORKLOADS}
         figures += _figures(bench, "workloads", costs)
     if bench.wants("nodes"):
         costs = {}
         for size in NODES:
             with _stage(bench, bench.size(size)) as stage:
-                costs[size] = stage.measure(bench.size(WORKLOADS[0]), stage.list_nodes)
+                costs[size] = stage.measure(bench.size(WORKLOADS[0]), "nodes")
         figures += _figures(bench, "nodes", costs)
     return figures
 
@@ -91,10 +93,11 @@ class _Stage:
         self._fleet = fleet
         self._workloads = 0
 
-    def measure(self, workloads: int, list_all: Callable[[], object]) -> Costs:
+    def measure(self, workloads: int, growing: str) -> Costs:
+        list_all = self._list_nodes if growing == "nodes" else self._list_workloads
         self._grow(workloads)
         coordinators, rounds = self._cluster.coordinators, range(self._bench.rounds)
-        idle = processor_shares(self._cluster, self._fleet, QUIET_S * self._bench.slice_s)["coordinators"]
+        idle = processor_shares(self._cluster, self._fleet, QUIET_S[growing] * self._bench.slice_s)["coordinators"]
         costs = {
             "idle": (100 * idle / len(coordinators),),
             "memory": (max(self._cluster.rss_mb(process.name) for process in coordinators),),
@@ -105,11 +108,11 @@ class _Stage:
         self._bench.say(", ".join(f"{name} {statistics.median(found):.1f}" for name, found in costs.items()))
         return costs
 
-    def list_workloads(self) -> None:
+    def _list_workloads(self) -> None:
         listed = pages(self._cluster.client(), LIST_WORKLOADS, ListWorkloadsRequest(limit=1000))
         assert sum(len(page.workloads) for page in listed) == self._workloads
 
-    def list_nodes(self) -> None:
+    def _list_nodes(self) -> None:
         listed = pages(self._cluster.client(), LIST_NODES, ListNodesRequest(limit=1000))
         assert sum(len(page.nodes) for page in listed)
 

@@ -94,6 +94,27 @@ async def test_what_waits_is_planned_again_only_when_something_can_unblock_it() 
 
 
 @virtually
+async def test_a_new_leader_plans_a_change_before_it_has_looked_at_all_and_higher_priorities_first() -> None:
+    async def slowly(view, tasks, actor, plan):
+        await asyncio.sleep(0.1)
+        made = plan(view)
+        planned.extend(workload.name for workload in made.workloads)
+        return made
+
+    planned: list[str] = []
+    async with leading() as cluster:
+        for number in range(40):
+            await cluster.add_workload(build_workload(f"w{number}", uid=f"u{number}", priority=int(number > 35)))
+        settings = WorkloadSchedulerSettings(round_size_max=2)
+        scheduler = WorkloadScheduler(cluster.replica, CLOCK, settings, make_plan=slowly)
+        async with running(scheduler.run(TERM, cluster.committer)):
+            await asyncio.sleep(0.01)
+            await cluster.add_workload(build_workload("new", uid="new"))
+            await eventually(lambda: len(set(planned)) == 41, within_s=10)
+    assert planned[:5] == ["w36", "w37", "w38", "w39", "new"]
+
+
+@virtually
 async def test_a_higher_priority_displaces_a_lower_one_once_the_settings_allow_it() -> None:
     async with leading() as cluster:
         await cluster.add_node("n1")
