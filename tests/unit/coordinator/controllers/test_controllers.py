@@ -105,6 +105,7 @@ async def test_a_new_leader_plans_a_change_before_it_has_looked_at_all_and_highe
     async with leading() as cluster:
         for number in range(40):
             await cluster.add_workload(build_workload(f"w{number}", uid=f"u{number}", priority=int(number > 35)))
+        await eventually(lambda: len(cluster.replica.machine.workloads) == 40)
         settings = WorkloadSchedulerSettings(round_size_max=2)
         scheduler = WorkloadScheduler(cluster.replica, CLOCK, settings, make_plan=slowly)
         async with running(scheduler.run(TERM, cluster.committer)):
