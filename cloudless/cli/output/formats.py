@@ -1,35 +1,25 @@
 """Print objects in the form asked for: table, wide table, JSON, YAML or names.
 
-A `Listing` says once how a kind of object looks; every command that shows such objects uses it. Tables fit the
-terminal as far as they can without cutting a cell: columns that say nothing are left out, long texts fold, and what is
-still too wide is left to the terminal. Without one nothing is folded or coloured, so that `grep` and `awk` see whole
-lines.
+A `Listing` says once how a kind of object looks; every command that shows such objects uses it. Without a
+terminal nothing is folded or coloured, so that `grep` and `awk` see whole lines.
 """
 
 from __future__ import annotations
 
 import json
+import os
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 import click
 
 from cloudless.cli.options.global_options import Options
+from cloudless.cli.output.tables import draw_table
 from cloudless.cli.output.terminal import echo_lines
-from cloudless.core.text.controls import show_controls
-
-if TYPE_CHECKING:
-    from rich.console import Console
 
 T = TypeVar("T")
-_NO_TERMINAL_WIDTH = 10_000
-_FOLDING = frozenset({"MESSAGE", "PORTS", "PEER URL", "DIGEST", "NOTE"})
-"""Columns of long text: they give way when a terminal is narrow, the others stay in one piece."""
-_FOLDED_MIN = 24
-_SAYS_NOTHING = frozenset({"0", "-", ""})
-_GAP = 2
 
 _STYLES = {
     "READY": "green",
@@ -127,29 +117,27 @@ def show_plain(options: Options, value: Any) -> None:
 
 def show_table(options: Options, headings: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
     """Print rows under headings, without borders."""
-    from rich.table import Table
-    from rich.text import Text
-
-    rows = [[show_controls(cell) for cell in row] for row in rows]
-    console = build_console(options, fit=options.output != "wide")
-    columns = [(heading, [row[index] for row in rows]) for index, heading in enumerate(headings)]
-    if _width(columns) > console.width:
-        columns = [column for column in columns if not _SAYS_NOTHING.issuperset(column[1])]
-    console.width = max(console.width, _width(columns))  # rich would cut cells where they do not fit
-    table = Table(box=None, pad_edge=False, padding=(0, _GAP, 0, 0), header_style="dim")
-    for heading, _ in columns:
-        table.add_column(heading, overflow="fold", no_wrap=heading not in _FOLDING)
-    for row in zip(*(cells for _, cells in columns), strict=True):
-        table.add_row(*(Text(cell, style=_STYLES.get(cell, "")) for cell in row))
-    with console.capture() as captured:
-        console.print(table)
-    echo_lines("\n".join(line.rstrip() for line in captured.get().splitlines()))
+    terminal = sys.stdout.isatty()
+    width = _terminal_width() if terminal and options.output != "wide" else None  # who asks for everything gets it
+    styled = _style_words() if terminal and colored(options) and _shows_colours() else None
+    echo_lines("\n".join(draw_table(headings, rows, width, styled)))
 
 
-def _width(columns: Iterable[tuple[str, Sequence[str]]]) -> int:
-    """Return how wide a terminal must be for these columns, long texts folded."""
-    widths = ((heading, max(map(len, (heading, *cells)))) for heading, cells in columns)
-    return sum(_GAP + (min(width, _FOLDED_MIN) if heading in _FOLDING else width) for heading, width in widths) - _GAP
+def _terminal_width() -> int:
+    import shutil
+
+    return shutil.get_terminal_size().columns
+
+
+def _shows_colours() -> bool:
+    return os.environ.get("TERM", "").lower() not in ("dumb", "unknown") and os.environ.get("TTY_COMPATIBLE") != "0"
+
+
+def _style_words() -> dict[str, str]:
+    return {
+        word: click.style(word, fg=style.removeprefix("bold "), bold=style.startswith("bold ") or None)
+        for word, style in _STYLES.items()
+    }
 
 
 def show_fields(options: Options, fields: Iterable[tuple[str, str]]) -> None:
@@ -169,29 +157,6 @@ def show_fields(options: Options, fields: Iterable[tuple[str, str]]) -> None:
             click.echo(f"{'':<{width}}  {line}")
 
 
-def build_console(options: Options, *, fit: bool = True) -> Console:
-    """Return a rich console that obeys `--no-color`, NO_COLOR and the absence of a terminal.
-
-    `fit` False lets lines grow beyond the terminal: who asks for everything gets it.
-    """
-    from rich.console import Console
-
-    terminal = sys.stdout.isatty()
-    plain = not (terminal and colored(options))
-    return Console(
-        file=sys.stdout,
-        no_color=plain,
-        color_system=None if plain else "auto",
-        highlight=False,
-        markup=False,
-        emoji=False,
-        soft_wrap=False,
-        width=None if terminal and fit else _NO_TERMINAL_WIDTH,
-    )
-
-
 def colored(options: Options) -> bool:
     """Return whether colours are wanted at all."""
-    import os
-
     return options.color and "NO_COLOR" not in os.environ

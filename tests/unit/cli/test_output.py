@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import sys
 
+import click
 import pytest
 
 from cloudless.cli.options.global_options import Options
 from cloudless.cli.output.formats import show_table
+from cloudless.cli.output.tables import draw_table
 from cloudless.cli.output.views import format_running
 from cloudless.rpc.v1.workload_pb2 import WorkloadSummary
 
@@ -54,3 +56,34 @@ def test_on_a_wide_terminal_all_is_there(monkeypatch: pytest.MonkeyPatch, capsys
 )
 def test_what_a_job_has_done_is_no_task_missing(counts: dict[str, int], shown: str) -> None:
     assert format_running(WorkloadSummary(desired=3, **counts)) == shown
+
+
+def test_long_text_folds_beside_the_other_columns():
+    assert list(draw_table(["MESSAGE", "NAME"], [[ROWS[0][3], "a"], ["-", "b"]], 32, None)) == [
+        "MESSAGE                     NAME",
+        "the first of several words  a",
+        "that go on and on",
+        "-                           b",
+    ]
+
+
+def test_columns_stay_in_line_whatever_is_in_a_cell():
+    rows = [["日本", "1"], ["e\u0301", "2"], ["\x1b[2J\n", "3"]]
+    assert list(draw_table(["A", "B"], rows, None, None)) == [
+        "A            B",
+        "日本         1",
+        "e\u0301            2",
+        "\\u001b[2J\\n  3",
+    ]
+
+
+@pytest.mark.parametrize(("term", "coloured"), [("xterm", True), ("dumb", False)])
+def test_states_have_colours_where_a_terminal_shows_them(monkeypatch, capsys, term, coloured):
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    monkeypatch.setenv("TERM", term)
+    for name in ("NO_COLOR", "TTY_COMPATIBLE"):
+        monkeypatch.delenv(name, raising=False)
+    show_table(Options(), ["STATE", "N"], [["READY", "1"]])
+    shown = capsys.readouterr().out
+    assert click.unstyle(shown) == "STATE  N\nREADY  1\n"
+    assert ("\x1b[32mREADY\x1b[0m" in shown) is coloured
