@@ -17,7 +17,10 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1.workload_pb2 import ApplyResult
 
 T = TypeVar("T")
-_POLL_S = 0.2
+_PAUSE_S_MIN = 0.02
+_PAUSE_S_MAX = 0.2
+_PAUSE_SHARE = 0.1
+"""Of the time waited so far: what is done soon is seen soon, and a long wait asks seldom."""
 _PROXY_START_S = 30.0
 
 
@@ -27,7 +30,7 @@ def wait_for(look: Callable[[], tuple[bool, T, str]], timeout_s: float, goal: st
     `look` returns (done, value, what is missing). The missing is printed on stderr whenever it changes. Raises
     StoreTimeout, naming goal and the last thing missing; a cluster that cannot answer meanwhile counts as missing.
     """
-    deadline_s, said = time.monotonic() + timeout_s, ""
+    started_s, said = time.monotonic(), ""
     while True:
         try:
             done, value, missing = look()
@@ -35,7 +38,8 @@ def wait_for(look: Callable[[], tuple[bool, T, str]], timeout_s: float, goal: st
             done, missing = False, error.message
         if done:
             return value
-        if time.monotonic() >= deadline_s:
+        waited_s = time.monotonic() - started_s
+        if waited_s >= timeout_s:
             raise StoreTimeout(
                 f"not {goal} after {timeout_s:g} s: {missing}",
                 hint="the cluster continues by itself; check again later",
@@ -43,7 +47,7 @@ def wait_for(look: Callable[[], tuple[bool, T, str]], timeout_s: float, goal: st
         if missing != said:
             click.echo(f"waiting: {missing}", err=True)
             said = missing
-        time.sleep(_POLL_S)
+        time.sleep(min(_PAUSE_S_MAX, max(_PAUSE_S_MIN, waited_s * _PAUSE_SHARE)))
 
 
 def wait_deleted(client: Client, namespace: str, name: str, timeout_s: float) -> None:
