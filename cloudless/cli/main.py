@@ -14,6 +14,7 @@ from typing import Any, NoReturn
 
 import click
 
+from cloudless.cli.collector import collecting_rarely
 from cloudless.cli.lazy import LazyGroup
 from cloudless.cli.options.global_options import INVOKED, build_options
 from cloudless.cli.output.errors import show_error
@@ -248,7 +249,9 @@ def main() -> NoReturn:
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     # Coordinators and agents set their own level; what a library notes for them is nothing to a person at a terminal.
     os.environ.setdefault("LOGURU_LEVEL", "WARNING")
-    cli.main(prog_name=os.path.basename(sys.argv[0]).removesuffix(".py").replace("main", "cloudless") or "cloudless")
+    name = os.path.basename(sys.argv[0]).removesuffix(".py").replace("main", "cloudless") or "cloudless"
+    with collecting_rarely():
+        cli.main(prog_name=name)
 
 
 if __name__ == "__main__":

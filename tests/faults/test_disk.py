@@ -13,10 +13,10 @@ from pathlib import Path
 from cloudless.adapters.etcd_process.progress import LogProgress
 from cloudless.adapters.etcd_process.wal import last_index
 from cloudless.adapters.pki.identity_dir import IdentityDir
-from cloudless.cli.client.methods import Method
+from cloudless.cli.client.methods import GET_FORMATION
 from cloudless.cli.client.sync_client import Client
 from cloudless.errors import DataLost, MemberFailed, outcome_of
-from cloudless.rpc.v1.cluster_pb2 import GetFormationRequest, GetFormationResponse
+from cloudless.rpc.v1.cluster_pb2 import GetFormationRequest
 from tests.faults.rig.disk import Disk
 from tests.faults.rig.leading import leader_and_term, others_than, pass_time, tells_of, wait_led
 from tests.faults.rig.members import assert_replaced, member_ids, raft_leader
@@ -32,7 +32,6 @@ MOVED_S = 10.0
 TOLD_S = 40.0
 REFUSED_S = 90.0
 FULL = "has no etcd: .*[Nn]o space left on device"
-GET_FORMATION = Method("/cloudless.rpc.v1.ClusterService/GetFormation", GetFormationRequest, GetFormationResponse)
 
 
 @scenario(20, needs=LOOP, rounds=2)

@@ -12,11 +12,10 @@ from pathlib import Path
 import pytest
 
 from cloudless.adapters.etcd_process.marker import DataState, judge_data
-from cloudless.cli.client.methods import GET_WORKLOAD, LIST_MEMBERS, REMOVE_MEMBER, Method
+from cloudless.cli.client.methods import GET_FORMATION, GET_WORKLOAD, LIST_MEMBERS, REMOVE_MEMBER
 from cloudless.errors import BadSettings, FormationRefused, MemberFailed, outcome_of
 from cloudless.rpc.v1.cluster_pb2 import (
     GetFormationRequest,
-    GetFormationResponse,
     ListMembersRequest,
     Member,
     RemoveMemberRequest,
@@ -36,7 +35,6 @@ LOOP_ROUNDS = 20
 PROBES_MIN = 12
 """A founder asks each other one about every 0.4 s: after so many answers it has looked several times."""
 
-GET_FORMATION = Method("/cloudless.rpc.v1.ClusterService/GetFormation", GetFormationRequest, GetFormationResponse)
 ASK_FORMATION = "ClusterService/GetFormation"
 ASK_JOIN = "ClusterService/JoinRaftCluster"
 

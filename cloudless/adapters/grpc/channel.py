@@ -9,14 +9,16 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import grpc
 import grpc.aio
 
 from cloudless.core.discovery.addresses import is_ip, split_address
 from cloudless.core.identity.names import ANY_COORDINATOR
-from cloudless.ports import Credentials, CredentialSource
+
+if TYPE_CHECKING:
+    from cloudless.ports import Credentials, CredentialSource
 
 MESSAGE_BYTES_MAX = 16 << 20
 DRAIN_S = 10.0

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -45,6 +44,8 @@ def remove_durably(path: Path) -> None:
 
 def sync_filesystem(path: Path) -> None:
     """Put on disk all that was written to the file system of a directory. Raises OSError if some of it was not."""
+    import ctypes
+
     libc = ctypes.CDLL(None, use_errno=True)
     directory = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:

@@ -17,11 +17,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cloudless.adapters.host.durable import remove_durably, write_durably
 from cloudless.adapters.pki.certificate import read_certificates
 from cloudless.adapters.pki.credentials import Credentials, build_credentials
+from cloudless.adapters.pki.fresh import BEGIN_CERTIFICATE, IDENTITY_FILE, ROOTS_FILE
 from cloudless.adapters.pki.private import make_private_directory, read_private
 from cloudless.adapters.pki.request import key_to_pem, new_key, read_key
 from cloudless.errors import BadCredentials
-
-_BEGIN_CERTIFICATE = b"-----BEGIN CERTIFICATE-----"
 
 
 class IdentityDir:
@@ -29,8 +28,8 @@ class IdentityDir:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self.identity_file = path / "identity.pem"
-        self.roots_file = path / "roots.pem"
+        self.identity_file = path / IDENTITY_FILE
+        self.roots_file = path / ROOTS_FILE
         self._next_key_file = path / "next.key"
 
     def load(self) -> Credentials | None:
@@ -38,7 +37,7 @@ class IdentityDir:
         held, roots = read_private(self.identity_file), read_private(self.roots_file)
         if held is None:
             return None
-        at = held.find(_BEGIN_CERTIFICATE)
+        at = held.find(BEGIN_CERTIFICATE)
         if at < 0 or roots is None:
             raise BadCredentials(
                 f"{self.identity_file if at < 0 else self.roots_file} is incomplete",

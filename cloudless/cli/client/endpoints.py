@@ -57,11 +57,3 @@ def follow_endpoints(client: Client, request: WatchEndpointsRequest) -> Iterator
 def _compare(held: Held, now: Held) -> EndpointChange:
     put = tuple(endpoint for key, endpoint in now.items() if held.get(key) != endpoint)
     return EndpointChange(put, tuple(held[key] for key in sorted(held.keys() - now.keys())))
-
-
-def address_of(endpoint: Endpoint) -> str:
-    """Return where it is reached: `host:port`, the host alone without a port."""
-    from cloudless.core.discovery.addresses import join_address
-
-    host = endpoint.host.strip("[]")
-    return join_address(host, endpoint.port) if endpoint.port else host

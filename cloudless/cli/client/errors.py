@@ -10,7 +10,6 @@ from typing import Any
 
 import grpc
 from google.protobuf.message import DecodeError
-from google.rpc.status_pb2 import Status
 
 from cloudless.cli.client.failover import Failure
 from cloudless.errors import (
@@ -66,6 +65,8 @@ def to_error(detail: ErrorDetail) -> CloudlessError:
 
 
 def _find_detail(error: Any) -> ErrorDetail | None:
+    from google.rpc.status_pb2 import Status
+
     for key, value in error.trailing_metadata() or ():
         if key != _DETAILS_KEY:
             continue

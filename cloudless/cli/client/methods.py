@@ -1,215 +1,184 @@
-"""Every call a coordinator offers to people, with its types and how it may be tried again.
-
-`repeatable`: sent twice it has one effect: a read, or a write that carries a request id. `attempt_s`: how long
-one coordinator may take before the next is asked.
-"""
+"""Every call a coordinator offers to people, with its types and how it may be tried again."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Generic, TypeVar
+from typing import TYPE_CHECKING
 
-from google.protobuf.message import Message
+from cloudless.cli.client.method import Method as Method
 
-from cloudless.rpc.v1 import (
-    artifact_pb2,
-    backup_pb2,
-    certificate_pb2,
-    cluster_pb2,
-    event_pb2,
-    exec_pb2,
-    identity_pb2,
-    maintenance_pb2,
-    names_pb2,
-    network_pb2,
-    node_pb2,
-    secret_pb2,
-    usage_pb2,
-    volume_pb2,
-    workload_pb2,
+if TYPE_CHECKING:
+    from cloudless.rpc.v1 import artifact_pb2 as _a
+    from cloudless.rpc.v1 import backup_pb2 as _b
+    from cloudless.rpc.v1 import certificate_pb2 as _ce
+    from cloudless.rpc.v1 import cluster_pb2 as _c
+    from cloudless.rpc.v1 import event_pb2 as _e
+    from cloudless.rpc.v1 import exec_pb2 as _x
+    from cloudless.rpc.v1 import identity_pb2 as _i
+    from cloudless.rpc.v1 import maintenance_pb2 as _m
+    from cloudless.rpc.v1 import names_pb2 as _na
+    from cloudless.rpc.v1 import network_pb2 as _net
+    from cloudless.rpc.v1 import node_pb2 as _n
+    from cloudless.rpc.v1 import secret_pb2 as _s
+    from cloudless.rpc.v1 import usage_pb2 as _u
+    from cloudless.rpc.v1 import volume_pb2 as _v
+    from cloudless.rpc.v1 import workload_pb2 as _w
+
+GET_STATUS: Method[_c.GetStatusRequest, _c.GetStatusResponse] = Method("ClusterService/GetStatus")
+LIST_MEMBERS: Method[_c.ListMembersRequest, _c.ListMembersResponse] = Method(
+    "ClusterService/ListMembers", attempt_s=4.0
 )
-
-Q = TypeVar("Q", bound=Message)
-A = TypeVar("A", bound=Message)
-ATTEMPT_S = 2.0
-
-
-@dataclass(frozen=True, slots=True)
-class Method(Generic[Q, A]):
-    """One call: its full path, its messages, and the limits of one attempt."""
-
-    path: str
-    request: type[Q]
-    response: type[A]
-    repeatable: bool = True
-    attempt_s: float = ATTEMPT_S
-
-    @property
-    def writes(self) -> bool:
-        """Whether the call changes something under a request id."""
-        options = self.request.DESCRIPTOR.fields_by_name.get("options")
-        kind = options.message_type if options else None
-        return kind is not None and kind.name == "WriteOptions"
-
-
-def _method(
-    name: str, request: type[Q], response: type[A], *, repeatable: bool = True, attempt_s: float = ATTEMPT_S
-) -> Method[Q, A]:
-    return Method(f"/cloudless.rpc.v1.{name}", request, response, repeatable, attempt_s)
-
-
-_c, _n, _w, _e, _i, _b = cluster_pb2, node_pb2, workload_pb2, event_pb2, identity_pb2, backup_pb2
-_m, _x, _na = maintenance_pb2, exec_pb2, names_pb2
-_s, _v, _a = secret_pb2, volume_pb2, artifact_pb2
-
-GET_STATUS = _method("ClusterService/GetStatus", _c.GetStatusRequest, _c.GetStatusResponse)
-LIST_MEMBERS = _method("ClusterService/ListMembers", _c.ListMembersRequest, _c.ListMembersResponse, attempt_s=4.0)
-GET_DIGEST = _method("ClusterService/GetDigest", _c.GetDigestRequest, _c.GetDigestResponse)
-REMOVE_MEMBER = _method("ClusterService/RemoveMember", _c.RemoveMemberRequest, _c.RemoveMemberResponse, attempt_s=5.0)
-UPDATE_MEMBER = _method("ClusterService/UpdateMember", _c.UpdateMemberRequest, _c.UpdateMemberResponse, attempt_s=5.0)
+GET_DIGEST: Method[_c.GetDigestRequest, _c.GetDigestResponse] = Method("ClusterService/GetDigest")
+REMOVE_MEMBER: Method[_c.RemoveMemberRequest, _c.RemoveMemberResponse] = Method(
+    "ClusterService/RemoveMember", attempt_s=5.0
+)
+UPDATE_MEMBER: Method[_c.UpdateMemberRequest, _c.UpdateMemberResponse] = Method(
+    "ClusterService/UpdateMember", attempt_s=5.0
+)
 # Asked twice it is refused the second time: its coordinator has gone.
-LEAVE_CLUSTER = _method(
-    "ClusterService/LeaveCluster", _c.LeaveClusterRequest, _c.LeaveClusterResponse, repeatable=False, attempt_s=10.0
+LEAVE_CLUSTER: Method[_c.LeaveClusterRequest, _c.LeaveClusterResponse] = Method(
+    "ClusterService/LeaveCluster", repeatable=False, attempt_s=10.0
 )
-PROMOTE_MEMBER = _method(
-    "ClusterService/PromoteMember", _c.PromoteMemberRequest, _c.PromoteMemberResponse, attempt_s=5.0
+PROMOTE_MEMBER: Method[_c.PromoteMemberRequest, _c.PromoteMemberResponse] = Method(
+    "ClusterService/PromoteMember", attempt_s=5.0
 )
-REPLACE_MEMBER = _method(
-    "ClusterService/ReplaceMember", _c.ReplaceMemberRequest, _c.ReplaceMemberResponse, attempt_s=5.0
+REPLACE_MEMBER: Method[_c.ReplaceMemberRequest, _c.ReplaceMemberResponse] = Method(
+    "ClusterService/ReplaceMember", attempt_s=5.0
 )
-GET_AUTOPILOT = _method("ClusterService/GetAutopilot", _c.GetAutopilotRequest, _c.GetAutopilotResponse, attempt_s=4.0)
-GET_SCHEDULER = _method("ClusterService/GetScheduler", _c.GetSchedulerRequest, _c.GetSchedulerResponse)
-SET_SCHEDULER = _method("ClusterService/SetScheduler", _c.SetSchedulerRequest, _c.SetSchedulerResponse)
-LIST_NAMESPACES = _method("ClusterService/ListNamespaces", _c.ListNamespacesRequest, _c.ListNamespacesResponse)
-LIST_VOLUMES = _method("VolumeService/ListVolumes", _v.ListVolumesRequest, _v.ListVolumesResponse)
-GET_VOLUME = _method("VolumeService/GetVolume", _v.GetVolumeRequest, _v.GetVolumeResponse)
-ADOPT_VOLUME = _method("VolumeService/AdoptVolume", _v.AdoptVolumeRequest, _v.AdoptVolumeResponse)
-RELEASE_VOLUME = _method("VolumeService/ReleaseVolume", _v.ReleaseVolumeRequest, _v.ReleaseVolumeResponse)
-MOVE_VOLUME = _method("VolumeService/MoveVolume", _v.MoveVolumeRequest, _v.MoveVolumeResponse)
-CANCEL_VOLUME_MOVE = _method("VolumeService/CancelVolumeMove", _v.CancelVolumeMoveRequest, _v.CancelVolumeMoveResponse)
-IMPORT_VOLUME = _method("VolumeService/ImportVolume", _v.ImportVolumeRequest, _v.ImportVolumeResponse)
-DELETE_VOLUME = _method("VolumeService/DeleteVolume", _v.DeleteVolumeRequest, _v.DeleteVolumeResponse)
-SET_NAMESPACE = _method("ClusterService/SetNamespace", _c.SetNamespaceRequest, _c.SetNamespaceResponse)
-SET_AUTOPILOT = _method("ClusterService/SetAutopilot", _c.SetAutopilotRequest, _c.SetAutopilotResponse)
+GET_AUTOPILOT: Method[_c.GetAutopilotRequest, _c.GetAutopilotResponse] = Method(
+    "ClusterService/GetAutopilot", attempt_s=4.0
+)
+GET_SCHEDULER: Method[_c.GetSchedulerRequest, _c.GetSchedulerResponse] = Method("ClusterService/GetScheduler")
+SET_SCHEDULER: Method[_c.SetSchedulerRequest, _c.SetSchedulerResponse] = Method("ClusterService/SetScheduler")
+LIST_NAMESPACES: Method[_c.ListNamespacesRequest, _c.ListNamespacesResponse] = Method("ClusterService/ListNamespaces")
+LIST_VOLUMES: Method[_v.ListVolumesRequest, _v.ListVolumesResponse] = Method("VolumeService/ListVolumes")
+GET_VOLUME: Method[_v.GetVolumeRequest, _v.GetVolumeResponse] = Method("VolumeService/GetVolume")
+ADOPT_VOLUME: Method[_v.AdoptVolumeRequest, _v.AdoptVolumeResponse] = Method("VolumeService/AdoptVolume")
+RELEASE_VOLUME: Method[_v.ReleaseVolumeRequest, _v.ReleaseVolumeResponse] = Method("VolumeService/ReleaseVolume")
+MOVE_VOLUME: Method[_v.MoveVolumeRequest, _v.MoveVolumeResponse] = Method("VolumeService/MoveVolume")
+CANCEL_VOLUME_MOVE: Method[_v.CancelVolumeMoveRequest, _v.CancelVolumeMoveResponse] = Method(
+    "VolumeService/CancelVolumeMove"
+)
+IMPORT_VOLUME: Method[_v.ImportVolumeRequest, _v.ImportVolumeResponse] = Method("VolumeService/ImportVolume")
+DELETE_VOLUME: Method[_v.DeleteVolumeRequest, _v.DeleteVolumeResponse] = Method("VolumeService/DeleteVolume")
+SET_NAMESPACE: Method[_c.SetNamespaceRequest, _c.SetNamespaceResponse] = Method("ClusterService/SetNamespace")
+SET_AUTOPILOT: Method[_c.SetAutopilotRequest, _c.SetAutopilotResponse] = Method("ClusterService/SetAutopilot")
 # No request id: asked twice it would move leadership twice.
-TRANSFER_LEADER = _method(
-    "ClusterService/TransferLeader", _c.TransferLeaderRequest, _c.TransferLeaderResponse, repeatable=False
+TRANSFER_LEADER: Method[_c.TransferLeaderRequest, _c.TransferLeaderResponse] = Method(
+    "ClusterService/TransferLeader", repeatable=False
 )
-FINISH_UPGRADE = _method(
-    "ClusterService/FinishUpgrade", _c.FinishUpgradeRequest, _c.FinishUpgradeResponse, attempt_s=5.0
+FINISH_UPGRADE: Method[_c.FinishUpgradeRequest, _c.FinishUpgradeResponse] = Method(
+    "ClusterService/FinishUpgrade", attempt_s=5.0
 )
-GET_FORMATION = _method("ClusterService/GetFormation", _c.GetFormationRequest, _c.GetFormationResponse)
+GET_FORMATION: Method[_c.GetFormationRequest, _c.GetFormationResponse] = Method("ClusterService/GetFormation")
 # A backup takes as long as the state is large; a second one would do the same once more, so it is not repeated.
-SAVE_BACKUP = _method("BackupService/SaveBackup", _b.SaveBackupRequest, _b.SaveBackupResponse, repeatable=False)
-STORE_BACKUP = _method(
-    "BackupService/StoreBackup", _b.StoreBackupRequest, _b.StoreBackupResponse, repeatable=False, attempt_s=900.0
+SAVE_BACKUP: Method[_b.SaveBackupRequest, _b.SaveBackupResponse] = Method("BackupService/SaveBackup", repeatable=False)
+STORE_BACKUP: Method[_b.StoreBackupRequest, _b.StoreBackupResponse] = Method(
+    "BackupService/StoreBackup", repeatable=False, attempt_s=900.0
 )
-LIST_BACKUPS = _method("BackupService/ListBackups", _b.ListBackupsRequest, _b.ListBackupsResponse, attempt_s=10.0)
-FETCH_BACKUP = _method("BackupService/FetchBackup", _b.FetchBackupRequest, _b.FetchBackupResponse)
-PRUNE_BACKUPS = _method("BackupService/PruneBackups", _b.PruneBackupsRequest, _b.PruneBackupsResponse, attempt_s=60.0)
-GET_BACKUP_SCHEDULE = _method(
-    "BackupService/GetBackupSchedule", _b.GetBackupScheduleRequest, _b.GetBackupScheduleResponse
+LIST_BACKUPS: Method[_b.ListBackupsRequest, _b.ListBackupsResponse] = Method(
+    "BackupService/ListBackups", attempt_s=10.0
 )
-SET_BACKUP_SCHEDULE = _method(
-    "BackupService/SetBackupSchedule", _b.SetBackupScheduleRequest, _b.SetBackupScheduleResponse
+FETCH_BACKUP: Method[_b.FetchBackupRequest, _b.FetchBackupResponse] = Method("BackupService/FetchBackup")
+PRUNE_BACKUPS: Method[_b.PruneBackupsRequest, _b.PruneBackupsResponse] = Method(
+    "BackupService/PruneBackups", attempt_s=60.0
 )
-LIST_NODES = _method("NodeService/ListNodes", _n.ListNodesRequest, _n.ListNodesResponse)
-GET_NODE = _method("NodeService/GetNode", _n.GetNodeRequest, _n.GetNodeResponse)
-UPDATE_NODE = _method("NodeService/UpdateNode", _n.UpdateNodeRequest, _n.UpdateNodeResponse)
-REMOVE_NODE = _method("NodeService/RemoveNode", _n.RemoveNodeRequest, _n.RemoveNodeResponse)
-APPLY_WORKLOAD = _method("WorkloadService/ApplyWorkload", _w.ApplyWorkloadRequest, _w.ApplyWorkloadResponse)
-LIST_WORKLOADS = _method("WorkloadService/ListWorkloads", _w.ListWorkloadsRequest, _w.ListWorkloadsResponse)
-GET_WORKLOAD = _method("WorkloadService/GetWorkload", _w.GetWorkloadRequest, _w.GetWorkloadResponse)
-SCALE_WORKLOAD = _method("WorkloadService/ScaleWorkload", _w.ScaleWorkloadRequest, _w.ScaleWorkloadResponse)
-DELETE_WORKLOAD = _method("WorkloadService/DeleteWorkload", _w.DeleteWorkloadRequest, _w.DeleteWorkloadResponse)
-PLAN_WORKLOAD = _method("WorkloadService/PlanWorkload", _w.PlanWorkloadRequest, _w.PlanWorkloadResponse)
-EXPLAIN_WORKLOAD = _method("WorkloadService/ExplainWorkload", _w.ExplainWorkloadRequest, _w.ExplainWorkloadResponse)
-GET_ROLLOUT = _method("WorkloadService/GetRollout", _w.GetRolloutRequest, _w.GetRolloutResponse)
-UPDATE_ROLLOUT = _method("WorkloadService/UpdateRollout", _w.UpdateRolloutRequest, _w.UpdateRolloutResponse)
-LIST_REVISIONS = _method("WorkloadService/ListRevisions", _w.ListRevisionsRequest, _w.ListRevisionsResponse)
-READ_LOGS = _method("WorkloadService/ReadLogs", _w.ReadLogsRequest, _w.ReadLogsResponse)
-READ_NODE_USAGE = _method(
-    "UsageService/ReadNodeUsage", usage_pb2.ReadNodeUsageRequest, usage_pb2.ReadNodeUsageResponse, attempt_s=4.0
+GET_BACKUP_SCHEDULE: Method[_b.GetBackupScheduleRequest, _b.GetBackupScheduleResponse] = Method(
+    "BackupService/GetBackupSchedule"
 )
-READ_TASK_USAGE = _method(
-    "UsageService/ReadTaskUsage", usage_pb2.ReadTaskUsageRequest, usage_pb2.ReadTaskUsageResponse, attempt_s=4.0
+SET_BACKUP_SCHEDULE: Method[_b.SetBackupScheduleRequest, _b.SetBackupScheduleResponse] = Method(
+    "BackupService/SetBackupSchedule"
 )
-LIST_ENDPOINTS = _method("NameService/ListEndpoints", _na.ListEndpointsRequest, _na.ListEndpointsResponse)
-WATCH_ENDPOINTS = _method("NameService/WatchEndpoints", _na.WatchEndpointsRequest, _na.WatchEndpointsResponse)
-LIST_TASKS = _method("TaskService/ListTasks", _w.ListTasksRequest, _w.ListTasksResponse)
-GET_TASK = _method("TaskService/GetTask", _w.GetTaskRequest, _w.GetTaskResponse)
-RESTART_TASK = _method("TaskService/RestartTask", _w.RestartTaskRequest, _w.RestartTaskResponse)
-STOP_TASK = _method("TaskService/StopTask", _w.StopTaskRequest, _w.StopTaskResponse)
+LIST_NODES: Method[_n.ListNodesRequest, _n.ListNodesResponse] = Method("NodeService/ListNodes")
+GET_NODE: Method[_n.GetNodeRequest, _n.GetNodeResponse] = Method("NodeService/GetNode")
+UPDATE_NODE: Method[_n.UpdateNodeRequest, _n.UpdateNodeResponse] = Method("NodeService/UpdateNode")
+REMOVE_NODE: Method[_n.RemoveNodeRequest, _n.RemoveNodeResponse] = Method("NodeService/RemoveNode")
+APPLY_WORKLOAD: Method[_w.ApplyWorkloadRequest, _w.ApplyWorkloadResponse] = Method("WorkloadService/ApplyWorkload")
+LIST_WORKLOADS: Method[_w.ListWorkloadsRequest, _w.ListWorkloadsResponse] = Method("WorkloadService/ListWorkloads")
+GET_WORKLOAD: Method[_w.GetWorkloadRequest, _w.GetWorkloadResponse] = Method("WorkloadService/GetWorkload")
+SCALE_WORKLOAD: Method[_w.ScaleWorkloadRequest, _w.ScaleWorkloadResponse] = Method("WorkloadService/ScaleWorkload")
+DELETE_WORKLOAD: Method[_w.DeleteWorkloadRequest, _w.DeleteWorkloadResponse] = Method("WorkloadService/DeleteWorkload")
+PLAN_WORKLOAD: Method[_w.PlanWorkloadRequest, _w.PlanWorkloadResponse] = Method("WorkloadService/PlanWorkload")
+EXPLAIN_WORKLOAD: Method[_w.ExplainWorkloadRequest, _w.ExplainWorkloadResponse] = Method(
+    "WorkloadService/ExplainWorkload"
+)
+GET_ROLLOUT: Method[_w.GetRolloutRequest, _w.GetRolloutResponse] = Method("WorkloadService/GetRollout")
+UPDATE_ROLLOUT: Method[_w.UpdateRolloutRequest, _w.UpdateRolloutResponse] = Method("WorkloadService/UpdateRollout")
+LIST_REVISIONS: Method[_w.ListRevisionsRequest, _w.ListRevisionsResponse] = Method("WorkloadService/ListRevisions")
+READ_LOGS: Method[_w.ReadLogsRequest, _w.ReadLogsResponse] = Method("WorkloadService/ReadLogs")
+READ_NODE_USAGE: Method[_u.ReadNodeUsageRequest, _u.ReadNodeUsageResponse] = Method(
+    "UsageService/ReadNodeUsage", attempt_s=4.0
+)
+READ_TASK_USAGE: Method[_u.ReadTaskUsageRequest, _u.ReadTaskUsageResponse] = Method(
+    "UsageService/ReadTaskUsage", attempt_s=4.0
+)
+LIST_ENDPOINTS: Method[_na.ListEndpointsRequest, _na.ListEndpointsResponse] = Method("NameService/ListEndpoints")
+WATCH_ENDPOINTS: Method[_na.WatchEndpointsRequest, _na.WatchEndpointsResponse] = Method("NameService/WatchEndpoints")
+LIST_TASKS: Method[_w.ListTasksRequest, _w.ListTasksResponse] = Method("TaskService/ListTasks")
+GET_TASK: Method[_w.GetTaskRequest, _w.GetTaskResponse] = Method("TaskService/GetTask")
+RESTART_TASK: Method[_w.RestartTaskRequest, _w.RestartTaskResponse] = Method("TaskService/RestartTask")
+STOP_TASK: Method[_w.StopTaskRequest, _w.StopTaskResponse] = Method("TaskService/StopTask")
 # Tried on the next coordinator only as long as nobody has said that it has begun.
-EXEC_TASK = _method("TaskService/ExecTask", _x.ExecTaskRequest, _x.ExecTaskResponse, repeatable=False)
+EXEC_TASK: Method[_x.ExecTaskRequest, _x.ExecTaskResponse] = Method("TaskService/ExecTask", repeatable=False)
 # A workload after the other gets the new version.
-SET_SECRET = _method("SecretService/SetSecret", _s.SetSecretRequest, _s.SetSecretResponse, attempt_s=10.0)
-LIST_SECRETS = _method("SecretService/ListSecrets", _s.ListSecretsRequest, _s.ListSecretsResponse)
-DELETE_SECRET = _method("SecretService/DeleteSecret", _s.DeleteSecretRequest, _s.DeleteSecretResponse)
-GET_NETWORK = _method("NetworkService/GetNetwork", network_pb2.GetNetworkRequest, network_pb2.GetNetworkResponse)
-SET_NETWORK = _method("NetworkService/SetNetwork", network_pb2.SetNetworkRequest, network_pb2.SetNetworkResponse)
-LIST_ROUTES = _method("NetworkService/ListRoutes", network_pb2.ListRoutesRequest, network_pb2.ListRoutesResponse)
-EXPLAIN_ROUTE = _method(
-    "NetworkService/ExplainRoute", network_pb2.ExplainRouteRequest, network_pb2.ExplainRouteResponse, attempt_s=10.0
+SET_SECRET: Method[_s.SetSecretRequest, _s.SetSecretResponse] = Method("SecretService/SetSecret", attempt_s=10.0)
+LIST_SECRETS: Method[_s.ListSecretsRequest, _s.ListSecretsResponse] = Method("SecretService/ListSecrets")
+DELETE_SECRET: Method[_s.DeleteSecretRequest, _s.DeleteSecretResponse] = Method("SecretService/DeleteSecret")
+GET_NETWORK: Method[_net.GetNetworkRequest, _net.GetNetworkResponse] = Method("NetworkService/GetNetwork")
+SET_NETWORK: Method[_net.SetNetworkRequest, _net.SetNetworkResponse] = Method("NetworkService/SetNetwork")
+LIST_ROUTES: Method[_net.ListRoutesRequest, _net.ListRoutesResponse] = Method("NetworkService/ListRoutes")
+EXPLAIN_ROUTE: Method[_net.ExplainRouteRequest, _net.ExplainRouteResponse] = Method(
+    "NetworkService/ExplainRoute", attempt_s=10.0
 )
-PUSH_ARTIFACT = _method("ArtifactService/PushArtifact", _a.PushArtifactRequest, _a.PushArtifactResponse)
-LIST_ARTIFACTS = _method("ArtifactService/ListArtifacts", _a.ListArtifactsRequest, _a.ListArtifactsResponse)
-DELETE_ARTIFACT = _method("ArtifactService/DeleteArtifact", _a.DeleteArtifactRequest, _a.DeleteArtifactResponse)
-SET_CONFIG = _method("ConfigService/SetConfig", _s.SetConfigRequest, _s.SetConfigResponse, attempt_s=10.0)
-LIST_CONFIGS = _method("ConfigService/ListConfigs", _s.ListConfigsRequest, _s.ListConfigsResponse)
-GET_CONFIG = _method("ConfigService/GetConfig", _s.GetConfigRequest, _s.GetConfigResponse)
-DELETE_CONFIG = _method("ConfigService/DeleteConfig", _s.DeleteConfigRequest, _s.DeleteConfigResponse)
-SET_REGISTRY_LOGIN = _method(
-    "RegistryService/SetRegistryLogin", _s.SetRegistryLoginRequest, _s.SetRegistryLoginResponse
+PUSH_ARTIFACT: Method[_a.PushArtifactRequest, _a.PushArtifactResponse] = Method("ArtifactService/PushArtifact")
+LIST_ARTIFACTS: Method[_a.ListArtifactsRequest, _a.ListArtifactsResponse] = Method("ArtifactService/ListArtifacts")
+DELETE_ARTIFACT: Method[_a.DeleteArtifactRequest, _a.DeleteArtifactResponse] = Method("ArtifactService/DeleteArtifact")
+SET_CONFIG: Method[_s.SetConfigRequest, _s.SetConfigResponse] = Method("ConfigService/SetConfig", attempt_s=10.0)
+LIST_CONFIGS: Method[_s.ListConfigsRequest, _s.ListConfigsResponse] = Method("ConfigService/ListConfigs")
+GET_CONFIG: Method[_s.GetConfigRequest, _s.GetConfigResponse] = Method("ConfigService/GetConfig")
+DELETE_CONFIG: Method[_s.DeleteConfigRequest, _s.DeleteConfigResponse] = Method("ConfigService/DeleteConfig")
+SET_REGISTRY_LOGIN: Method[_s.SetRegistryLoginRequest, _s.SetRegistryLoginResponse] = Method(
+    "RegistryService/SetRegistryLogin"
 )
-LIST_REGISTRY_LOGINS = _method(
-    "RegistryService/ListRegistryLogins", _s.ListRegistryLoginsRequest, _s.ListRegistryLoginsResponse
+LIST_REGISTRY_LOGINS: Method[_s.ListRegistryLoginsRequest, _s.ListRegistryLoginsResponse] = Method(
+    "RegistryService/ListRegistryLogins"
 )
-DELETE_REGISTRY_LOGIN = _method(
-    "RegistryService/DeleteRegistryLogin", _s.DeleteRegistryLoginRequest, _s.DeleteRegistryLoginResponse
+DELETE_REGISTRY_LOGIN: Method[_s.DeleteRegistryLoginRequest, _s.DeleteRegistryLoginResponse] = Method(
+    "RegistryService/DeleteRegistryLogin"
 )
-LIST_CERTIFICATES = _method(
-    "CertificateService/ListCertificates",
-    certificate_pb2.ListCertificatesRequest,
-    certificate_pb2.ListCertificatesResponse,
+LIST_CERTIFICATES: Method[_ce.ListCertificatesRequest, _ce.ListCertificatesResponse] = Method(
+    "CertificateService/ListCertificates"
 )
-SET_CERTIFICATE = _method(
-    "CertificateService/SetCertificate", certificate_pb2.SetCertificateRequest, certificate_pb2.SetCertificateResponse
+SET_CERTIFICATE: Method[_ce.SetCertificateRequest, _ce.SetCertificateResponse] = Method(
+    "CertificateService/SetCertificate"
 )
-DELETE_CERTIFICATE = _method(
-    "CertificateService/DeleteCertificate",
-    certificate_pb2.DeleteCertificateRequest,
-    certificate_pb2.DeleteCertificateResponse,
+DELETE_CERTIFICATE: Method[_ce.DeleteCertificateRequest, _ce.DeleteCertificateResponse] = Method(
+    "CertificateService/DeleteCertificate"
 )
-RENEW_CERTIFICATE = _method(
-    "CertificateService/RenewCertificate",
-    certificate_pb2.RenewCertificateRequest,
-    certificate_pb2.RenewCertificateResponse,
+RENEW_CERTIFICATE: Method[_ce.RenewCertificateRequest, _ce.RenewCertificateResponse] = Method(
+    "CertificateService/RenewCertificate"
 )
-GET_CERTIFICATE_ROOT = _method(
-    "CertificateService/GetCertificateRoot",
-    certificate_pb2.GetCertificateRootRequest,
-    certificate_pb2.GetCertificateRootResponse,
+GET_CERTIFICATE_ROOT: Method[_ce.GetCertificateRootRequest, _ce.GetCertificateRootResponse] = Method(
+    "CertificateService/GetCertificateRoot"
 )
-LIST_EVENTS = _method("EventService/ListEvents", _e.ListEventsRequest, _e.ListEventsResponse)
-WATCH = _method("EventService/Watch", _e.WatchRequest, _e.WatchResponse)
-INSPECT_COORDINATOR = _method(
-    "MaintenanceService/InspectCoordinator", _m.InspectCoordinatorRequest, _m.InspectCoordinatorResponse, attempt_s=4.0
+LIST_EVENTS: Method[_e.ListEventsRequest, _e.ListEventsResponse] = Method("EventService/ListEvents")
+WATCH: Method[_e.WatchRequest, _e.WatchResponse] = Method("EventService/Watch")
+INSPECT_COORDINATOR: Method[_m.InspectCoordinatorRequest, _m.InspectCoordinatorResponse] = Method(
+    "MaintenanceService/InspectCoordinator", attempt_s=4.0
 )
 # Minutes: every member is defragmented, one after the other. Done twice it finds nothing left to do.
-MAKE_ROOM = _method("MaintenanceService/MakeRoom", _m.MakeRoomRequest, _m.MakeRoomResponse, attempt_s=300.0)
-GET_CA = _method("IdentityService/GetCa", _i.GetCaRequest, _i.GetCaResponse)
-ENROL = _method("IdentityService/Enrol", _i.EnrolRequest, _i.EnrolResponse)
-REENROL = _method("IdentityService/Reenrol", _i.ReenrolRequest, _i.ReenrolResponse)
-RENEW = _method("IdentityService/Renew", _i.RenewRequest, _i.RenewResponse)
-WHO_AM_I = _method("IdentityService/WhoAmI", _i.WhoAmIRequest, _i.WhoAmIResponse)
-CREATE_TOKEN = _method("IdentityService/CreateToken", _i.CreateTokenRequest, _i.CreateTokenResponse)
-LIST_TOKENS = _method("IdentityService/ListTokens", _i.ListTokensRequest, _i.ListTokensResponse)
-REVOKE_TOKEN = _method("IdentityService/RevokeToken", _i.RevokeTokenRequest, _i.RevokeTokenResponse)
-LIST_IDENTITIES = _method("IdentityService/ListIdentities", _i.ListIdentitiesRequest, _i.ListIdentitiesResponse)
-REVOKE_IDENTITY = _method("IdentityService/RevokeIdentity", _i.RevokeIdentityRequest, _i.RevokeIdentityResponse)
-ROTATE_CLUSTER_KEY = _method(
-    "IdentityService/RotateClusterKey", _i.RotateClusterKeyRequest, _i.RotateClusterKeyResponse
+MAKE_ROOM: Method[_m.MakeRoomRequest, _m.MakeRoomResponse] = Method("MaintenanceService/MakeRoom", attempt_s=300.0)
+GET_CA: Method[_i.GetCaRequest, _i.GetCaResponse] = Method("IdentityService/GetCa")
+ENROL: Method[_i.EnrolRequest, _i.EnrolResponse] = Method("IdentityService/Enrol")
+REENROL: Method[_i.ReenrolRequest, _i.ReenrolResponse] = Method("IdentityService/Reenrol")
+RENEW: Method[_i.RenewRequest, _i.RenewResponse] = Method("IdentityService/Renew")
+WHO_AM_I: Method[_i.WhoAmIRequest, _i.WhoAmIResponse] = Method("IdentityService/WhoAmI")
+CREATE_TOKEN: Method[_i.CreateTokenRequest, _i.CreateTokenResponse] = Method("IdentityService/CreateToken")
+LIST_TOKENS: Method[_i.ListTokensRequest, _i.ListTokensResponse] = Method("IdentityService/ListTokens")
+REVOKE_TOKEN: Method[_i.RevokeTokenRequest, _i.RevokeTokenResponse] = Method("IdentityService/RevokeToken")
+LIST_IDENTITIES: Method[_i.ListIdentitiesRequest, _i.ListIdentitiesResponse] = Method("IdentityService/ListIdentities")
+REVOKE_IDENTITY: Method[_i.RevokeIdentityRequest, _i.RevokeIdentityResponse] = Method("IdentityService/RevokeIdentity")
+ROTATE_CLUSTER_KEY: Method[_i.RotateClusterKeyRequest, _i.RotateClusterKeyResponse] = Method(
+    "IdentityService/RotateClusterKey"
 )
-GET_CLUSTER_KEY = _method("IdentityService/GetClusterKey", _i.GetClusterKeyRequest, _i.GetClusterKeyResponse)
-ROTATE_CA = _method("IdentityService/RotateCa", _i.RotateCaRequest, _i.RotateCaResponse)
+GET_CLUSTER_KEY: Method[_i.GetClusterKeyRequest, _i.GetClusterKeyResponse] = Method("IdentityService/GetClusterKey")
+ROTATE_CA: Method[_i.RotateCaRequest, _i.RotateCaResponse] = Method("IdentityService/RotateCa")

@@ -11,12 +11,12 @@ import time
 import uuid
 from collections.abc import Callable, Iterator
 from types import TracebackType
-from typing import Any, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
 import grpc
 from google.protobuf.message import Message
 
-from cloudless.adapters.grpc.channel import known_as, to_channel_credentials
+from cloudless.adapters.grpc.channel import known_as, target_of, to_channel_credentials
 from cloudless.cli.client.errors import to_failure
 from cloudless.cli.client.failover import Failover, Failure, Limits, NobodyAnswers
 from cloudless.cli.client.methods import Method
@@ -24,7 +24,9 @@ from cloudless.core.discovery.told import COORDINATORS_KEY
 from cloudless.core.identity.names import ANY_COORDINATOR
 from cloudless.errors import CloudlessError
 from cloudless.observability import tracing
-from cloudless.ports import Credentials
+
+if TYPE_CHECKING:
+    from cloudless.ports import Credentials
 
 Q = TypeVar("Q", bound=Message)
 A = TypeVar("A", bound=Message)
@@ -46,9 +48,9 @@ CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
 
 def _open(address: str, credentials: Credentials | None) -> grpc.Channel:
     if credentials is None:
-        return grpc.insecure_channel(address, CHANNEL_OPTIONS)
+        return grpc.insecure_channel(target_of(address), CHANNEL_OPTIONS)
     options = (*CHANNEL_OPTIONS, *known_as(ANY_COORDINATOR))
-    return grpc.secure_channel(address, to_channel_credentials(credentials), options)
+    return grpc.secure_channel(target_of(address), to_channel_credentials(credentials), options)
 
 
 def with_request_id(method: Method[Q, Any], request: Q) -> Q:

@@ -72,7 +72,7 @@ def get(node_id: str) -> None:
 
 def _warn(nodes: Sequence[Node]) -> None:
     """Say what the nodes' phases do not tell."""
-    from cloudless.core.tasks.node_features import BE_REACHED, find_shortfall
+    from cloudless.core.tasks.shortfalls import BE_REACHED, find_shortfall
 
     short: dict[str, list[str]] = {}
     for found in nodes:

@@ -15,6 +15,7 @@ from typing import Any
 
 import click
 
+from cloudless.cli.collector import collect_as_usual
 from cloudless.cli.lazy import LazyGroup
 from cloudless.cli.options.env_files import env_file_option, read_env_files
 from cloudless.cli.output.terminal import release_terminal
@@ -36,6 +37,7 @@ def _take_settings(files: tuple[Path, ...]) -> None:
 
 def _run(module: str, supervised: bool) -> int:
     release_terminal()
+    collect_as_usual()
     # By name: the command line and the servers are independent siblings, and the servers are slow to import.
     gc.disable()  # nothing that is imported is garbage: to look for some takes a sixth of the time
     program = importlib.import_module(module)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass
+from typing import TYPE_CHECKING
 
 from cloudless.cli.client.methods import GET_WORKLOAD
 from cloudless.cli.client.sync_client import Client
@@ -13,13 +14,15 @@ from cloudless.cli.operations.task_orders import ENDED
 from cloudless.cli.options.durations import format_age
 from cloudless.cli.output.formats import Column, Listing
 from cloudless.cli.output.views import format_exit, format_ready, now_ms
-from cloudless.core.compose.convert.ledger import Verdict
-from cloudless.core.compose.convert.values import Content, Conversion
 from cloudless.core.compose.names import PROJECT_LABEL
 from cloudless.core.compose.project import format_path
 from cloudless.rpc.v1.network_pb2 import Exposure
 from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest, Task, Workload
+
+if TYPE_CHECKING:
+    from cloudless.core.compose.convert.ledger import Verdict
+    from cloudless.core.compose.convert.values import Content, Conversion
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -23,7 +23,7 @@ from cloudless.cli.doctor.certificates import gather_certificates
 from cloudless.cli.doctor.network import list_workload_ports, read_networks
 from cloudless.cli.operations.digests import compare_digests
 from cloudless.core.diagnosis import ClusterFacts, CoordinatorFacts, DiskFacts, MemberFacts, StoreFacts
-from cloudless.core.tasks.node_features import find_shortfall
+from cloudless.core.tasks.shortfalls import find_shortfall
 from cloudless.errors import CloudlessError, Denied, Unauthenticated, Unavailable
 from cloudless.ports import Credentials
 from cloudless.rpc.v1.cluster_pb2 import GetStatusRequest, GetStatusResponse, ListMembersRequest

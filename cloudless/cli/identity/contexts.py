@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
@@ -79,6 +78,8 @@ class ContextFile:
 
     def share_identity(self, name: str, directory: Path) -> None:
         """Use the identity in `directory` for context `name`: one that belongs to a cluster's own directory."""
+        import shutil
+
         path = self.identity_path(name)
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         if path.is_symlink():
@@ -114,6 +115,8 @@ class ContextFile:
 
     def forget(self, name: str) -> None:
         """Remove a context with its key. Raises NotFound."""
+        import shutil
+
         book = self.load()
         book.get(name)
         path = self.identity_path(name)

@@ -7,6 +7,7 @@ command's overwrite what was given again. Environment variables count only where
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -95,10 +96,15 @@ class Options:
         context = self.find_context()
         if context is None:
             return None
+        from cloudless.adapters.pki.fresh import find_fresh
         from cloudless.cli.identity.contexts import ContextFile
+
+        file = ContextFile()
+        if fresh := find_fresh(file.identity_path(context.name), int(time.time() * 1000)):
+            return fresh
         from cloudless.cli.identity.login import find_credentials
 
-        return find_credentials(ContextFile(), context, find_known=self.addresses)
+        return find_credentials(file, context, find_known=self.addresses)
 
     def find_context(self) -> Context | None:
         """Return the context that was named, else the current one; None if there is none.
@@ -111,11 +117,11 @@ class Options:
         file = ContextFile()
         book = file.load()
         if self.coordinators_given and not self.context:
-            if self._recognised is None:
+            if self._recognised is None and book.contexts:
                 from cloudless.cli.identity.recognition import recognise
 
                 self._recognised = recognise(file, book, self.coordinators) or ""
-            return book.contexts.get(self._recognised)
+            return book.contexts.get(self._recognised or "")
         name = self.context or book.current
         return book.get(name) if name else None
 

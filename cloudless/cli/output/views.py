@@ -4,18 +4,15 @@ from __future__ import annotations
 
 import json
 import time
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from cloudless.cli.client.endpoints import EndpointChange, address_of
 from cloudless.cli.options.durations import format_age, format_duration
 from cloudless.cli.output.formats import Column, Listing
 from cloudless.cli.output.plain import enum_word, to_plain
+from cloudless.core.discovery.addresses import join_address
 from cloudless.core.text.qualified import qualified as qualified
-from cloudless.rpc.v1.cluster_pb2 import CoordinatorStatus, Joiner, Member, Namespace
-from cloudless.rpc.v1.names_pb2 import Endpoint
-from cloudless.rpc.v1.node_pb2 import Node
 from cloudless.rpc.v1.objects_pb2 import (
     EventRecord,
     Resources,
@@ -25,8 +22,14 @@ from cloudless.rpc.v1.objects_pb2 import (
     TaintEffect,
     WorkloadSpec,
 )
-from cloudless.rpc.v1.volume_pb2 import PersistentVolume
-from cloudless.rpc.v1.workload_pb2 import Revision, Task, Workload, WorkloadSummary
+
+if TYPE_CHECKING:
+    from cloudless.cli.client.endpoints import EndpointChange
+    from cloudless.rpc.v1.cluster_pb2 import CoordinatorStatus, Joiner, Member, Namespace
+    from cloudless.rpc.v1.names_pb2 import Endpoint
+    from cloudless.rpc.v1.node_pb2 import Node
+    from cloudless.rpc.v1.volume_pb2 import PersistentVolume
+    from cloudless.rpc.v1.workload_pb2 import Revision, Task, Workload, WorkloadSummary
 
 
 def now_ms() -> int:
@@ -322,6 +325,12 @@ COORDINATORS: Listing[CoordinatorStatus] = Listing(
         Column("PID", lambda c: str(c.record.pid or "-"), wide=True),
     ],
 )
+
+
+def address_of(endpoint: Endpoint) -> str:
+    """Return where it is reached: `host:port`, the host alone without a port."""
+    host = endpoint.host.strip("[]")
+    return join_address(host, endpoint.port) if endpoint.port else host
 
 
 ENDPOINTS: Listing[Endpoint] = Listing(

@@ -15,9 +15,12 @@ import hashlib
 import re
 from dataclasses import dataclass
 from enum import Enum
+from typing import TYPE_CHECKING
 
 from cloudless.core.keys import NAME_PATTERN
-from cloudless.core.model import Role
+
+if TYPE_CHECKING:
+    from cloudless.core.model import Role
 
 SUFFIX = "cloudless"
 ANY_COORDINATOR = f"coordinator.{SUFFIX}"
@@ -65,13 +68,8 @@ _MADE = re.compile(r"id-[0-9a-f]{48}")
 
 def kind_of(role: Role) -> IdentityKind:
     """Return what kind of identity has this role."""
-    match role:
-        case Role.COORDINATOR:
-            return IdentityKind.COORDINATOR
-        case Role.AGENT:
-            return IdentityKind.AGENT
-        case _:
-            return IdentityKind.PERSON
+    # By name: every command imports this module, and few of them need the model.
+    return IdentityKind.__members__.get(role.name, IdentityKind.PERSON)
 
 
 def find_identity(uri: str) -> Identity | None:

@@ -17,7 +17,6 @@ are in clear, and anybody who may see the namespace can read them.
 
 from cloudless.core.secrets.named import list_versions
 from cloudless.core.secrets.records import (
-    LIMITS,
     Held,
     add_version,
     find_secret,
@@ -40,6 +39,7 @@ from cloudless.core.secrets.uses import (
     settle_secrets,
     tell_outdated,
 )
+from cloudless.core.value_limits import LIMITS
 
 __all__ = [
     "LIMITS",

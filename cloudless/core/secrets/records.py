@@ -13,25 +13,11 @@ from cloudless.core.keys import SECRET_PATTERN, Kind
 from cloudless.core.model import SecretRecord, SecretVersion
 from cloudless.core.secrets.named import find_versions
 from cloudless.core.state.view import View
+from cloudless.core.value_limits import LIMITS
 from cloudless.errors import Conflict, InvalidSpec, Problem
 
 COUNT_MAX = 1_000
 """In a namespace, of each kind."""
-
-
-@dataclass(frozen=True, slots=True)
-class Limits:
-    """Coordinators and agents of before `level` do not know them. All kept versions are one value in the store."""
-
-    level: str
-    value_bytes_max: int
-    kept_bytes_max: int
-
-
-LIMITS = {
-    Kind.SECRET: Limits("0.2", 64 * 1024, 512 * 1024),
-    Kind.CONFIG: Limits("0.3", 256 * 1024, 768 * 1024),
-}
 
 
 @dataclass(frozen=True, slots=True)

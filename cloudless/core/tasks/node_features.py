@@ -14,9 +14,12 @@ from cloudless.core.model import ExecutorKind, TaskSpec, WorkloadSpec
 from cloudless.core.tasks import network_drives
 from cloudless.core.tasks.gpus import count_given
 from cloudless.core.tasks.newer_fields import find_newer_fields, find_task_fields_of_0_3
+from cloudless.core.tasks.shortfalls import BE_REACHED as BE_REACHED
+from cloudless.core.tasks.shortfalls import LIMIT_CPU as LIMIT_CPU
+from cloudless.core.tasks.shortfalls import LIMIT_MEMORY as LIMIT_MEMORY
 
 LABEL_LENGTH_MAX = 253
-LIMIT_CPU, LIMIT_MEMORY, LIMIT_PIDS = "limit-cpu", "limit-memory", "limit-pids"
+LIMIT_PIDS = "limit-pids"
 RUN_AS_USER = "run-as-user"
 MOUNTS = "mounts"
 SECRETS, FILES, KEEP_VOLUMES = "secrets", "files", "keep-volumes"
@@ -30,8 +33,6 @@ NEWER_FIELDS = "fields-of-0.2"
 FIELDS_OF_0_3 = "fields-of-0.3"
 """The same for every agent since 0.3."""
 START = "start-tasks"
-BE_REACHED = "be-reached"
-"""Had by every node that does not say that it cannot."""
 
 _BETWEEN_LABELS = re.compile(r",|\s+(?=[^\s,=]+\s*=)")
 
@@ -87,14 +88,6 @@ def needed_features(spec: TaskSpec | WorkloadSpec) -> tuple[str, ...]:
 def describe_lack(feature: str) -> str:
     """Return what a node without this feature cannot do."""
     return WORDS.get(feature) or network_drives.describe_feature(feature) or feature
-
-
-def find_shortfall(unable: Mapping[str, str]) -> str:
-    """Return why a node cannot limit memory although it limits the rest, "" if that is not so.
-
-    Its operator expects that it can. One that can limit nothing has an agent without the right to, by choice.
-    """
-    return unable.get(LIMIT_MEMORY, "") if LIMIT_CPU not in unable else ""
 
 
 def needed_devices(spec: TaskSpec | WorkloadSpec) -> tuple[str, ...]:

@@ -194,7 +194,8 @@ def test_credentials_are_renewed_on_use_and_survive_an_outage(file: ContextFile)
 def test_without_a_context_one_is_nobody_and_with_one_its_person(file: ContextFile) -> None:
     assert Options().credentials() is None
     sign_in(file, PROD, TOKEN.text, "ann", Issuer())
-    assert Options().credentials() == find_credentials(file, file.load().get("prod"), Issuer(), NOW_MS)
+    shown, held = Options().credentials(), find_credentials(file, file.load().get("prod"), Issuer(), NOW_MS)
+    assert (shown.key_pem, shown.chain_pem, shown.roots_pem) == (held.key_pem, held.chain_pem, held.roots_pem)
     assert Options(coordinators=("127.0.0.1:1",), coordinators_given=True).credentials() is None
 
 

@@ -246,7 +246,6 @@ def delete(
 ) -> None:
     """Stop all tasks of workloads NAMES, then delete them."""
     from cloudless.cli.client.methods import DELETE_WORKLOAD
-    from cloudless.cli.operations.manifest_names import list_workload_names
     from cloudless.cli.operations.several import several
     from cloudless.cli.operations.waiting import wait_deleted
     from cloudless.cli.output.formats import show_done
@@ -254,9 +253,7 @@ def delete(
     from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest
 
     options = current()
-    manifests = read_manifests(filenames) if filenames else Manifests("")
-    with manifests.named():
-        named = [*names, *list_workload_names(manifests.text)]
+    named = [*names, *(_name_workloads(filenames) if filenames else ())]
     refs = list(dict.fromkeys(options.target(name) for name in named))
     if not refs:
         raise click.UsageError("give the NAMES of workloads, or a manifest with -f FILE")
@@ -278,6 +275,14 @@ def delete(
         for namespace, name in deleted if wait else ():
             wait_deleted(client, namespace, name, wait_timeout)
             show_done(options, "workload", qualified(namespace, name), "deleted")
+
+
+def _name_workloads(filenames: tuple[str, ...]) -> list[str]:
+    from cloudless.cli.operations.manifest_names import list_workload_names
+
+    manifests = read_manifests(filenames)
+    with manifests.named():
+        return list_workload_names(manifests.text)
 
 
 @workload.command("explain", cls=Command)

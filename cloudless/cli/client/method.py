@@ -1,0 +1,60 @@
+"""One call of a coordinator. Its generated code is loaded when it is used: a command needs one file of many."""
+
+from __future__ import annotations
+
+import functools
+import importlib
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+from google.protobuf.message import Message
+from google.protobuf.message_factory import GetMessageClass
+
+Q = TypeVar("Q", bound=Message)
+A = TypeVar("A", bound=Message)
+ATTEMPT_S = 2.0
+
+_PACKAGE = "cloudless.rpc.v1"
+_FILES = {"TaskService": "workload", "NameService": "names", "ConfigService": "secret", "RegistryService": "secret"}
+"""The files of `protos/` that services are in, where that is not named as the service."""
+
+
+@dataclass(frozen=True, slots=True)
+class Method(Generic[Q, A]):
+    """A call by its name, `Service/Method`, and how it may be tried again.
+
+    `repeatable`: sent twice it has one effect: a read, or a write that carries a request id. `attempt_s`: how long
+    one coordinator may take before the next is asked.
+    """
+
+    name: str
+    repeatable: bool = True
+    attempt_s: float = ATTEMPT_S
+
+    @property
+    def path(self) -> str:
+        return f"/{_PACKAGE}.{self.name}"
+
+    @property
+    def request(self) -> type[Q]:
+        return _load_messages(self.name)[0]
+
+    @property
+    def response(self) -> type[A]:
+        return _load_messages(self.name)[1]
+
+    @property
+    def writes(self) -> bool:
+        """Whether the call changes something under a request id."""
+        options = self.request.DESCRIPTOR.fields_by_name.get("options")
+        kind = options.message_type if options else None
+        return kind is not None and kind.name == "WriteOptions"
+
+
+@functools.cache
+def _load_messages(name: str) -> tuple[Any, Any]:
+    service, _, method = name.partition("/")
+    file = _FILES.get(service, service.removesuffix("Service").lower())
+    generated = importlib.import_module(f"{_PACKAGE}.{file}_pb2")
+    found = generated.DESCRIPTOR.services_by_name[service].methods_by_name[method]
+    return GetMessageClass(found.input_type), GetMessageClass(found.output_type)

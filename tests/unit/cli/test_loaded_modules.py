@@ -1,0 +1,144 @@
+"""Most of a command's time is loading modules: so here is what everyday commands may load, signed in over TLS."""
+
+import asyncio
+import json
+import os
+import re
+import sys
+import typing
+from functools import partial
+
+import pytest
+
+from cloudless.adapters.grpc.server import GrpcServer
+from cloudless.adapters.pki.identity_dir import IdentityDir
+from cloudless.cli.client import methods
+from cloudless.cli.identity.contexts import Book, Context, ContextFile
+from cloudless.coordinator.identity.guard import Guard
+from cloudless.core.identity.names import IdentityKind
+from cloudless.core.model import Role
+from cloudless.rpc.v1 import cluster_pb2, event_pb2, node_pb2, secret_pb2, volume_pb2, workload_pb2
+from cloudless.testing.builders import TestCluster
+from tests.architecture.tree import ROOT
+from tests.unit.cli.scripted_coordinator import METHODS
+from tests.unit.coordinator.identity.test_guard import build, enrol
+
+EVERYDAY = [
+    "workload list", "workload list -o json", "workload list -o wide", "workload get web", "workload apply -f web.yaml",
+    "workload scale web 2 --wait", "workload delete web", "workload explain web", "workload logs web",
+    "workload rollout status web", "node list", "node get n1", "node describe n1", "node label n1 a=b",
+    "node cordon n1", "task list", "task get t1", "task logs t1", "volume list", "volume get data", "secret list",
+    "secret set key -f web.yaml", "secret delete key", "config list", "config set conf -f web.yaml", "namespace list",
+    "events", "cluster status", "compose -p shop ps", "compose ls",
+]  # fmt: skip
+LIBRARIES = ["click", "grpc", "google.protobuf.descriptor_pb2", "google.protobuf.message_factory"]
+"""With whatever they import themselves."""
+OURS = (
+    "cloudless.cli", "cloudless.errors", "cloudless.rpc.v1", "cloudless.observability.tracing",
+    "cloudless.adapters.grpc.channel", "cloudless.adapters.host.durable", "cloudless.adapters.pki.fresh",
+    "cloudless.adapters.pki.private", "cloudless.core.compose.names", "cloudless.core.compose.project",
+    "cloudless.core.discovery", "cloudless.core.identity.names", "cloudless.core.identity.renewal",
+    "cloudless.core.keys", "cloudless.core.tasks.shortfalls", "cloudless.core.text", "cloudless.core.value_limits",
+    "cloudless.core.volumes.choices",
+)  # fmt: skip
+"""With the modules in them, and the packages that they are in."""
+
+RUN_ALL = """
+import importlib, json, os, sys
+libraries, commands = json.loads(sys.argv[1])
+for name in libraries:
+    importlib.import_module(name)
+known, report = set(sys.modules), {}
+from cloudless.cli.main import cli
+for command in commands:
+    if command.endswith(" "):
+        words = "cloudless " + command
+        os.environ.update(_CLOUDLESS_COMPLETE="bash_complete", COMP_WORDS=words, COMP_CWORD=str(words.count(" ")))
+    try:
+        cli.main(args=command.split(), prog_name="cloudless")
+    except SystemExit as ended:
+        report[command] = [ended.code, sorted(set(sys.modules) - known)]
+    known = set(sys.modules)
+with open("report.json", "w") as file:
+    json.dump(report, file)
+"""
+
+
+def answer_to(method):
+    """Return an answer in which every list has one entry, so that tables are printed."""
+    answer = METHODS[f"/{method.containing_service.full_name}/{method.name}"].response()
+    for field in answer.DESCRIPTOR.fields:
+        if field.is_repeated and field.message_type and not field.message_type.GetOptions().map_entry:
+            getattr(answer, field.name).add()
+    return answer
+
+
+async def answer_once(method, request, context):
+    return answer_to(method)
+
+
+async def answer_nothing(request, context):
+    for answer in ():
+        yield answer
+
+
+def resolve(service, name):
+    method = service.methods_by_name[name]
+    return answer_nothing if method.server_streaming else partial(answer_once, method)
+
+
+@pytest.fixture
+async def run_all(tmp_path):
+    """Run commands one after the other in a new process; return the modules that each was the first to load."""
+    cluster, ann = TestCluster(), build(IdentityKind.PERSON, "ann")
+    enrol(cluster, ann, Role.ADMIN)
+    own = build(IdentityKind.COORDINATOR, "c1")
+    server = GrpcServer(
+        "127.0.0.1:0", "c1", credentials=lambda: own, door=Guard(lambda: cluster.machine, lambda: "ours")
+    )
+    for generated in (cluster_pb2, event_pb2, node_pb2, secret_pb2, volume_pb2, workload_pb2):
+        for service in generated.DESCRIPTOR.services_by_name.values():
+            server.add(service, partial(resolve, service))
+    file = ContextFile(tmp_path)
+    IdentityDir(file.identity_path("prod")).store(ann)
+    context = Context(name="prod", coordinators=(f"127.0.0.1:{await server.start()}",), cluster_id="ours")
+    file.save(Book().with_context(context, current=True))
+    (tmp_path / "web.yaml").write_text("kind: Workload\n")
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("CLOUDLESS_")}
+    environment |= {"CLOUDLESS_CONFIG": str(tmp_path), "PYTHONPATH": str(ROOT)}
+
+    async def run(commands):
+        arguments = (sys.executable, "-c", RUN_ALL, json.dumps([LIBRARIES, commands]))
+        process = await asyncio.create_subprocess_exec(*arguments, cwd=tmp_path, env=environment)
+        assert await process.wait() == 0
+        report = json.loads((tmp_path / "report.json").read_text())
+        assert {command: code for command, (code, _) in report.items() if code} == {}
+        return {command: loaded for command, (_, loaded) in report.items()}
+
+    yield run
+    await server.stop(0)
+
+
+def may_be_loaded(name):
+    if name.partition(".")[0] in (*sys.stdlib_module_names, "click", "google", "grpc"):
+        return True
+    return any(f"{name}.".startswith(f"{one}.") or one.startswith(f"{name}.") for one in OURS)
+
+
+async def test_everyday_commands_and_completion_load_no_model_and_no_library_but_click_and_grpc(run_all):
+    loaded = await run_all([*EVERYDAY, "workload get "])
+    too_much = {command: [name for name in names if not may_be_loaded(name)] for command, names in loaded.items()}
+    assert {command: names for command, names in too_much.items() if names} == {}
+    generated = {name.removeprefix("cloudless.rpc.v1.") for name in loaded["workload list"] if name.endswith("_pb2")}
+    assert generated == {"workload_pb2", "common_pb2", "objects_pb2", "exec_pb2", "network_pb2"}
+
+
+def test_each_method_loads_the_messages_that_its_annotation_names():
+    package = sys.modules["cloudless.rpc.v1"]
+    loaded = {
+        name: (one.request, one.response) for name, one in vars(methods).items() if isinstance(one, methods.Method)
+    }
+    source = (ROOT / "cloudless/cli/client/methods.py").read_text()
+    aliases = {alias: getattr(package, module) for module, alias in re.findall(r"import (\w+_pb2) as (\w+)", source)}
+    annotated = typing.get_type_hints(methods, localns=aliases)
+    assert {name: typing.get_args(hint) for name, hint in annotated.items()} == loaded
