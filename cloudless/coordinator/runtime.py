@@ -14,7 +14,6 @@ from typing import Any
 
 from loguru import logger
 
-from cloudless.adapters.dns.server import DnsServer
 from cloudless.adapters.etcd_process.datadir import DataDir
 from cloudless.adapters.etcd_process.logtail import EtcdLine, LogTail
 from cloudless.adapters.etcd_process.supervisor import Phase
@@ -22,7 +21,6 @@ from cloudless.adapters.etcd_process.wal_end import find_log_end
 from cloudless.adapters.grpc.server import GrpcServer
 from cloudless.adapters.http.server import HttpServer
 from cloudless.adapters.system import SystemClock
-from cloudless.coordinator.api.dns import NameAnswers
 from cloudless.coordinator.api.services import SERVICES
 from cloudless.coordinator.bootstrap.formation import Formation
 from cloudless.coordinator.components import Components
@@ -175,6 +173,10 @@ class Coordinator:
         settings = self._settings
         if not settings.dns_address:
             return
+        # Imported late: who answers no names does without dnspython's 3 MB.
+        from cloudless.adapters.dns.server import DnsServer
+        from cloudless.coordinator.api.dns import NameAnswers
+
         answers = NameAnswers(
             lambda: self._components.replica if self._components else None,
             settings.dns_domain,

@@ -14,8 +14,8 @@ from cloudless.adapters.backup.target import BackupTarget, Kept
 from cloudless.coordinator.api.access import Access, Decided
 from cloudless.coordinator.maintenance.backups import BackupMaker
 from cloudless.core import keys
+from cloudless.core.amounts import duration
 from cloudless.core.backup import check_settings, find_settings, plan_backup, settings_of, status_of
-from cloudless.core.diagnosis.amounts import duration
 from cloudless.core.model import BackupSettings
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View

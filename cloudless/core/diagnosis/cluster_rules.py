@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.core.diagnosis.amounts import duration
+from cloudless.core.amounts import duration
 from cloudless.core.diagnosis.facts import ClusterFacts, CoordinatorFacts
 from cloudless.core.diagnosis.finding import Finding
 from cloudless.core.diagnosis.kinds import find

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.core.diagnosis.amounts import size
+from cloudless.core.amounts import size
 from cloudless.core.diagnosis.facts import DataDirFacts
 from cloudless.core.diagnosis.finding import Finding
 from cloudless.core.diagnosis.kinds import find

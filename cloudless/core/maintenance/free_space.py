@@ -8,7 +8,7 @@ and that is how group commit writes.
 
 from __future__ import annotations
 
-from cloudless.core.diagnosis.amounts import size
+from cloudless.core.amounts import size
 
 USERS_SHARE = 0.9
 TOO_MUCH_IN_USE = "delete workloads, or raise CLOUDLESS_ETCD_QUOTA_MB on all coordinators and restart them one by one"

@@ -24,7 +24,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from cloudless.core.diagnosis.amounts import size
+from cloudless.core.amounts import size
 from cloudless.core.maintenance.free_space import TOO_MUCH_IN_USE
 
 COMPACT_AT = 0.6

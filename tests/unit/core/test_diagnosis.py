@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from cloudless.core.amounts import duration, size
 from cloudless.core.diagnosis import (
     GROUPS,
     KINDS,
@@ -25,7 +26,6 @@ from cloudless.core.diagnosis import (
     diagnose,
     is_sick,
 )
-from cloudless.core.diagnosis.amounts import duration, size
 from cloudless.core.diagnosis.facts import CertificateFacts, NodeNetworkFacts, WorkloadPortFacts
 from cloudless.core.model import NodeNetwork
 

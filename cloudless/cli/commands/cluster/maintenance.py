@@ -25,7 +25,7 @@ def status() -> None:
     """Show each member's database size, the part in use, the quota and the last maintenance."""
     from cloudless.cli.doctor.coordinators import gather_cluster
     from cloudless.cli.output.formats import Column, Listing, show_list
-    from cloudless.core.diagnosis.amounts import size
+    from cloudless.core.amounts import size
     from cloudless.errors import Unavailable
 
     def cell(one: CoordinatorFacts, field: str) -> str:
