@@ -80,6 +80,9 @@ def test_a_change_is_one_trace_from_the_command_to_the_running_task(
         "commit": ("coordinator", "ApplyWorkload"),
         "schedule": ("coordinator", "commit"),
         "start task": ("agent", "schedule"),
+        "journal": ("agent", "schedule"),
+        "prepare": ("agent", "start task"),
+        "network": ("agent", "start task"),
         "executor start": ("agent", "start task"),
         "report task": ("coordinator", "schedule"),
     }

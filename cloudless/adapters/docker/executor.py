@@ -58,6 +58,7 @@ from cloudless.adapters.host.memory_files import write_files
 from cloudless.core.model import Instance, Probe
 from cloudless.core.tasks.usage import Usage
 from cloudless.errors import ImageMissing, NotFound, Temporary
+from cloudless.observability import tracing
 from cloudless.ports import Artifacts, ExecRequest, LogChunk, LogQuery, StartRequest, no_output
 
 ATTEMPTS_KEPT = 2
@@ -312,8 +313,10 @@ class DockerExecutor:
         await check_drives(self._engine, request)
         try:
             if existing is None:
-                await self._create(name, document)
-            await self._begin(name, document, request.networks)
+                with tracing.child("create container"):
+                    await self._create(name, document)
+            with tracing.child("start container"):
+                await self._begin(name, document, request.networks)
             started = await self._own(name)
         except Unanswered:
             self._doom(name)

@@ -45,6 +45,13 @@ def start_span(task: LocalTask, attempt: int) -> tracing.Span:
     )
 
 
+def journal_span(task: LocalTask) -> tracing.Span:
+    """Begin the span of writing a task down, if that is what its first start waits for."""
+    if task.attempt != 1 or task.state is not TaskState.STARTING:
+        return tracing.NO_SPAN
+    return tracing.going_on(task.desired.traceparent, "journal", {"cloudless.task": task.id})
+
+
 def note_outcome(span: tracing.Span, outcome: Started | StartFailed) -> None:
     """Say on the span of a start whether it came to anything."""
     if isinstance(outcome, StartFailed):

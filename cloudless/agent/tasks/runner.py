@@ -33,7 +33,7 @@ from cloudless.agent.tasks.executors import Executors
 from cloudless.agent.tasks.files import TaskFiles
 from cloudless.agent.tasks.gpu_use import GpuUse
 from cloudless.agent.tasks.hooks import TaskHooks
-from cloudless.agent.tasks.log import StepLog
+from cloudless.agent.tasks.log import StepLog, journal_span
 from cloudless.agent.tasks.mounts import TaskMounts
 from cloudless.agent.tasks.port_discovery import PortDiscovery
 from cloudless.agent.tasks.ports import ResolvePorts, resolve_ports
@@ -395,7 +395,8 @@ class TaskRunner:
 
     async def _save(self, task: LocalTask) -> bool:
         try:
-            await self._journal.save(task)
+            with journal_span(task):
+                await self._journal.save(task)
         except OSError as error:
             fault = f"the agent's journal cannot be written: {error.strerror or error}"
             if fault != self.journal_fault:

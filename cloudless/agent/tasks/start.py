@@ -98,7 +98,8 @@ class Starter:
             # Holds no place among the starts: one image that is slow to come must not keep the others waiting.
             request = build_request(task.desired, attempt, {}, self._settings)
             login = self._logins.find(task.desired) if self._logins is not None else None
-            await executor.prepare(replace(request, login=login))
+            with tracing.child("prepare"):
+                await executor.prepare(replace(request, login=login))
             await self._obtain_folders(task, attempt)
             async with self._starts[executor.name].hold():
                 await self._check(task, attempt)
@@ -107,7 +108,8 @@ class Starter:
                 ports = self._ports[task.id] = self._resolve_ports(task)
                 request = build_request(task.desired, attempt, ports, self._settings)
                 request = self._gpus.add_to(self._files.add_to(request, task.desired), task.desired)
-                request = await self._hook.before_start(task.desired, request)
+                with tracing.child("network"):
+                    request = await self._hook.before_start(task.desired, request)
                 async with (
                     self._mounts.add_to(request, task.desired) if self._mounts else nullcontext(request) as whole
                 ):
