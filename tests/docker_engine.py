@@ -71,6 +71,7 @@ class DockerDaemon:
         # Not by pid: that is not unique where tests run in namespaces of their own.
         self.bridge = f"cl{secrets.token_hex(4)}"
         self.process: subprocess.Popen[bytes] | None = None
+        self.more_flags: tuple[str, ...] = ()
         number = next(number for number in random.sample(range(256), 256) if claim(number))
         self._network = ipaddress.ip_network(f"172.30.{number}.0/24")
 
@@ -85,7 +86,7 @@ class DockerDaemon:
                 [
                     "dockerd", f"--data-root={self.root}/data", f"--exec-root={self.root}/exec",
                     f"--pidfile={self.root}/docker.pid", f"--host={self.host}", f"--bridge={self.bridge}",
-                    f"--fixed-cidr={self._network}", *self.network_flags,
+                    f"--fixed-cidr={self._network}", *self.network_flags, *self.more_flags,
                     f"--cgroup-parent=/cloudless-{self.bridge}", "--shutdown-timeout=2",
                 ],
                 stdout=log, stderr=log, cwd=self.root, start_new_session=True,
@@ -141,6 +142,10 @@ class DockerDaemon:
         self.stop()
         self._end_leftovers()
         subprocess.run(["ip", "link", "delete", self.bridge], check=False, capture_output=True)
+        self.remove_files()
+
+    def remove_files(self) -> None:
+        """Remove the mounts, control groups and directory of an engine that has ended."""
         for mount in sorted(self._mounts(), reverse=True):
             subprocess.run(["umount", "--lazy", mount], check=False, capture_output=True)
         for directory in sorted(self._cgroups(), reverse=True):

@@ -30,6 +30,7 @@ from tests.bench.plots import draw
 from tests.bench.table import table_of
 
 SECTIONS = {
+    "peers": "Docker Swarm beside cloudless on the same three engines; needs root and Docker",
     "transport": "what gRPC on asyncio can carry here at all",
     "writes": "durable writes beside raw etcd puts and empty calls",
     "telling": "what metrics and the HTTP API cost durable writes",

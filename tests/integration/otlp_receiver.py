@@ -81,8 +81,8 @@ def _plain(attributes: Any) -> dict[str, Any]:
 
 
 @contextmanager
-def receiving() -> Iterator[Receiver]:
-    """Receive traces on a port of loopback, in a thread of its own."""
+def receiving(host: str = HOST) -> Iterator[Receiver]:
+    """Receive traces on a port of `host`, in a thread of its own."""
     receiver, loop, began = Receiver(), asyncio.new_event_loop(), threading.Event()
 
     async def serve() -> None:
@@ -90,10 +90,10 @@ def receiving() -> Iterator[Receiver]:
         app.router.add_post("/v1/traces", receiver.take)
         runner = web.AppRunner(app)
         await runner.setup()
-        site = web.TCPSite(runner, HOST, 0)
+        site = web.TCPSite(runner, host, 0)
         await site.start()
         port = runner.addresses[0][1]
-        receiver.url = f"http://{HOST}:{port}"
+        receiver.url = f"http://{host}:{port}"
         began.set()
         try:
             await asyncio.Event().wait()

@@ -1,0 +1,132 @@
+"""Three Docker engines, each on a host of its own, and the observer that judges whoever runs containers on them.
+
+The observer follows the engines' event streams and goes by the times that the engines put on the events. So it asks
+nothing while containers start, and is the same for all.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import threading
+import time
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import psutil
+
+from tests.docker_engine import DockerDaemon
+from tests.faults.rig.net import Net
+
+NODES = ("agent-1", "agent-2", "agent-3")
+LABEL = "bench.workload"
+"""What the observer knows a workload's containers by."""
+COMMAND = ("/bin/sleep", "100000")
+EVENTS_WAIT_S = 180.0
+OF_DOCKER = ("docker", "containerd", "runc")
+"""How the names of Docker's processes begin."""
+_SHARED_DIRS = ("/run/containerd", "/run/docker", "/run/cloudless", "/dev/shm")
+_RELOAD_S = 0.5
+
+
+def build_daemons(root: Path) -> dict[str, DockerDaemon]:
+    """Return the engines by their nodes, not started: with Docker's default settings, whatever this machine's are."""
+    daemons = {node: DockerDaemon(root / f"d{number}") for number, node in enumerate(NODES)}
+    for daemon in daemons.values():
+        daemon.root.mkdir()
+        _settings_of(daemon).write_text("{}")
+        daemon.network_flags = ()
+        daemon.more_flags = (f"--config-file={_settings_of(daemon)}",)
+    return daemons
+
+
+class Engines:
+    """The running engines. Only for a sandbox, with which they end."""
+
+    def __init__(self, net: Net, daemons: dict[str, DockerDaemon]) -> None:
+        self.net = net
+        self.daemons = daemons
+        self._events: dict[tuple[str, str], list[int]] = {}
+        self._news = threading.Condition()
+        for directory in _SHARED_DIRS:  # or dockerd would use this machine's containerd, and leave files behind
+            Path(directory).mkdir(exist_ok=True)
+            subprocess.run(["mount", "-t", "tmpfs", "peers", directory], check=True)
+        os.environ["DOCKER_SERVICE_PREFER_OFFLINE_IMAGE"] = "1"  # or Swarm tries a pull for each container
+        for node in NODES:
+            net.host_of(node)
+        with ThreadPoolExecutor() as threads:
+            list(threads.map(self.start, NODES))
+        for daemon in daemons.values():
+            daemon.load_image()
+
+    def start(self, node: str) -> None:
+        """Start an engine, for the first time or after its death, and observe it."""
+        self.net.call_at(node, self.daemons[node].start)
+        filters = {"type": "container", "event": ["start", "destroy"], "label": LABEL}
+        events = self.daemons[node].client().events(decode=True, filters=filters)
+        threading.Thread(target=self._observe, args=(events,), daemon=True).start()
+
+    def wait_for(self, action: str, workload: str, count: int) -> int:
+        """Return when so many containers of a workload have had this event, in nanoseconds of the wall clock."""
+        with self._news:
+            times_ns = self._events.setdefault((action, workload), [])
+            if not self._news.wait_for(lambda: len(times_ns) >= count, EVENTS_WAIT_S):
+                raise RuntimeError(f"{workload}: {len(times_ns)} of {count} containers have had a {action}")
+            return sorted(times_ns)[count - 1]
+
+    def pids(self) -> list[int]:
+        return [daemon.process.pid for daemon in self.daemons.values() if daemon.process]
+
+    @contextmanager
+    def counting_calls(self) -> Iterator[Counter[str]]:
+        """Count what all engines are asked meanwhile, by method and path. They log it, which slows them down."""
+        calls: Counter[str] = Counter()
+        self._set_debug(True)
+        logs = [daemon.root / "dockerd.log" for daemon in self.daemons.values()]
+        sizes = [log.stat().st_size for log in logs]
+        yield calls
+        for log, size in zip(logs, sizes, strict=True):
+            lines = log.read_bytes()[size:].decode(errors="replace").splitlines()
+            calls.update(_kind_of(line) for line in lines if 'msg="Calling ' in line)
+        self._set_debug(False)
+
+    def _set_debug(self, debug: bool) -> None:
+        for daemon in self.daemons.values():
+            assert daemon.process
+            _settings_of(daemon).write_text(json.dumps({"debug": debug}))
+            daemon.process.send_signal(signal.SIGHUP)
+        time.sleep(_RELOAD_S)
+
+    def _observe(self, events: Iterator[dict[str, Any]]) -> None:
+        with suppress(OSError):  # the engine was killed
+            for event in events:
+                with self._news:
+                    key = (event["Action"], event["Actor"]["Attributes"][LABEL])
+                    self._events.setdefault(key, []).append(event["timeNano"])
+                    self._news.notify_all()
+
+
+def read_processor_s() -> Counter[str]:
+    """Return the processor time of the sandbox so far, ended processes included: `docker`'s and the `other`."""
+    used_s: Counter[str] = Counter()
+    for process in psutil.process_iter():
+        with suppress(psutil.NoSuchProcess):
+            used_s["docker" if process.name().startswith(OF_DOCKER) else "other"] += sum(process.cpu_times()[:4])
+    return used_s
+
+
+def _settings_of(daemon: DockerDaemon) -> Path:
+    return daemon.root / "daemon.json"
+
+
+def _kind_of(line: str) -> str:
+    """Return `GET containers/json` for a logged `Calling GET /v1.41/containers/json?all=1`; a name becomes `*`."""
+    method, url = line.partition('msg="Calling ')[2].rstrip('"').split()[:2]
+    parts = [part for part in url.partition("?")[0].split("/")[1:] if not part.startswith("v1.")]
+    return f"{method} {'/'.join([parts[0], '*', parts[-1]] if len(parts) > 2 else parts)}"

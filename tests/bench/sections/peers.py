@@ -1,0 +1,190 @@
+"""Docker Swarm beside cloudless: one after the other on the same three engines, with the same image and network.
+
+Needs root and Docker, and touches neither this machine's engine nor its network: all runs in a sandbox, which ends
+with the process that measures. `--only` takes `road`, `one`, `many`, `list`, `tables` and `failover`, also after the
+name of a peer: `--only "cloudless many"`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import pickle
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+import threading
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+from etcd.find import Search, find
+from tests.architecture.tree import ROOT
+from tests.bench.bench import Bench
+from tests.bench.figures import Figure, at_most, ratio
+from tests.bench.peers.engines import Engines, build_daemons
+from tests.bench.peers.ours import Ours
+from tests.bench.peers.road import PARTS, measure_road
+from tests.bench.peers.rounds import MANY, Rounds, Taken
+from tests.bench.peers.swarm import Swarm
+from tests.docker_engine import DockerDaemon, find_lack
+from tests.faults.rig import sandbox
+from tests.faults.rig.net import Net
+from tests.integration.cluster import LocalCluster
+from tests.integration.trusted import Trusted
+
+TABLES = {1000: 9.5, 5000: 25.0}
+"""Workloads in a list, and how many empty Python processes it may take."""
+COMMAND_GOAL = 4.8
+MEMORY_GOALS_MB = {"coordinator": 70.0, "etcd": 40.0, "agent": 45.0}
+_CALM_S = 5.0
+_STEPS_OF_BOTH = ("one", "many", "list", "failover")
+
+
+async def measure(bench: Bench) -> list[Figure]:
+    missing = [tool for tool in ("docker", "nft", "iptables") if shutil.which(tool) is None]
+    if lack := find_lack() or sandbox.lack() or (missing and f"needs {', '.join(missing)}"):
+        raise RuntimeError(f"this section runs Docker engines in network namespaces: {lack}")
+    with tempfile.TemporaryDirectory(prefix="clpeers-") as root:  # short: sockets lie below it
+        daemons = build_daemons(Path(root))
+        try:
+            ours, swarm = await _in_sandbox((Path(root), bench, Path(find(Search()).path), daemons))
+        finally:
+            for daemon in daemons.values():
+                daemon.remove_files()
+    return build_figures(bench, ours, swarm)
+
+
+async def _in_sandbox(order: tuple[object, ...]) -> tuple[Taken, Taken]:
+    """Return what `_measure_inside` returns. However this ends, no process of the sandbox is left."""
+    command = sandbox.wrap([sys.executable, "-m", __name__])
+    inside = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=ROOT, start_new_session=True)
+    assert inside.stdin
+    assert inside.stdout
+    try:
+        pickle.dump(order, inside.stdin)
+        inside.stdin.flush()
+        answer = await asyncio.to_thread(inside.stdout.read)
+    finally:
+        inside.stdin.close()
+        inside.wait()
+        inside.stdout.close()
+    if not answer:
+        raise RuntimeError("the measurement has failed; its errors are above")
+    taken: tuple[Taken, Taken] = pickle.loads(answer)
+    return taken
+
+
+def _measure_inside(root: Path, bench: Bench, etcd: Path, daemons: dict[str, DockerDaemon]) -> tuple[Taken, Taken]:
+    engines = Engines(Net(), daemons)
+    with closing(LocalCluster(root, etcd, engines.net, Trusted(root))) as cluster:
+        ours = _measure_ours(bench, engines, Ours(engines, cluster, _CALM_S * bench.scale))
+    wanted = any(bench.wants(f"{Swarm.name} {step}") for step in _STEPS_OF_BOTH)
+    return ours, _measure_swarm(bench, engines, Swarm(engines)) if wanted else {}
+
+
+def _measure_ours(bench: Bench, engines: Engines, ours: Ours) -> Taken:
+    rounds = Rounds(bench, engines, ours)
+    if rounds.wants("road"):
+        measure_road(bench, engines, ours, rounds)
+    if not any(map(rounds.wants, (*_STEPS_OF_BOTH, "tables"))):
+        return rounds.taken
+    ours.start()
+    rounds.warm_up("cloudless-warm")
+    rounds.time_one()
+    if rounds.wants("list"):
+        completion = ours.completion("cloudless-w")
+        assert "cloudless-warm" in completion.run()
+        commands = {"python": ours.empty_python(), "list": ours.listing(), "completion": completion}
+        rounds.time_in_turns(commands, 3 * bench.rounds)
+    rounds.time_many()
+    rounds.remove_all()
+    rounds.time_failovers()
+    for full in TABLES if rounds.wants("tables") else ():
+        ours.fill_to(bench.size(full))
+        rounds.time_in_turns({f"python_{full}": ours.empty_python(), f"table_{full}": ours.listing()}, bench.rounds)
+    return rounds.taken
+
+
+def _measure_swarm(bench: Bench, engines: Engines, swarm: Swarm) -> Taken:
+    rounds = Rounds(bench, engines, swarm)
+    rounds.warm_up("swarm-warm")
+    rounds.time_one()
+    if rounds.wants("list"):
+        rounds.time_in_turns({"list": swarm.listing()}, 3 * bench.rounds)
+    rounds.time_many()
+    if rounds.wants("failover"):
+        rounds.remove_all()
+        rounds.time_failovers()
+    return rounds.taken
+
+
+def build_figures(bench: Bench, ours: Taken, swarm: Taken) -> list[Figure]:
+    """Return the figures of whatever was measured: NAME, and beside it NAME_swarm and NAME_ratio."""
+    return [*_beside_swarm(bench, ours, swarm), *_commands(bench, ours, swarm), *_memory(ours, swarm), *_road(ours)]
+
+
+def _beside_swarm(bench: Bench, ours: Taken, swarm: Taken) -> Iterator[Figure]:
+    for name, text, goal in (
+        ("failover", "leader killed, until the next command is done", 0.3 / 12.6),
+        ("one", "one container runs", 0.5 / 0.64),
+        *((f"many_{full}", f"{bench.size(full)} containers run", 0.9) for full in MANY),
+    ):
+        yield from _found(ours, name, text, "s")
+        yield from _found(swarm, name, f"{text}, Swarm", "s", "_swarm")
+        if name in ours and name in swarm:
+            under = [statistics.median(swarm[name])] * len(ours[name])
+            yield ratio(f"{name}_ratio", f"{text}, to Swarm", ours[name], under, at_most(round(goal, 3)))
+    text = f"processor time for {bench.size(MANY[-1])} containers"
+    yield from _found(ours, "other_processor", f"{text}, cloudless itself", "s")
+    yield from _found(ours, "docker_processor", f"{text}, Docker under cloudless", "s")
+    yield from _found(swarm, "docker_processor", f"{text}, Docker with Swarm", "s", "_swarm")
+
+
+def _commands(bench: Bench, ours: Taken, swarm: Taken) -> Iterator[Figure]:
+    yield from _found(ours, "python", "an empty Python process", "s")
+    yield from _found(swarm, "list", "list command, Swarm", "s", "_swarm")
+    for name, text, empty, goal in (
+        ("list", "list command", "python", COMMAND_GOAL),
+        ("completion", "completion of a name", "python", COMMAND_GOAL),
+        *((f"table_{n}", f"a table of {bench.size(n):,} workloads", f"python_{n}", goal) for n, goal in TABLES.items()),
+    ):
+        if name in ours:
+            yield from _found(ours, name, text, "s")
+            yield ratio(f"{name}_ratio", f"{text}, to an empty Python process", ours[name], ours[empty], at_most(goal))
+
+
+def _memory(ours: Taken, swarm: Taken) -> Iterator[Figure]:
+    yield from _found(ours, "dockerd_memory", "dockerd without Swarm", "MB")
+    yield from _found(swarm, "dockerd_memory", "dockerd with Swarm", "MB", "_swarm")
+    for kind, goal_mb in MEMORY_GOALS_MB.items():
+        if (name := f"{kind}_memory") in ours:
+            yield Figure(name, f"{kind}, with all that it starts", "MB", tuple(ours[name]), at_most(goal_mb))
+            yield from _found(ours, f"{kind}_alone_memory", f"{kind}, its own process", "MB")
+
+
+def _road(ours: Taken) -> Iterator[Figure]:
+    for part, text in PARTS.items():
+        if (name := f"road_{part}") in ours:
+            yield Figure(name, text, "ms", tuple(1000 * value for value in ours[name]))
+    yield from _found(ours, "calls_start", "calls to Docker for each container that starts", "")
+    yield from _found(ours, "calls_idle", "calls to Docker in a minute, on a node whose containers just run", "")
+
+
+def _found(taken: Taken, name: str, text: str, unit: str, suffix: str = "") -> list[Figure]:
+    return [Figure(name + suffix, text, unit, tuple(taken[name]))] if name in taken else []
+
+
+def _end_with_input() -> None:
+    """End the sandbox when whoever has started it is gone, or wants no answer any more."""
+    os.read(sys.stdin.fileno(), 1)
+    os._exit(1)
+
+
+if __name__ == "__main__":
+    assert sandbox.is_inside()
+    given = pickle.load(sys.stdin.buffer)
+    threading.Thread(target=_end_with_input, daemon=True).start()
+    sys.stdout.buffer.write(pickle.dumps(_measure_inside(*given)))
