@@ -8,6 +8,7 @@ import sys
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING
 
+from cloudless.adapters.host.heap import keep_giving_back, limit_arenas
 from cloudless.errors import StartupError, exit_code_of
 from cloudless.observability.logs import tell_end
 from cloudless.observability.start import start_observability
@@ -25,6 +26,7 @@ def main(*, supervised: bool = False) -> int:
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
     # Its C part writes every lost connection to stderr, past our own log.
     os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
+    limit_arenas(1)  # its many threads mostly wait
     try:
         settings = read_agent_settings()
         start_observability("agent", settings)
@@ -49,7 +51,9 @@ def clear_host(settings: AgentSettings) -> Leftovers:
 
 async def _run(agent: Coroutine[None, None, None]) -> None:
     watch_loop(asyncio.get_running_loop())
+    giving_back = asyncio.create_task(keep_giving_back(), name="heap")
     await agent
+    giving_back.cancel()
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ from loguru import logger
 
 from cloudless.adapters.etcd_process.datadir import DataDir
 from cloudless.adapters.etcd_process.marker import last_run_version
+from cloudless.adapters.host.heap import keep_giving_back
 from cloudless.adapters.host.local_address import replace_host_name
 from cloudless.adapters.host.machine import allow_open_files
 from cloudless.coordinator.bootstrap.resources import prefer_coordinator
@@ -80,7 +81,9 @@ async def _run(settings: CoordinatorSettings, found: Found) -> None:
     StuckLoop(loop, lambda reason: start_anew(restarts.plus_one(reason)), restarts_in_a_row=restarts.in_a_row).start()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
+    giving_back = asyncio.create_task(keep_giving_back(), name="heap")
     await coordinator.run(stop)
+    giving_back.cancel()
 
 
 if __name__ == "__main__":
