@@ -174,6 +174,10 @@ def _read_unknown(message: Any) -> bytes:
 # A few specs are shared by many records: each is translated once, and kept once. Both bounds limit memory.
 _SHARED_MAX = 1_024
 _SHARED_BYTES_MAX = 4_096
+# So are the names that many tasks have in common. Not by `sys.intern`: Python 3.12 keeps those for ever.
+_SHARED_TEXTS = frozenset({"namespace", "workload", "workload_uid", "node_id", "agent_id", "host", "reason"})
+_SHARED_TEXT_MAX = 128
+_shared_text = functools.lru_cache(maxsize=8_192)(str)
 
 
 def _shared_decode(decode: _Decode, message_class: Any) -> _Decode:
@@ -282,6 +286,9 @@ def _reading(hint: Any, message_class: Any, name: str, scope: dict[str, Any]) ->
         return f"tuple(message.{name})" if origin is tuple else f"dict(message.{name} or ())"
     if field.has_presence:
         return f"message.{name} if message.HasField('{name}') else default_{name}()"
+    if name in _SHARED_TEXTS:
+        scope["shared_text"] = _shared_text
+        return f"shared_text(text) if len(text := message.{name}) <= {_SHARED_TEXT_MAX} else text"
     return f"message.{name}"
 
 

@@ -38,3 +38,14 @@ def test_a_large_spec_is_translated_each_time() -> None:
     assert isinstance(second, TaskDesired)
     assert first == second == large
     assert first.spec is not second.spec
+
+
+def test_names_that_tasks_have_in_common_are_kept_once_unless_they_are_long() -> None:
+    assert KEY is not None
+    raw = encode_record(replace(DESIRED, reason="x" * 1_000))
+    first, second = decode_record(KEY, raw), decode_record(KEY, raw)
+    assert isinstance(first, TaskDesired)
+    assert isinstance(second, TaskDesired)
+    assert first.workload is second.workload
+    assert first.node_id is second.node_id
+    assert first.reason is not second.reason
