@@ -1,22 +1,23 @@
 """What each process of a cluster takes: idle, and after a minute of writes as fast as they go.
 
-The largest of each kind counts. Resident memory, open file descriptors and threads are read from /proc.
+The largest of each kind counts. Resident memory is private, or pages of programs and libraries, which processes share
+and the kernel takes back when it needs them. Helpers are what a coordinator or an agent starts for itself.
 """
 
 from __future__ import annotations
 
 import asyncio
-import os
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from itertools import count
-from pathlib import Path
 
 from cloudless.cli.client.methods import APPLY_WORKLOAD
-from cloudless.cli.dev.processes import ProcessTable, rss_mb
+from cloudless.cli.dev.processes import ProcessTable
+from cloudless.coordinator.workers.manifests import SMALL_MAX
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
 from tests.architecture.tree import ROOT
 from tests.bench.bench import Bench
 from tests.bench.figures import Bar, Figure, at_most
+from tests.bench.footprint import Footprint, find_helpers, footprint_after, footprint_of
 from tests.bench.load import Step, run_load
 from tests.bench.objects import create_workloads, manifest
 from tests.bench.stage import dev_cluster
@@ -26,6 +27,15 @@ WRITING_S = 60.0
 _SETTLE_S = 5.0
 _BARS_MB = {"coordinator": 100.0, "agent": 45.0, "etcd": 200.0}
 _PHASES = {"idle": "idle", "busy": "after full-speed writes"}
+_HELPERS = {"supervisor": "a process's supervisor", "reader": "the manifest reader, while it runs"}
+_LIBRARIES = (
+    "asyncio, click, loguru, prometheus_client, grpc.aio, google.protobuf.descriptor_pb2, cryptography.x509, "
+    "cryptography.hazmat.primitives.serialization"
+)
+_FLOORS = {"coordinator": f"{_LIBRARIES}, uvloop, etcd3gw, yaml", "agent": _LIBRARIES}
+"""What each cannot do without."""
+_ON_DEMAND = {"coordinator": ("once it is called over HTTP", "aiohttp.web"), "agent": ("with Docker", "docker")}
+"""Libraries that are loaded at their first use, which does not come here."""
 
 
 async def measure(bench: Bench) -> list[Figure]:
@@ -44,30 +54,37 @@ async def measure(bench: Bench) -> list[Figure]:
             load = await run_load(Step(apply, IN_FLIGHT), WRITING_S * bench.scale)  # type: ignore[arg-type]
             taken["busy"] = _usage(cluster.table)
             bench.say(f"{load.rate_per_s:.0f} writes a second, then {_line(taken['busy'])}")
+            large = manifest(names[0], next(number)) + "\n" * SMALL_MAX
+            await api.call(0, APPLY_WORKLOAD, ApplyWorkloadRequest(manifest=large))
+            helpers = _helper_figures(cluster.table)
+    parts = [figure for kind in _FLOORS for figure in _part_figures(kind, _largest(taken["idle"][kind]))]
     writes = Figure("writes", f"writes meanwhile, {IN_FLIGHT} in flight", "1/s", (load.rate_per_s,))
-    return [writes, *_figures(taken, full=bench.scale == 1)]
+    return [writes, *_figures(taken, full=bench.scale == 1), *helpers, *parts]
 
 
-Usage = dict[str, list[tuple[float, int, int]]]
-"""By kind of process: megabytes, descriptors and threads of each."""
+Usage = dict[str, list[Footprint]]
+"""By kind of process."""
 
 
 def _usage(table: ProcessTable) -> Usage:
     found: Usage = {kind: [] for kind in _BARS_MB}
     for name, who in table.living().items():
-        found["agent" if name.startswith("agent") else "coordinator"].append(_of(who.pid))
+        found["agent" if name.startswith("agent") else "coordinator"].append(footprint_of(who.pid))
         etcd = table.etcd_of(name)
         if etcd:
-            found["etcd"].append(_of(etcd.pid))
+            found["etcd"].append(footprint_of(etcd.pid))
     return found
 
 
-def _of(pid: int) -> tuple[float, int, int]:
-    process = Path(f"/proc/{pid}")
-    descriptors = threads = 0
-    with suppress(OSError):
-        descriptors, threads = len(os.listdir(process / "fd")), len(os.listdir(process / "task"))
-    return rss_mb(pid), descriptors, threads
+def _largest(each: list[Footprint]) -> Footprint:
+    return max(each, key=lambda one: one.resident_mb)
+
+
+def _memory(name: str, text: str, taken: Footprint, bar: Bar | None = None) -> list[Figure]:
+    return [
+        Figure(f"{name}_memory", text, "MB", (taken.resident_mb,), bar),
+        Figure(f"{name}_private", f"{text}, private", "MB", (taken.private_mb,)),
+    ]
 
 
 def _figures(taken: dict[str, Usage], *, full: bool) -> list[Figure]:
@@ -75,12 +92,39 @@ def _figures(taken: dict[str, Usage], *, full: bool) -> list[Figure]:
     for phase, usage in taken.items():
         for kind, each in usage.items():
             bar: Bar | None = at_most(_BARS_MB[kind]) if phase == "busy" and full else None
-            text = f"largest {kind} {_PHASES[phase]}"
-            figures.append(Figure(f"{kind}_{phase}_memory", text, "MB", (max(e[0] for e in each),), bar))
-            figures.append(Figure(f"{kind}_{phase}_fds", f"{text}, descriptors", "", (max(e[1] for e in each),)))
-            figures.append(Figure(f"{kind}_{phase}_threads", f"{text}, threads", "", (max(e[2] for e in each),)))
+            name, text = f"{kind}_{phase}", f"largest {kind} {_PHASES[phase]}"
+            figures += _memory(name, text, _largest(each), bar)
+            figures.append(Figure(f"{name}_fds", f"{text}, descriptors", "", (max(e.descriptors for e in each),)))
+            figures.append(Figure(f"{name}_threads", f"{text}, threads", "", (max(e.threads for e in each),)))
     return figures
 
 
+def _helper_figures(table: ProcessTable) -> list[Figure]:
+    helpers = [helper for who in table.living().values() for helper in find_helpers(who.pid)]
+    return [
+        figure
+        for kind, text in _HELPERS.items()
+        for figure in _memory(kind, text, _largest([taken for found, taken in helpers if found == kind]))
+    ]
+
+
+def _part_figures(kind: str, idle: Footprint) -> list[Figure]:
+    """Return the floor, what may come on demand, and the parts that the idle process's memory is the sum of."""
+    when, library = _ON_DEMAND[kind]
+    own = f"cloudless.cli.main, cloudless.{kind}.main, cloudless.{kind}.runtime"
+    floor, loaded, demanded = footprint_after(_FLOORS[kind], own, library)
+    parts = {
+        "files": ("pages of programs and libraries", idle.resident_mb - idle.private_mb),
+        "libraries": ("Python and the libraries that it needs", floor.private_mb),
+        "modules": ("modules of cloudless", loaded.private_mb - floor.private_mb),
+        "work": ("connections, threads, state and the rest", idle.private_mb - loaded.private_mb),
+    }
+    return [
+        *_memory(f"{kind}_floor", f"Python that only imports the libraries that every {kind} needs", floor),
+        Figure(f"{kind}_on_demand", f"more for each {kind} {when}", "MB", (demanded.resident_mb - loaded.resident_mb,)),
+        *(Figure(f"{kind}_part_{name}", f"idle {kind}: {text}", "MB", (mb,)) for name, (text, mb) in parts.items()),
+    ]
+
+
 def _line(usage: Usage) -> str:
-    return ", ".join(f"{kind} {max(mb for mb, _, _ in each):.0f} MB" for kind, each in usage.items())
+    return ", ".join(f"{kind} {_largest(each).resident_mb:.0f} MB" for kind, each in usage.items())
