@@ -186,7 +186,6 @@ def _import_all() -> None:
         paths = importlib.import_module(package).__path__
         for module in pkgutil.walk_packages(paths, f"{package}."):
             importlib.import_module(module.name)
-    importlib.import_module("aiohttp.web")  # which a coordinator imports for its first caller
 
 
 def _end(code: object) -> NoReturn:

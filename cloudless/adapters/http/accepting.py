@@ -12,16 +12,13 @@ import asyncio
 import contextlib
 import socket
 import ssl
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Coroutine
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from loguru import logger
 
 from cloudless.adapters.host.listening import listen_tcp
-
-if TYPE_CHECKING:
-    from aiohttp import web
+from cloudless.adapters.http.library import web
 
 HANDSHAKE_MAX_S = 10.0
 HURRIED_S = 1.0
@@ -42,10 +39,10 @@ class _Shaking:
 
 
 class Accepting:
-    """Listens on one address for the server that `open_server` returns, once somebody comes. `tls` None: plain."""
+    """Listens on one address for `server`. `tls` None: plain."""
 
-    def __init__(self, open_server: Callable[[], Awaitable[web.Server]], tls: ssl.SSLContext | None) -> None:
-        self._open_server = open_server
+    def __init__(self, server: web.Server, tls: ssl.SSLContext | None) -> None:
+        self._server = server
         self._tls = tls
         self._shaking: dict[asyncio.Task[None], _Shaking] = {}
         self._listening: list[socket.socket] = []
@@ -77,29 +74,21 @@ class Accepting:
         loop = asyncio.get_running_loop()
         while True:
             try:
-                connection, place, server = await self._accept(listening)
-            except Exception as error:
-                # Out of descriptors, the peer was gone again, or an upgrade is replacing the library's files.
+                connection, where = await loop.sock_accept(listening)
+            except OSError as error:
+                # Out of descriptors, or the peer was gone again.
                 logger.warning("HTTP connections are not taken: {}", error)
                 await asyncio.sleep(ACCEPT_PAUSE_S)
                 continue
-            if self._find_room(server, place, loop.time()):
-                self._shaking[self._begin(self._take(server, connection))] = _Shaking(place, loop.time())
+            place = str(where[0])
+            if self._find_room(place, loop.time()):
+                self._shaking[self._begin(self._take(connection))] = _Shaking(place, loop.time())
             else:
                 connection.close()
 
-    async def _accept(self, listening: socket.socket) -> tuple[socket.socket, str, web.Server]:
-        """Return the next connection, where it comes from, and the server for it."""
-        connection, where = await asyncio.get_running_loop().sock_accept(listening)
-        try:
-            return connection, str(where[0]), await self._open_server()
-        except BaseException:
-            connection.close()
-            raise
-
-    def _find_room(self, server: web.Server, place: str, now_s: float) -> bool:
+    def _find_room(self, place: str, now_s: float) -> bool:
         """Return whether somebody from `place` may come; the oldest handshake in its way may have to go for that."""
-        open_now = [(one.peername or ("",))[0] for one in server.connections]
+        open_now = [(one.peername or ("",))[0] for one in self._server.connections]
         from_there = [task for task, shaking in self._shaking.items() if shaking.place == place]
         full_there = open_now.count(place) + len(from_there) >= FROM_ONE_ADDRESS_MAX
         if not full_there and len(open_now) + len(self._shaking) < ALL_MAX:
@@ -111,12 +100,12 @@ class Accepting:
         oldest.cancel()
         return True
 
-    async def _take(self, server: web.Server, connection: socket.socket) -> None:
+    async def _take(self, connection: socket.socket) -> None:
         seconds = HANDSHAKE_MAX_S if self._tls else None
         with contextlib.suppress(OSError):  # ssl.SSLError is one: a handshake that failed is no news
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(UNTAKEN_MAX_S * 1000))
             await asyncio.get_running_loop().connect_accepted_socket(
-                server, connection, ssl=self._tls, ssl_handshake_timeout=seconds
+                self._server, connection, ssl=self._tls, ssl_handshake_timeout=seconds
             )
 
     def _begin(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:

@@ -1,6 +1,6 @@
-"""aiohttp, imported without the machine's CA certificates. Take it from here, before there are threads.
+"""aiohttp, imported without the machine's CA certificates. Take it from here.
 
-It reads them twice at its import, a fifth of a second of a command's start, for connections that name no CA.
+It reads them twice at its import, a fifth of a second of each coordinator's start, for connections that name no CA.
 Nobody here makes one: whoever dials over TLS gives the cluster's own.
 """
 
@@ -13,6 +13,8 @@ _held = {name: os.environ.get(name) for name in _NAMES}
 os.environ.update(dict.fromkeys(_NAMES, os.devnull))
 try:
     import aiohttp
+    from aiohttp import web
+    from aiohttp.http_exceptions import HttpProcessingError
 finally:
     for _name, _value in _held.items():
         if _value is None:
@@ -20,4 +22,4 @@ finally:
         else:
             os.environ[_name] = _value
 
-__all__ = ["aiohttp"]
+__all__ = ["HttpProcessingError", "aiohttp", "web"]

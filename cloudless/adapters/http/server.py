@@ -6,29 +6,23 @@ not end the handshake, or asks for nothing, is thrown out.
 
 Streams end when their caller goes, when a piece is not taken for `TAKE_MAX_S`, or when the server stops: then their
 last byte says that this is all, so that whoever reads goes elsewhere at once.
-
-The library is imported for the first caller, in a thread: it takes 9 MB, and in many clusters nobody ever calls.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import importlib
 import logging
 import ssl
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from cloudless.adapters.http.accepting import Accepting
 from cloudless.adapters.http.exchange import Answering, HttpAnswer, HttpCaller, HttpRequest, Stream
+from cloudless.adapters.http.library import HttpProcessingError, web
 from cloudless.adapters.http.unpacking import unpack
 from cloudless.core.discovery.addresses import join_address, split_address
 from cloudless.errors import InvalidSpec, PortInUse, Problem, TooLarge
-
-if TYPE_CHECKING:
-    from aiohttp import web
 
 BODY_BYTES_MAX = 2 << 20
 """As over gRPC: twice the largest manifest."""
@@ -36,8 +30,6 @@ BODY_MAX_S = 10.0
 TAKE_MAX_S = 30.0
 IDLE_MAX_S = 20.0
 STOP_S = 0.2
-_LIBRARY = "aiohttp.web"
-"""Not by way of `library`, which changes the environment for a moment: by now other threads may read it."""
 
 Page = Callable[[Mapping[str, str]], HttpAnswer | Awaitable[HttpAnswer]]
 """Answers a fixed path, given the query."""
@@ -64,11 +56,24 @@ class HttpServer:
         self._host, self._port = split_address(address)
         self._tls = tls
         self._stopping = asyncio.Event()
-        self._routes = routes
-        self._answering = rest
-        self._refuse = refuse
-        self._opening = asyncio.Lock()
-        self._runner: web.AppRunner | None = None
+        logging.getLogger("aiohttp.server").addFilter(_is_our_fault)
+        app = web.Application(client_max_size=BODY_BYTES_MAX)
+        for path, answer in routes.items():
+            handle = _handler(path, answer, refuse)
+            app.router.add_get(path, handle)
+            # By which HAProxy asks unless it is told otherwise: "yes, here I am" would make everybody the leader.
+            app.router.add_route("OPTIONS", path, handle)
+        if rest is not None:
+            app.router.add_route("*", r"/{rest:[\s\S]*}", self._rest(rest))
+        self._runner = web.AppRunner(
+            app,
+            access_log=None,
+            handle_signals=False,
+            shutdown_timeout=STOP_S,
+            keepalive_timeout=IDLE_MAX_S,
+            handler_cancellation=True,
+            auto_decompress=False,  # see `unpacking`
+        )
         self._accepting: Accepting | None = None
 
     @property
@@ -78,12 +83,14 @@ class HttpServer:
 
     @property
     def connection_count(self) -> int:
-        return len(self._runner.server.connections) if self._runner and self._runner.server else 0
+        return len(self._runner.server.connections) if self._runner.server is not None else 0
 
     async def start(self) -> None:
         """Listen. Raises PortInUse."""
+        await self._runner.setup()
         try:
-            self._accepting = Accepting(self._open, self._tls)
+            assert self._runner.server is not None
+            self._accepting = Accepting(self._runner.server, self._tls)
             await self._accepting.start(self._host, self._port)
         except OSError as error:
             raise PortInUse(
@@ -96,41 +103,7 @@ class HttpServer:
         if self._accepting is not None:
             await self._accepting.stop()
         self._stopping.set()
-        if self._runner is not None:
-            await self._runner.cleanup()
-
-    async def _open(self) -> web.Server:
-        """Return what speaks HTTP on a connection. Raises whatever the library's import does."""
-        async with self._opening:
-            if self._runner is None:
-                await _import_library()
-                runner = self._build_runner()
-                await runner.setup()
-                self._runner = runner
-        assert self._runner.server is not None
-        return self._runner.server
-
-    def _build_runner(self) -> web.AppRunner:
-        from aiohttp import web
-
-        logging.getLogger("aiohttp.server").addFilter(_is_our_fault)
-        app = web.Application(client_max_size=BODY_BYTES_MAX)
-        for path, answer in self._routes.items():
-            handle = _handler(path, answer, self._refuse)
-            app.router.add_get(path, handle)
-            # By which HAProxy asks unless it is told otherwise: "yes, here I am" would make everybody the leader.
-            app.router.add_route("OPTIONS", path, handle)
-        if self._answering is not None:
-            app.router.add_route("*", r"/{rest:[\s\S]*}", self._rest(self._answering))
-        return web.AppRunner(
-            app,
-            access_log=None,
-            handle_signals=False,
-            shutdown_timeout=STOP_S,
-            keepalive_timeout=IDLE_MAX_S,
-            handler_cancellation=True,
-            auto_decompress=False,  # see `unpacking`
-        )
+        await self._runner.cleanup()
 
     def _rest(self, answering: Answering) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
         async def handle(request: web.Request) -> web.StreamResponse:
@@ -140,8 +113,6 @@ class HttpServer:
         return handle
 
     async def _send(self, request: web.Request, stream: Stream) -> web.StreamResponse:
-        from aiohttp import web
-
         response = web.StreamResponse(headers=dict(stream.headers))
         response.content_type = stream.content_type
         response.charset = "utf-8"
@@ -156,19 +127,8 @@ class HttpServer:
         return response
 
 
-async def _import_library() -> None:
-    # Not in the loop's own threads: they may all wait for a disk.
-    thread = ThreadPoolExecutor(1, thread_name_prefix="http-import")
-    try:
-        await asyncio.wrap_future(thread.submit(importlib.import_module, _LIBRARY))
-    finally:
-        thread.shutdown(wait=False)
-
-
 def _is_our_fault(line: logging.LogRecord) -> bool:
     """Return whether a line of the library's is to be seen: that strangers send what is no HTTP is no error here."""
-    from aiohttp.http_exceptions import HttpProcessingError
-
     return line.exc_info is None or not isinstance(line.exc_info[1], HttpProcessingError)
 
 
@@ -217,8 +177,6 @@ def _caller_of(request: web.Request) -> HttpCaller:
 
 
 def _respond(given: HttpAnswer) -> web.Response:
-    from aiohttp import web
-
     body = given.text.encode() if isinstance(given.text, str) else given.text
     headers = dict(given.headers)
     return web.Response(
@@ -227,8 +185,6 @@ def _respond(given: HttpAnswer) -> web.Response:
 
 
 def _to_asked(request: web.Request) -> HttpRequest:
-    from aiohttp import web
-
     async def read() -> bytes:
         try:
             async with asyncio.timeout(BODY_MAX_S):

@@ -47,8 +47,6 @@ ENTRY_BYTES_MAX = 512 << 10
 BUNDLE_BYTES_MAX = 16 << 20
 LOG_BYTES = 256 << 10
 ASK_S = 3.0
-FIRST_PAGE_S = 10.0
-"""A coordinator loads its HTTP library for the first caller."""
 _CUT = "[truncated: the beginning is missing]\n"
 _DATADIR_TEXTS = ("member.json", "progress.json", "lock", "etcd.pid")
 _DATADIR_LOGS = ("etcd.log", "etcd.log.1")
@@ -172,7 +170,7 @@ def _ask(one: CoordinatorFacts, timeout_s: float, credentials: Credentials | Non
         yield _or_error(
             "metrics",
             ".txt",
-            lambda: fetch_text(metrics_address, "/metrics", max(timeout_s, FIRST_PAGE_S), ENTRY_BYTES_MAX, credentials),
+            lambda: fetch_text(metrics_address, "/metrics", timeout_s, ENTRY_BYTES_MAX, credentials),
         )
 
 

@@ -16,8 +16,7 @@ from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 
 _POLL_S = 0.1
 _ANSWER_S = 2.0
-_METRICS_S = 20.0
-"""A coordinator loads its HTTP library for the first caller, which takes seconds on a busy machine."""
+_METRICS_S = 5.0
 IS_LEADER = "cloudless_coordinator_is_leader"
 
 

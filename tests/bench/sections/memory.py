@@ -32,9 +32,9 @@ _LIBRARIES = (
     "asyncio, click, loguru, prometheus_client, grpc.aio, google.protobuf.descriptor_pb2, cryptography.x509, "
     "cryptography.hazmat.primitives.serialization"
 )
-_FLOORS = {"coordinator": f"{_LIBRARIES}, uvloop, etcd3gw, yaml", "agent": _LIBRARIES}
+_FLOORS = {"coordinator": f"{_LIBRARIES}, uvloop, etcd3gw, yaml, aiohttp.web", "agent": _LIBRARIES}
 """What each cannot do without."""
-_ON_DEMAND = {"coordinator": ("once it is called over HTTP", "aiohttp.web"), "agent": ("with Docker", "docker")}
+_ON_DEMAND = {"coordinator": ("that answers DNS", "dns.message"), "agent": ("with Docker", "docker")}
 """Libraries that are loaded at their first use, which does not come here."""
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
-import sys
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -100,19 +99,6 @@ async def test_the_oldest_handshake_makes_way_for_who_comes_after_it_had_its_tim
         assert await ask(port, tls) == 200
         for one in standing:
             one.close()
-
-
-async def test_the_library_is_imported_for_the_first_caller_and_again_if_that_fails(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    with monkeypatch.context() as upgrade:
-        upgrade.setitem(sys.modules, "aiohttp.web", None)
-        async with serving(tmp_path) as (port, tls):
-            reader, writer = await asyncio.open_connection("127.0.0.1", port)
-            assert await is_closed(reader)
-            writer.close()
-            upgrade.undo()
-            assert await ask(port, tls) == 200
 
 
 async def test_a_port_that_is_taken_is_named(tmp_path: Path) -> None:
