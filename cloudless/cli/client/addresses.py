@@ -12,6 +12,8 @@ from cloudless.core.discovery.seeds import Seed, SeedKind, parse_dns_servers, pa
 from cloudless.errors import BadSettings, Problem, Unavailable
 
 DNS_SERVER = "CLOUDLESS_DNS_SERVER"
+LOOK_S = 1.0
+"""How long an address has to show who is there."""
 _LOOKED_UP = (SeedKind.DNS, SeedKind.SRV)
 
 

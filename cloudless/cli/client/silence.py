@@ -11,17 +11,20 @@ import asyncio
 import ssl
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from cryptography import x509
 
 from cloudless.adapters.pki.certificate import find_issuer, read_certificates, read_identity
 from cloudless.adapters.pki.pinning import greet
+from cloudless.cli.client.addresses import LOOK_S
 from cloudless.cli.client.failover import NobodyAnswers
 from cloudless.core.identity.names import IdentityKind
 from cloudless.errors import BadCredentials, CloudlessError, Unauthenticated, Unavailable
-from cloudless.ports import Credentials
 
-LOOK_S = 1.0
+if TYPE_CHECKING:
+    from cloudless.ports import Credentials
+
 _PORT = "the API has port 8080 unless CLOUDLESS_BIND_ADDR says otherwise"
 
 

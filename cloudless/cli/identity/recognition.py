@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
+import ssl
+import time
 
-from cloudless.adapters.pki.identity_dir import IdentityDir
+from cloudless.adapters.pki.fresh import find_fresh
+from cloudless.cli.client.addresses import LOOK_S, find_addresses
 from cloudless.cli.identity.contexts import Book, ContextFile
+from cloudless.core.identity.names import ANY_COORDINATOR
 from cloudless.errors import CloudlessError
 
 
@@ -14,6 +19,49 @@ def recognise(file: ContextFile, book: Book, seeds: tuple[str, ...]) -> str | No
 
     This only chooses what to try: the connection that follows proves the cluster.
     """
+    if book.current and _is_current(file, book, seeds):
+        return book.current
+    return _compare_all(file, book, seeds)
+
+
+def _is_current(file: ContextFile, book: Book, seeds: tuple[str, ...]) -> bool:
+    """Return whether it surely is the current context's cluster: the usual case, told without `cryptography`."""
+    try:
+        held = find_fresh(file.identity_path(book.current), int(time.time() * 1000))
+        return held is not None and asyncio.run(_first_is_of(held.roots_pem, find_addresses(seeds, os.environ)))
+    except CloudlessError:
+        return False
+
+
+async def _first_is_of(roots_pem: bytes, addresses: tuple[str, ...]) -> bool:
+    """Return whether the first to answer a handshake is a coordinator under these CAs. Nothing is sent to it."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.load_verify_locations(cadata=roots_pem.decode("ascii"))
+    context.set_alpn_protocols(["h2"])
+
+    async def ask(address: str) -> bool | None:
+        host, _, port = address.rpartition(":")
+        try:
+            async with asyncio.timeout(LOOK_S):
+                _, writer = await asyncio.open_connection(
+                    host.strip("[]"), int(port), ssl=context, server_hostname=ANY_COORDINATOR
+                )
+        except (ssl.SSLError, ConnectionResetError):
+            return False
+        except (OSError, ValueError):
+            return None  # nobody is there
+        writer.transport.abort()
+        return True
+
+    for asked in asyncio.as_completed([ask(address) for address in dict.fromkeys(addresses)]):
+        if (answer := await asked) is not None:
+            return answer
+    return False
+
+
+def _compare_all(file: ContextFile, book: Book, seeds: tuple[str, ...]) -> str | None:
+    from cloudless.adapters.pki.identity_dir import IdentityDir
+
     roots = {}
     for name in sorted(book.contexts, key=lambda name: (name != book.current, name)):
         try:
@@ -24,7 +72,6 @@ def recognise(file: ContextFile, book: Book, seeds: tuple[str, ...]) -> str | No
             roots[name] = held.roots_pem
     if not roots:
         return None
-    from cloudless.cli.client.addresses import find_addresses
     from cloudless.cli.client.silence import look_at
 
     try:

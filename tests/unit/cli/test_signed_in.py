@@ -87,6 +87,15 @@ async def test_another_address_of_the_same_cluster_keeps_the_identity(file, clus
         assert answer.exit_code == 0, answer.output
 
 
+async def test_an_address_of_another_context_than_the_current_one_takes_that_identity(file, cluster):
+    async with coordinator(cluster) as address:
+        sign_in(file, cluster, CLOSED)
+        IdentityDir(file.identity_path("other")).store(build(IdentityKind.PERSON, "ann", THEIRS))
+        file.save(file.load().with_context(Context(name="other", coordinators=(CLOSED,)), current=True))
+        answer = await run("-c", f"{CLOSED},{address}", "node", "list")
+        assert answer.exit_code == 0, answer.output
+
+
 async def test_who_is_not_signed_in_is_told_so(file, cluster):
     async with coordinator(cluster) as address:
         answer = await run("-c", address, "node", "list")
