@@ -77,8 +77,7 @@ def claiming(view: View, change: Change, workloads: Changed, may_see: Callable[[
     seen = Precondition(keys.CLAIMS, revision_of(view, keys.CLAIMS))
     # Most workloads bring only their names. These write no mark, and so do not wait for each other.
     if all(claim.field is Field.NAME for claim, _ in new):
-        held = view.workloads.values() if seen.mod_revision else ()
-        aliased = [one.record for one in held if one.record.spec.service.aliases]
+        aliased = [one.record for one in view.aliased.values()] if seen.mod_revision else []
         _require_free(view, new, _map_holders(view, aliased, workloads), may_see)
         return replace(change, preconditions=(*change.preconditions, seen))
     _require_free(view, new, _map_holders(view, [one.record for one in view.workloads.values()], workloads), may_see)

@@ -50,6 +50,7 @@ class Indexes:
         self._cluster: ClusterRecord | None = None
         self._nodes: dict[str, Node] = {}
         self._workloads: dict[tuple[str, str], Workload] = {}
+        self._aliased: dict[tuple[str, str], Workload] = {}
         self._tasks: dict[str, Task] = {}
         self._stray_observed: dict[str, int] = {}
         self._coordinators: dict[str, CoordinatorRecord] = {}
@@ -77,6 +78,10 @@ class Indexes:
     @property
     def workloads(self) -> Mapping[tuple[str, str], Workload]:
         return self._workloads
+
+    @property
+    def aliased(self) -> Mapping[tuple[str, str], Workload]:
+        return self._aliased
 
     @property
     def tasks(self) -> Mapping[str, Task]:
@@ -200,10 +205,15 @@ class Indexes:
         assert isinstance(entry.record, WorkloadRecord)
         namespace, name = entry.parsed.parts
         self._workloads[namespace, name] = Workload(entry.record, entry.create_revision, entry.mod_revision)
+        if entry.record.spec.service.aliases:
+            self._aliased[namespace, name] = self._workloads[namespace, name]
+        else:
+            self._aliased.pop((namespace, name), None)
 
     def _unindex_workload(self, entry: StoredEntry) -> None:
         namespace, name = entry.parsed.parts
         self._workloads.pop((namespace, name), None)
+        self._aliased.pop((namespace, name), None)
 
     def _index_task_desired(self, entry: StoredEntry) -> None:
         desired = entry.record

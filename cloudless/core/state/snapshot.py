@@ -26,6 +26,7 @@ class Snapshot(Indexes):
         self._cluster = machine._cluster
         self._nodes = dict(machine._nodes)
         self._workloads = dict(machine._workloads)
+        self._aliased = dict(machine._aliased)
         self._tasks = dict(machine._tasks)
         self._stray_observed = dict(machine._stray_observed)
         self._quarantined = dict(machine._quarantined)
