@@ -143,6 +143,8 @@ def _load_json(text: str) -> list[object] | None:
 
 
 def _is_shallow(text: str) -> bool:
+    if text.count("{") + text.count("[") <= DEPTH_MAX:
+        return True
     depth = 0
     for bracket in _BRACKET.findall(_STRING.sub("", text)):
         depth += 1 if bracket in "[{" else -1

@@ -17,6 +17,7 @@ Versions are numbers that compare: only major, minor and patch decide, what foll
 
 from __future__ import annotations
 
+import functools
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -33,6 +34,7 @@ def parse_version(text: str) -> tuple[int, int, int] | None:
     return (int(match[1]), int(match[2]), int(match[3])) if match else None
 
 
+@functools.lru_cache(maxsize=64)  # asked several times for each workload that is written or mapped
 def parse_level(text: str) -> Level | None:
     """Return (major, minor), None for "" (a cluster that has no name yet) and for what is no level."""
     match = _LEVEL.fullmatch(text)

@@ -64,6 +64,8 @@ def pin_newest(view: View, namespace: str, spec: WorkloadSpec) -> WorkloadSpec:
     is_pulled = spec.image_pull_policy is ImagePullPolicy.ALWAYS
     has_image = spec.executor is ExecutorKind.DOCKER and spec.image and not is_pulled
     image_digest = find_digest(ArtifactKind.IMAGE, normalise_image(spec.image)) if has_image else ""
+    if (image_digest, volumes) == (spec.image_digest, spec.volumes):
+        return spec
     return replace(spec, image_digest=image_digest, volumes=volumes)
 
 
@@ -90,6 +92,8 @@ def pinning(view: View, change: Change, workloads: Iterable[tuple[WorkloadRecord
         if before is None or pin not in list_pins(before.spec)
     )
     revisions = {stored.key: stored.mod_revision for stored in found if stored is not None}
+    if not revisions:
+        return change
     kept = (Precondition(key, revision) for key, revision in revisions.items())
     return replace(change, touches=(*change.touches, *revisions), preconditions=(*change.preconditions, *kept))
 

@@ -25,6 +25,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
+from typing import Any
 
 from cloudless.core.model import (
     ExecutorKind,
@@ -43,18 +44,18 @@ from cloudless.errors import InvalidSpec, Problem
 LEVEL = "0.2"
 
 
-def _spread(spec: WorkloadSpec) -> WorkloadSpec:
+def _spread(spec: WorkloadSpec) -> dict[str, Any]:
     if spec.mode is WorkloadMode.PER_NODE:
-        return spec
-    return replace(spec, placement=replace(spec.placement, spread_topology=SpreadTopology.NODE))
+        return {}
+    return {"placement": replace(spec.placement, spread_topology=SpreadTopology.NODE)}
 
 
-_CHANGED: dict[str, Callable[[WorkloadSpec], WorkloadSpec]] = {
+_CHANGED: dict[str, Callable[[WorkloadSpec], dict[str, Any]]] = {
     "placement.spreadTopology": _spread,
-    "init": lambda spec: replace(spec, init=True),
-    "killMode": lambda spec: replace(spec, kill_mode=KillMode.MIXED),
+    "init": lambda spec: {"init": True},
+    "killMode": lambda spec: {"kill_mode": KillMode.MIXED},
 }
-"""What sets the default of 0.2, by manifest path. That of 0.1 is the model's."""
+"""The fields that the default of 0.2 sets, by manifest path. That of 0.1 is the model's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,9 +73,12 @@ def find_open(written: object) -> tuple[str, ...]:
 
 def fill_defaults(spec: WorkloadSpec, level: str, left_open: Iterable[str] = tuple(_CHANGED)) -> WorkloadSpec:
     """Return a specification with the defaults of a level where it was left open."""
-    for path in left_open if has_reached(level, LEVEL) else ():
-        spec = _CHANGED[path](spec)
-    return spec
+    return replace(spec, **_list_defaults(spec, level, left_open))
+
+
+def _list_defaults(spec: WorkloadSpec, level: str, left_open: Iterable[str]) -> dict[str, Any]:
+    paths = left_open if has_reached(level, LEVEL) else ()
+    return {name: value for path in paths for name, value in _CHANGED[path](spec).items()}
 
 
 def complete_spec(
@@ -89,10 +93,10 @@ def complete_spec(
     if not has_reached(level, LEVEL):
         return Completed(spec, "")
     follows = level if held is None or renew else held.defaults_level
-    spec = replace(fill_defaults(spec, follows, left_open), gives_gpus=_gives_gpus(spec, held, level, renew=renew))
-    if not _names_no_user(spec) or (held is not None and not renew and _names_no_user(held.spec)):
-        return Completed(spec, follows)
-    return Completed(replace(spec, security_context=replace(spec.security_context, run_as_non_root=True)), follows)
+    filled = _list_defaults(spec, follows, left_open)
+    if _names_no_user(spec) and (held is None or renew or not _names_no_user(held.spec)):
+        filled["security_context"] = replace(spec.security_context, run_as_non_root=True)
+    return Completed(replace(spec, **filled, gives_gpus=_gives_gpus(spec, held, level, renew=renew)), follows)
 
 
 def has_older_defaults(record: WorkloadRecord, level: str) -> bool:

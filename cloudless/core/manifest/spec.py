@@ -32,6 +32,7 @@ HOUR_S = 3600.0
 MONTH_S = 30 * 86_400.0
 ITEMS_MAX = 256
 
+_BASE = WorkloadSpec()
 _ENV_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,127}")
 _ENV_WORDS = "letters, digits or '_', not beginning with a digit, at most 128 long"
 _CONTAINER_ENV_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,127}")
@@ -40,7 +41,7 @@ _CONTAINER_ENV_WORDS = "letters, digits, '_', '.' or '-', beginning with a lette
 
 def read_spec(fields: Fields) -> WorkloadSpec:
     """Return the specification, with what this version does not honour still in it; problems go to `fields`."""
-    base = WorkloadSpec()
+    base = _BASE
     image = fields.text("image", length_max=512)
     mode = fields.choice("mode", base.mode)
     if mode is WorkloadMode.PER_NODE and fields.has("replicas"):
@@ -48,7 +49,7 @@ def read_spec(fields: Fields) -> WorkloadSpec:
             fields.at("replicas"), "cannot be combined with mode PER_NODE: each suitable node runs one task"
         )
     resources = fields.child("resources")
-    limits = read_limits(resources.child("limits"))
+    limits = resources.read_child("limits", read_limits)
     requests = read_requests(resources.child("requests"), base.requests, limits)
     resources.finish()
     ports, served = read_ports(fields)
@@ -62,16 +63,16 @@ def read_spec(fields: Fields) -> WorkloadSpec:
         ports=ports,
         requests=requests,
         replicas=fields.whole("replicas", base.replicas, least=0, most=REPLICAS_MAX),
-        placement=read_placement(fields.child("placement")),
+        placement=fields.read_child("placement", read_placement),
         restart_policy=_read_restart_policy(fields),
-        rollout=read_rollout(fields.child("rollout")),
+        rollout=fields.read_child("rollout", read_rollout),
         stop_grace_s=fields.duration("stopGrace", base.stop_grace_s, most_s=HOUR_S),
         lost_after_s=fields.duration("lostAfter", base.lost_after_s, most_s=MONTH_S),
         liveness_probe=read_probe(fields, "livenessProbe"),
         readiness_probe=read_probe(fields, "readinessProbe"),
         volumes=read_volumes(fields),
         limits=limits,
-        security_context=read_security_context(fields.child("securityContext")),
+        security_context=fields.read_child("securityContext", read_security_context),
         image_pull_policy=fields.choice("imagePullPolicy", base.image_pull_policy),
         mode=mode,
         priority=fields.whole("priority", base.priority, least=-PRIORITY_MAX, most=PRIORITY_MAX),

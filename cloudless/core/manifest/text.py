@@ -6,6 +6,7 @@ checks that none is missing. What most workloads use is always shown, the rest w
 
 from __future__ import annotations
 
+import functools
 import json
 from collections.abc import Callable, Iterable
 from dataclasses import replace
@@ -175,6 +176,8 @@ _COMPLETE = replace(_DEFAULT, security_context=SecurityContext(run_as_non_root=T
 
 def diff_fields(before: WorkloadSpec, after: WorkloadSpec) -> tuple[str, ...]:
     """Return the manifest paths of the fields that differ, like `resources.requests.cpu`."""
+    if before == after:
+        return ()
     table = _SHOWN + _SHOWN_IF_SET + _WITHIN_PORTS + _NOT_WRITTEN
     return tuple(path for path, write in table if write(before) != write(after))
 
@@ -208,18 +211,27 @@ def to_manifest(record: WorkloadRecord) -> dict[str, Any]:
     return {"apiVersion": "cloudless.io/v1", "kind": "Workload", "metadata": metadata, "spec": spec}
 
 
-def write_spec(spec: WorkloadSpec, level: str = "") -> dict[str, Any]:
-    """Return the specification as plain data: what is always shown, and what is not as it is by default at `level`."""
+def write_spec(spec: WorkloadSpec, level: str = "", only: tuple[str, ...] = ("",)) -> dict[str, Any]:
+    """Return the specification as plain data: what is always shown, and what is not as it is by default at `level`.
+
+    Beside the ports `only` the paths that begin with one of these are written.
+    """
+    shown, shown_if_set = _tables_of(only)
     written: dict[str, Any] = {}
     default = _default_of(spec, level)
-    for path, write in _SHOWN:
+    for path, write in shown:
         if path != "replicas" or spec.mode is not WorkloadMode.PER_NODE:
             _place(written, path, write(spec))
-    for path, write in _SHOWN_IF_SET:
+    for path, write in shown_if_set:
         if write(spec) != write(default):
             _place(written, path, write(spec))
     written["ports"] = write_ports(spec)
     return written
+
+
+@functools.cache
+def _tables_of(only: tuple[str, ...]) -> list[_Table]:
+    return [tuple(row for row in table if row[0].startswith(only)) for table in (_SHOWN, _SHOWN_IF_SET)]
 
 
 def written_defaults() -> dict[str, object]:
@@ -232,7 +244,12 @@ def _default_of(spec: WorkloadSpec, level: str) -> WorkloadSpec:
     """Return the default that a specification is compared with: a user of its own need not be said."""
     security = spec.security_context
     own = spec.executor is ExecutorKind.PROCESS and not security.names_user and security.run_as_non_root
-    default = replace(_COMPLETE if own else _DEFAULT, mode=spec.mode)
+    return _build_default(bool(own), spec.mode, level)
+
+
+@functools.lru_cache(maxsize=64)
+def _build_default(own_user: bool, mode: WorkloadMode, level: str) -> WorkloadSpec:
+    default = replace(_COMPLETE if own_user else _DEFAULT, mode=mode)
     return replace(fill_defaults(default, level), mode=_DEFAULT.mode)
 
 

@@ -32,10 +32,9 @@ def refuse_unsupported(
     spec: WorkloadSpec, problems: Problems, unsupported: Mapping[str, tuple[ExecutorKind, ...]] = UNSUPPORTED
 ) -> None:
     """Add each field of `spec` that is set but not honoured."""
-    written = write_spec(spec)
-    for path, executors in unsupported.items():
-        if spec.executor not in executors:
-            continue
+    refused = {path: executors for path, executors in unsupported.items() if spec.executor in executors}
+    written = write_spec(spec, only=tuple(path.partition(".")[0].removesuffix("[]") for path in refused))
+    for path, executors in refused.items():
         by = "this version" if executors == NOBODY else f"the {spec.executor.value} executor"
         for found, _ in _places(written, path.split("."), "spec"):
             problems.add(found, f"is not supported by {by}")

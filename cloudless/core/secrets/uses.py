@@ -158,6 +158,8 @@ def relying(view: View, change: Change, workloads: Iterable[tuple[WorkloadRecord
         if before is None or one.version not in find_versions(before.spec, one.kind, one.name)
     }
     found = {key: held for key, held in sorted(stored.items()) if held is not None}
+    if not found:
+        return change
     kept = (Precondition(key, held.mod_revision) for key, held in found.items())
     return replace(change, touches=(*change.touches, *found), preconditions=(*change.preconditions, *kept))
 

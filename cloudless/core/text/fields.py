@@ -13,7 +13,7 @@ import functools
 import re
 from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from cloudless.core.text.quantities import parse_duration_s
 from cloudless.core.text.suspects import find_invisible
@@ -82,6 +82,8 @@ class Fields:
     def take(self, name: str) -> object:
         """Return a field's value, None if it is not given or null."""
         self._known.append(name)
+        if not self._left:
+            return None
         value = self._left.pop(name, _ABSENT)
         snake = to_snake(name)
         other = self._left.pop(snake, _ABSENT) if snake != name else _ABSENT
@@ -104,6 +106,12 @@ class Fields:
     def child(self, name: str) -> Fields:
         """Return the fields of a mapping; an absent one has none."""
         return Fields(self.take(name), self.at(name), self.problems)
+
+    def read_child(self, name: str, read: Callable[[Fields], T]) -> T:
+        """Return what the pure function `read` makes of a mapping. Most are absent: what they mean is read once."""
+        value = self.take(name)
+        made: T = _read_absent(read) if value is None else read(Fields(value, self.at(name), self.problems))
+        return made
 
     def refuse(self, *names: str) -> None:
         """Refuse fields that a later version will know."""
@@ -231,6 +239,14 @@ class Fields:
                 continue
             found[key] = read_text(item, f"{path}.{key}", self.problems, length_max=length_max, convert=convert)
         return found
+
+
+@functools.cache
+def _read_absent(read: Callable[[Fields], Any]) -> Any:
+    problems = Problems()
+    made = read(Fields(None, "", problems))
+    assert not problems.found(), "only for mappings that may be left out"
+    return made
 
 
 def read_text(value: object, path: str, problems: Problems, *, length_max: int, convert: bool = False) -> str:

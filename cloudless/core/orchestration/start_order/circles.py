@@ -33,7 +33,7 @@ def in_order(view: View, change: Change, workloads: Iterable[tuple[WorkloadRecor
     if problems:
         raise InvalidSpec(problems)
     seen = tuple(_as_seen(view, ref) for ref in sorted(looked_at - written.keys()))
-    return replace(change, preconditions=(*change.preconditions, *seen))
+    return replace(change, preconditions=(*change.preconditions, *seen)) if seen else change
 
 
 def _follow(view: View, written: Mapping[Ref, WorkloadRecord], start: Ref) -> dict[Ref, Ref]:
