@@ -18,7 +18,7 @@ import dataclasses
 import functools
 import types
 import typing
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from enum import Enum
 from typing import Any, TypeVar
 
@@ -97,6 +97,11 @@ def to_message(value: Any, message_class: Any) -> Any:
     return message
 
 
+def write_into(value: Any, message: Message) -> None:
+    """Write `value` into an empty message where it stands: one that is made apart has to be copied there."""
+    _filler(type(value), type(message))(value, message)
+
+
 def from_message(message: Message, value_class: type[T]) -> T:
     """Return `message` as a `value_class`. Raises Malformed."""
     decoded: T = _decoder(value_class, type(message))(message)
@@ -129,7 +134,7 @@ def _decoder(value_class: Any, message_class: Any) -> _Decode:
     assert not hasattr(value_class, "__post_init__"), f"{value_class.__name__} would be made without it"
     hints = typing.get_type_hints(value_class)
     scope: dict[str, Any] = {"blank": _blank_of(value_class), "value_class": value_class}
-    scope |= {"fields_beyond": UnknownFieldSet, "read_unknown": _read_unknown}
+    scope |= {"fields_beyond": UnknownFieldSet, "read_unknown": _read_unknown, "read_map": _read_map}
     lines = ["def decode(message):", "made = blank()"]
     for spec in dataclasses.fields(value_class):
         if spec.name != KEPT:
@@ -178,6 +183,13 @@ _SHARED_BYTES_MAX = 4_096
 _SHARED_TEXTS = frozenset({"namespace", "workload", "workload_uid", "node_id", "agent_id", "host", "reason"})
 _SHARED_TEXT_MAX = 128
 _shared_text = functools.lru_cache(maxsize=8_192)(str)
+_NO_ENTRIES: Mapping[str, Any] = {}
+
+
+def _read_map(entries: Any) -> Mapping[str, Any]:
+    if not entries:
+        return _NO_ENTRIES
+    return {_shared_text(name) if len(name) <= _SHARED_TEXT_MAX else name: entries[name] for name in entries}
 
 
 def _shared_decode(decode: _Decode, message_class: Any) -> _Decode:
@@ -283,7 +295,7 @@ def _reading(hint: Any, message_class: Any, name: str, scope: dict[str, Any]) ->
         scope[f"read_{name}"] = _decoder(args[0], _sub_message_class(message_class, name))
         return f"tuple(map(read_{name}, message.{name}))"
     if field.is_repeated:
-        return f"tuple(message.{name})" if origin is tuple else f"dict(message.{name} or ())"
+        return f"tuple(message.{name})" if origin is tuple else f"read_map(message.{name})"
     if field.has_presence:
         return f"message.{name} if message.HasField('{name}') else default_{name}()"
     if name in _SHARED_TEXTS:
@@ -413,9 +425,15 @@ def decode_record(key: Key, value: bytes) -> Record:
     arm = stored.WhichOneof("record")
     if arm != _ARM_OF_KIND[key.kind]:
         raise Malformed(f"holds {arm or 'nothing'} where {_ARM_OF_KIND[key.kind]} belongs")
-    record: Record = from_message(getattr(stored, arm), _ARMS[arm][0])
+    record: Record = _decoder_of_arm(arm)(getattr(stored, arm))
     _check_names(key, record)
     return record
+
+
+@_cached
+def _decoder_of_arm(arm: str) -> _Decode:
+    decode: _Decode = _decoder(*_ARMS[arm])
+    return decode
 
 
 def _check_names(key: Key, record: Record) -> None:

@@ -48,4 +48,5 @@ def test_names_that_tasks_have_in_common_are_kept_once_unless_they_are_long() ->
     assert isinstance(second, TaskDesired)
     assert first.workload is second.workload
     assert first.node_id is second.node_id
+    assert first.volume_ids is second.volume_ids
     assert first.reason is not second.reason
