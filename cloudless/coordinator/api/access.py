@@ -9,6 +9,7 @@ reads its own writes at the returned revision on any coordinator.
 from __future__ import annotations
 
 import asyncio
+import bisect
 import contextlib
 import hashlib
 import json
@@ -286,8 +287,11 @@ class Access:
 
     async def _current(self, lease: RollingLease, ends_s: float) -> int:
         """Return the lease, if the store grants it while there is time: it tries longer than a caller may wait."""
+        left_s = self._left_s(ends_s)
+        if lease.is_young():
+            return lease.held
         try:
-            async with asyncio.timeout(self._left_s(ends_s)):
+            async with asyncio.timeout(left_s):
                 return await lease.current()
         except TimeoutError as error:
             raise Unavailable("etcd did not grant a lease in time", hint="try again in a moment") from error
@@ -440,9 +444,13 @@ def read_selector(selector: Mapping[str, str], field: str = "selector") -> dict[
 
 def paginate(names: list[str], page_token: str, limit: int) -> tuple[list[str], str]:
     """Return the sorted names of one page and the next page's token ("" at the end)."""
+    return cut_page(sorted(names), page_token, limit)
+
+
+def cut_page(names: list[str], page_token: str, limit: int) -> tuple[list[str], str]:
+    """Return what `paginate` does, of names that are sorted already."""
     if limit < 0:
         raise InvalidSpec([Problem("limit", "must not be negative")])
-    size = min(limit or PAGE_SIZE, PAGE_SIZE_MAX)
-    rest = [name for name in sorted(names) if name > page_token]
-    page = rest[:size]
-    return page, page[-1] if len(rest) > size else ""
+    start = bisect.bisect_right(names, page_token)
+    end = start + min(limit or PAGE_SIZE, PAGE_SIZE_MAX)
+    return names[start:end], names[end - 1] if end < len(names) else ""

@@ -1,28 +1,24 @@
 """Workloads as the API shows them, written once and kept until something they tell of changes.
 
-A list of a thousand workloads would count every task of each of them anew. What is kept here is dropped by
-the very changes that could alter it: of the workload, of one of its tasks, and (all of it) of a node or of
-an entry that cannot be read.
+A list of a thousand workloads would sort them and count every task of each of them anew. What is kept here is dropped
+by the very changes that could alter it: of the workload, of one of its tasks, of a node that has one or may get one,
+and (all of it) of an entry that cannot be read. Workloads are named `NAMESPACE/NAME`, as in the tokens of pages.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping
 
 from cloudless.coordinator.identity.caller import only_looks
 from cloudless.coordinator.state.replica import Replica
 from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.manifest import hide_env
-from cloudless.core.model import TaskDesired, WorkloadRecord
+from cloudless.core.model import TaskDesired, WorkloadMode
 from cloudless.core.orchestration import summarise_workload
 from cloudless.core.state import Applied, Transition, View, Workload
 from cloudless.rpc import codec
-from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
-
-KEPT_MAX = 10_000
 
 _WITHOUT_EFFECT = frozenset(
     (
@@ -30,119 +26,123 @@ _WITHOUT_EFFECT = frozenset(
         *(Kind.REVISION, Kind.ROLLOUT, Kind.NAMESPACE, Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN),
         *(Kind.ISSUED_CERTIFICATE, Kind.OWN_CERTIFICATE, Kind.CERTIFICATE_ISSUER),
         *(Kind.AUTOPILOT, Kind.AUTOPILOT_STATUS, Kind.SCHEDULER, Kind.JOIN, Kind.REPLACEMENT),
-        Kind.CLAIMS,
-        Kind.ARTIFACT,
+        *(Kind.AUTHORITY, Kind.TOKEN, Kind.IDENTITY, Kind.KEY_ROTATION, Kind.BACKUP_SETTINGS, Kind.BACKUP_STATUS),
+        *(Kind.CLAIMS, Kind.NETWORK, Kind.SERVICE_ADDRESS, Kind.VOLUME, Kind.ARTIFACT),
     )
 )
 
 
-@dataclass(slots=True)
-class _Kept:
-    """What was written once. `entry`: the message as an entry of a list's bytes, b"" until one was asked for.
-
-    `hidden` is the same for those who are not shown passwords.
-    """
-
-    revision: int
-    message: pb.Workload
-    entry: bytes = b""
-    hidden: _Kept | None = None
-
-
 class WorkloadMessages:
-    """The messages of one coordinator's workloads. What it returns is shared: copy before changing it."""
+    """The messages of one coordinator's workloads, each kept as the bytes that it is in a ListWorkloadsResponse."""
 
     def __init__(self, replica: Replica) -> None:
-        self._replica = replica
-        self._kept: dict[tuple[str, str], _Kept] = {}
+        self._view = replica.machine
+        self._whole: dict[str, bytes] = {}
+        self._hidden: dict[str, bytes] = {}
+        """The same for those who are not shown passwords."""
+        self._per_node: set[str] = set()
+        """Those of them whose number of tasks depends on every node."""
+        self._names: dict[str, list[str]] = {}
+        """Sorted, by namespace; "": of all."""
         replica.listen(self._on_applied)
 
     def of(self, workload: Workload) -> pb.Workload:
-        """Return the workload with the counts of its tasks."""
-        return self._keep(workload).message
+        """Return a workload of the state as it is now, with the counts of its tasks."""
+        (entry,) = self.entries_of([f"{workload.record.namespace}/{workload.record.name}"])
+        return pb.ListWorkloadsResponse.FromString(entry).workloads[0]
 
-    def entries_of(self, workloads: Iterable[Workload]) -> list[bytes]:
-        """Return the same of each, as the bytes it is in a ListWorkloadsResponse."""
-        kept, entries, hides = self._kept, [], only_looks()
-        for workload in workloads:
-            record = workload.record
-            held = kept.get((record.namespace, record.name))
-            if hides or held is None or held.revision != workload.mod_revision:
-                held = self._keep(workload)
-            if not held.entry:
-                held.entry = pb.ListWorkloadsResponse(workloads=[held.message]).SerializeToString()
-            entries.append(held.entry)
-        return entries
+    def list_names(self, namespace: str, selector: Mapping[str, str]) -> list[str]:
+        """Return the sorted names of a namespace's workloads ("": of all) with these labels. Do not change the list."""
+        names = self._names.get(namespace)
+        if names is None:
+            names = sorted("/".join(ref) for ref in self._view.workloads if namespace in ("", ref[0]))
+            if names:  # anybody may ask for any namespace
+                self._names[namespace] = names
+        if not selector:
+            return names
+        return [name for name in names if selector.items() <= self._get(name).record.labels.items()]
 
-    def _keep(self, workload: Workload) -> _Kept:
-        ref = workload.record.namespace, workload.record.name
-        kept = self._kept.get(ref)
-        if kept is None or kept.revision != workload.mod_revision:
-            if len(self._kept) >= KEPT_MAX:
-                self._kept.clear()
-            message = _write(self._replica.machine, workload)
-            kept = self._kept[ref] = _Kept(workload.mod_revision, message)
-        if not only_looks():
-            return kept
-        if kept.hidden is None:
-            record = hide_env(workload.record)
-            same = record is workload.record
-            kept.hidden = kept if same else _Kept(kept.revision, _with_record(kept.message, record))
-        return kept.hidden
+    def entries_of(self, names: Iterable[str]) -> list[bytes]:
+        """Return these workloads as the caller may see them."""
+        hides = only_looks()
+        kept = self._hidden if hides else self._whole
+        return [kept.get(name) or kept.setdefault(name, self._write_entry(name, hides)) for name in names]
+
+    def _get(self, name: str) -> Workload:
+        namespace, _, name = name.partition("/")
+        return self._view.workloads[namespace, name]
+
+    def _write_entry(self, name: str, hides: bool) -> bytes:
+        workload, listed = self._get(name), pb.ListWorkloadsResponse()
+        if workload.record.spec.mode is WorkloadMode.PER_NODE:
+            self._per_node.add(name)
+        _write(listed.workloads.add(), self._view, workload, hides)
+        entry: bytes = listed.SerializeToString()
+        return entry
 
     def _on_applied(self, applied: Applied) -> None:
         for transition in applied.transitions:
-            if transition.kind not in _WITHOUT_EFFECT:
-                self._drop(transition)
+            if transition.kind not in _WITHOUT_EFFECT and (self._names or self._whole or self._hidden):
+                self._drop_for(transition)
 
-    def _drop(self, transition: Transition) -> None:
+    def _drop_for(self, transition: Transition) -> None:
+        records = (transition.before, transition.after)
         match transition.kind:
             case Kind.WORKLOAD:
-                parsed = keys.parse(transition.key)
-                assert parsed is not None
-                self._kept.pop((parsed.parts[0], parsed.parts[1]), None)
+                namespace, name = _parts_of(transition)
+                self._drop(f"{namespace}/{name}")
+                if transition.before is None or transition.after is None:
+                    self._names.pop(namespace, None)
+                    self._names.pop("", None)
             case Kind.TASK_DESIRED:
-                for record in (transition.before, transition.after):
-                    if isinstance(record, TaskDesired):
-                        self._kept.pop((record.namespace, record.workload), None)
+                self._drop_owners(record for record in records if isinstance(record, TaskDesired))
             case Kind.TASK_OBSERVED:
-                parsed = keys.parse(transition.key)
-                assert parsed is not None
-                task = self._replica.machine.tasks.get(parsed.parts[0])
-                if task is not None:
-                    self._kept.pop((task.desired.namespace, task.desired.workload), None)
+                if (task := self._view.tasks.get(_parts_of(transition)[0])) is not None:
+                    self._drop_owners([task.desired])
+            case Kind.NODE_SPEC | Kind.NODE_INFO | Kind.NODE_STATUS:
+                tasks = self._view.tasks_on(_parts_of(transition)[0])
+                self._drop_owners(self._view.tasks[task_id].desired for task_id in tasks)
+                while self._per_node:
+                    self._drop(self._per_node.pop())
             case _:
-                self._kept.clear()
+                for kept in (self._whole, self._hidden, self._per_node, self._names):
+                    kept.clear()
+
+    def _drop_owners(self, tasks: Iterable[TaskDesired]) -> None:
+        for task in tasks:
+            self._drop(f"{task.namespace}/{task.workload}")
+
+    def _drop(self, name: str) -> None:
+        self._whole.pop(name, None)
+        self._hidden.pop(name, None)
+        self._per_node.discard(name)
 
 
-def _with_record(message: pb.Workload, record: WorkloadRecord) -> pb.Workload:
-    return pb.Workload(
-        record=codec.to_message(record, objects_pb2.WorkloadRecord), revision=message.revision, summary=message.summary
-    )
+def _parts_of(transition: Transition) -> tuple[str, ...]:
+    parsed = keys.parse(transition.key)
+    assert parsed is not None
+    return parsed.parts
 
 
 def to_workload(view: View, workload: Workload) -> pb.Workload:
     """Return a workload with the counts of its tasks, as the caller may see it."""
-    message = _write(view, workload)
-    return _with_record(message, hide_env(workload.record)) if only_looks() else message
+    message = pb.Workload()
+    _write(message, view, workload, only_looks())
+    return message
 
 
-def _write(view: View, workload: Workload) -> pb.Workload:
-    record = workload.record
-    summary = summarise_workload(view, record.namespace, record.name)
-    return pb.Workload(
-        record=codec.to_message(record, objects_pb2.WorkloadRecord),
-        revision=workload.mod_revision,
-        summary=pb.WorkloadSummary(
-            desired=summary.desired,
-            active=summary.active,
-            running=summary.running,
-            ready=summary.ready,
-            unknown=summary.unknown,
-            pending=summary.pending,
-            updated=summary.updated,
-            failed=summary.ended_failed,
-            state=summary.state.value,
-            completed=summary.completed,
-        ),
-    )
+def _write(message: pb.Workload, view: View, workload: Workload, hides: bool) -> None:
+    record = hide_env(workload.record) if hides else workload.record
+    codec.write_into(record, message.record)
+    message.revision = workload.mod_revision
+    summary, counts = summarise_workload(view, record.namespace, record.name), message.summary
+    counts.desired = summary.desired
+    counts.active = summary.active
+    counts.running = summary.running
+    counts.ready = summary.ready
+    counts.unknown = summary.unknown
+    counts.pending = summary.pending
+    counts.updated = summary.updated
+    counts.failed = summary.ended_failed
+    counts.state = summary.state.value
+    counts.completed = summary.completed

@@ -12,9 +12,9 @@ from cloudless.coordinator.api.access import (
     Access,
     Decided,
     check_revision,
+    cut_page,
     deadline_s,
     not_found,
-    paginate,
     read_selector,
     with_puts,
 )
@@ -84,16 +84,13 @@ class Workloads:
     # --- reads ---
 
     async def ListWorkloads(self, request: pb.ListWorkloadsRequest, context: Any) -> Packed:
-        wanted, selector = request.namespace, read_selector(request.selector)  # once: a message's field is slow to read
-        view = await self._access.settle(request.read, context)
-        found = {
-            f"{namespace}/{name}": workload
-            for (namespace, name), workload in view.workloads.items()
-            if wanted in ("", namespace) and (not selector or selector.items() <= workload.record.labels.items())
-        }
-        page, token = paginate(list(found), request.page_token, request.limit)
+        selector = read_selector(request.selector)
+        await self._access.settle(request.read, context)
+        page, token = cut_page(
+            self._messages.list_names(request.namespace, selector), request.page_token, request.limit
+        )
         rest = pb.ListWorkloadsResponse(header=self._access.header(), next_token=token)
-        return Packed(rest, self._messages.entries_of(found[name] for name in page))
+        return Packed(rest, self._messages.entries_of(page))
 
     async def GetWorkload(self, request: pb.GetWorkloadRequest, context: Any) -> pb.GetWorkloadResponse:
         view = await self._access.settle(request.read, context)

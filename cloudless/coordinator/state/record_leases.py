@@ -44,10 +44,10 @@ class RollingLease:
 
     async def current(self) -> int:
         """Return a lease that lives at least `kept_s` longer; half of that while the store grants none."""
-        if self._is_young():
+        if self.is_young():
             return self._lease_id
         async with self._granting:
-            if self._is_young():  # another caller may have granted it meanwhile
+            if self.is_young():  # another caller may have granted it meanwhile
                 return self._lease_id
             age_s = self._clock.monotonic_s() - self._granted_s
             granted_s = self._clock.monotonic_s()
@@ -71,7 +71,8 @@ class RollingLease:
             raise NoSpace("the store has no room for a lease", hint=CURE) from error
         raise NoSpace("the store has no room for a lease", hint=CURE)
 
-    def _is_young(self) -> bool:
+    def is_young(self) -> bool:
+        """Return whether `current` has the lease at hand, without asking the store."""
         return bool(self._lease_id) and self._clock.monotonic_s() - self._granted_s <= self._kept_s
 
     async def _grant(self) -> int:

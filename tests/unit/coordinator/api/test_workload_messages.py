@@ -1,12 +1,13 @@
 """What is kept of a workload for the API is always what would be made of it now."""
 
 import random
+from dataclasses import replace
 
 import pytest
 
 from cloudless.coordinator.api.workload_messages import WorkloadMessages, to_workload
 from cloudless.core import keys
-from cloudless.core.model import NodeSpec, TaskState
+from cloudless.core.model import NodeSpec, TaskState, WorkloadMode
 from cloudless.ports import Delete, Put, Txn
 from cloudless.rpc.packed import Packed
 from cloudless.rpc.v1 import workload_pb2 as pb
@@ -24,7 +25,8 @@ async def change_something(cluster: Cluster, rng: random.Random) -> None:
     node, task = rng.choice(NODES), rng.choice(TASKS)
     match rng.randrange(8):
         case 0:
-            await cluster.add_workload(build_workload(rng.choice(NAMES), replicas=rng.randrange(4)))
+            mode = rng.choice(tuple(WorkloadMode))
+            await cluster.add_workload(build_workload(rng.choice(NAMES), replicas=rng.randrange(4), mode=mode))
         case 1:
             await cluster.add_node(node)
         case 2:
@@ -40,7 +42,7 @@ async def change_something(cluster: Cluster, rng: random.Random) -> None:
             every = (*map(keys.task_desired, TASKS), *map(keys.node_info, NODES), keys.workload("default", "web"))
             await cluster.memory.txn(Txn(then=(Delete(rng.choice(every)),)), timeout_s=1)
         case _:
-            every = (*map(keys.task_desired, TASKS), *map(keys.node_info, NODES))
+            every = (*map(keys.task_desired, TASKS), *map(keys.node_info, NODES), keys.workload("default", "job"))
             await cluster.memory.txn(Txn(then=(Put(rng.choice(every), b"\xff not a record"),)), timeout_s=1)
 
 
@@ -56,8 +58,39 @@ async def test_a_kept_message_is_what_would_be_made_now(seed: int) -> None:
             machine = cluster.replica.machine
             for workload in machine.workloads.values():
                 assert messages.of(workload) == to_workload(machine, workload)
-                assert messages.of(workload) is messages.of(workload)
-            every = list(machine.workloads.values())
-            packed = Packed(pb.ListWorkloadsResponse(next_token="next"), messages.entries_of(every))
+            every = [machine.workloads[ref] for ref in sorted(machine.workloads)]
+            names = messages.list_names("default", {})
+            assert names == messages.list_names("", {})
+            packed = Packed(pb.ListWorkloadsResponse(next_token="next"), messages.entries_of(names))
             whole = pb.ListWorkloadsResponse(next_token="next", workloads=[messages.of(one) for one in every])
             assert pb.ListWorkloadsResponse.FromString(packed.SerializeToString()) == whole
+
+
+@virtually
+async def test_a_node_that_changes_costs_only_its_own_workloads_their_messages() -> None:
+    async with leading() as cluster:
+        messages = WorkloadMessages(cluster.replica)
+        await cluster.add_node("n1")
+        for name in ("api", "web"):
+            await cluster.add_workload(build_workload(name))
+        await cluster.add_task("t1", "n1")
+        await cluster.replica.linearize(timeout_s=5)
+        names = messages.list_names("default", {})
+        api, web = messages.entries_of(names)
+        await cluster.set_reachable("n1", False)
+        await cluster.replica.linearize(timeout_s=5)
+        assert messages.list_names("default", {}) is names
+        assert messages.entries_of(names)[0] is api
+        assert messages.entries_of(names)[1] != web
+
+
+@virtually
+async def test_names_are_those_of_the_namespace_with_the_labels_asked_for() -> None:
+    async with leading() as cluster:
+        messages = WorkloadMessages(cluster.replica)
+        for namespace, tier in (("a", "front"), ("a-b", "front"), ("b", "back")):
+            await cluster.add_workload(replace(build_workload("web", namespace), labels={"tier": tier}))
+        await cluster.replica.linearize(timeout_s=5)
+        assert messages.list_names("a", {}) == ["a/web"]
+        assert messages.list_names("", {"tier": "front"}) == ["a-b/web", "a/web"]
+        assert messages.list_names("b", {"tier": "front"}) == messages.list_names("c", {}) == []
