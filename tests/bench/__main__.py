@@ -139,12 +139,19 @@ def _write_docs(result: dict[str, Any]) -> None:
 
 
 def _profile(options: argparse.Namespace) -> int:
-    """Measure one section with its busiest process under cProfile, which slows that down to about half."""
+    """Measure one section with its busiest process under cProfile, which slows that down to a half or less.
+
+    What was profiled is shown also if the section fails at that.
+    """
     with tempfile.TemporaryDirectory(prefix="cloudless-profile-") as folder:
-        bench = replace(_bench(options), profile_dir=Path(folder), rounds=1, slice_s=PROFILED_S)
-        print(table_of(asyncio.run(_measured(options.profile, bench))))
+        plain = _bench(options)
+        slice_s = plain.slice_s if options.quick else PROFILED_S
+        bench = replace(plain, profile_dir=Path(folder), rounds=1, slice_s=slice_s)
+        with asyncio.Runner() as runner:
+            measured = _measured_or_failed(runner, options.profile, bench)
+        print(table_of(measured))
         show_hotspots(Path(folder))
-    return 0
+    return 1 if "failed" in measured else 0
 
 
 async def _measured(name: str, bench: Bench) -> dict[str, Any]:

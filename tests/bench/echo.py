@@ -41,6 +41,10 @@ class Echo:
         await asyncio.wait_for(channel.channel_ready(), 10.0)
         return cls(child, channel)
 
+    @property
+    def pid(self) -> int:
+        return self._child.pid
+
     def step(self, in_flight: int) -> Step:
         """Return empty unary calls by so many callers at once."""
         return Step(lambda _: self._unary(b""), in_flight)

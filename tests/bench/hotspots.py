@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import pstats
+import marshal
 from pathlib import Path
 from typing import Any
 
@@ -14,11 +14,16 @@ _STARTING = "<module>"
 
 def show_hotspots(folder: Path) -> None:
     """Print every profile in `folder`, by the functions' own time and, of our own code, by whole time."""
-    for file in sorted(folder.glob("*.prof")):
-        found: dict[Any, Any] = pstats.Stats(str(file)).stats  # type: ignore[attr-defined]
+    # Not by pstats, which refuses the empty profile of a process that was never told to begin.
+    profiles: dict[str, dict[Any, Any]] = {
+        file.stem: found for file in sorted(folder.glob("*.prof")) if (found := marshal.loads(file.read_bytes()))
+    }
+    if not profiles:
+        print("\nno profile: none of these steps runs a process under the profiler, or it was killed")
+    for name, found in profiles.items():
         rows = [(own_s, whole_s, calls, _place(key)) for key, (_, calls, own_s, whole_s, _) in found.items()]
         total_s = sum(row[0] for row in rows)
-        print(f"\n=== {file.stem}: {total_s:.1f} s of processor time\n\n   own s      %     calls  function")
+        print(f"\n=== {name}: {total_s:.1f} s of processor time\n\n   own s      %     calls  function")
         for own_s, _, calls, place in sorted(rows, reverse=True)[:SHOWN]:
             print(f"{own_s:8.2f} {100 * own_s / total_s:6.1f} {calls:9d}  {place}")
         print("\n whole s      %     calls  function of ours")

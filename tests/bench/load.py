@@ -9,22 +9,26 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from cloudless.cli.drill.report import percentile
 
 Call = Callable[[int], Awaitable[object]]
 """One call of caller number N (from 0)."""
+ReadSpent = Callable[[], Mapping[str, float]]
+"""Returns the seconds of processor time that those who serve the load have used so far, by a name for each."""
+CLIENT = "client"
 
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """What one turn of load came to; latencies in milliseconds."""
+    """What one turn of load came to; latencies in milliseconds. `cost_ms`: whose processor time, for each object."""
 
     rate_per_s: float
     p50_ms: float
     p99_ms: float
     count: int
+    cost_ms: Mapping[str, float] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,9 +40,10 @@ class Step:
     worth: int = 1
 
 
-async def run_load(step: Step, duration_s: float) -> Load:
+async def run_load(step: Step, duration_s: float, read_spent_s: ReadSpent = dict) -> Load:
     """Load for `duration_s`, then let every caller finish. Raises what a call raises."""
     latencies: list[float] = []
+    spent_before_s = {**read_spent_s(), CLIENT: time.process_time()}
     started_s = time.perf_counter()
     ends_s = started_s + duration_s
 
@@ -54,23 +59,30 @@ async def run_load(step: Step, duration_s: float) -> Load:
         for caller in range(step.in_flight):
             group.create_task(call_on(caller))
     elapsed_s = time.perf_counter() - started_s
+    spent_s = {CLIENT: time.process_time(), **read_spent_s()}
+    objects = step.worth * len(latencies)
     return Load(
-        step.worth * len(latencies) / elapsed_s,
+        objects / elapsed_s,
         1000 * percentile(latencies, 0.5),
         1000 * percentile(latencies, 0.99),
         len(latencies),
+        {part: 1000 * (spent_s[part] - before_s) / objects for part, before_s in spent_before_s.items()},
     )
 
 
 async def take_turns(
-    steps: Mapping[str, Step], rounds: int, duration_s: float, say: Callable[[str], None]
+    steps: Mapping[str, Step],
+    rounds: int,
+    duration_s: float,
+    say: Callable[[str], None],
+    read_spent_s: ReadSpent = dict,
 ) -> dict[str, list[Load]]:
     """Return each step's loads, one a round. A short first round warms up and does not count."""
     loads: dict[str, list[Load]] = {name: [] for name in steps}
     for number in range(rounds + 1):
         names = list(steps) if number % 2 else list(steps)[::-1]
         for name in names:
-            load = await run_load(steps[name], duration_s if number else duration_s / 4)
+            load = await run_load(steps[name], duration_s if number else duration_s / 4, read_spent_s)
             if number:
                 loads[name].append(load)
                 say(f"round {number} of {rounds}: {name} {load.rate_per_s:.0f}/s, p99 {load.p99_ms:.1f} ms")

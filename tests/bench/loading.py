@@ -31,11 +31,12 @@ async def _follow(endpoint: str) -> None:
     def note(applied: Applied) -> None:
         applied_at.append((applied.revision, time.monotonic()))
 
-    started_s = time.monotonic()
+    started_s, used_s = time.monotonic(), time.process_time()
     running = asyncio.create_task(replica.run())
     await replica.loaded.wait()
     answer({
         "load_s": time.monotonic() - started_s,
+        "cpu_s": time.process_time() - used_s,
         "entries": replica.machine.entry_count,
         "rss_mb": rss_mb(os.getpid()),
     })  # fmt: skip

@@ -33,6 +33,10 @@ class Members:
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
         self.endpoints = [config.client_url.removeprefix("http://") for config in configs]
 
+    @property
+    def pids(self) -> list[int]:
+        return [process.pid for process in self._processes.values()]
+
     def start(self, index: int) -> None:
         argv = build_argv(str(self._binary.path), self._binary.version, self._configs[index])
         # Whatever ends us must not leave an etcd behind.

@@ -15,10 +15,10 @@ from pathlib import Path
 
 from cloudless.adapters.etcd.store import EtcdStore
 from cloudless.adapters.system import SystemClock
-from cloudless.coordinator.state.commit import Committer, Fence
+from cloudless.coordinator.state.commit import Committer, Fence, PreconditionFailed
 from cloudless.core.model import TaskObserved, TaskState
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.ports import Get, Got, Put, Txn
+from cloudless.ports import Get, Got, KeyValue, Put, Store, Txn
 from tests.bench.children import Child, answer, read_requests, start_module
 from tests.bench.load import Step
 
@@ -47,24 +47,29 @@ class OwnWrites:
 async def _serve(endpoint: str) -> None:
     store = EtcdStore(endpoint)
     await store.txn(Txn(then=(Put(_FENCE_KEY, b""),)), timeout_s=_TIMEOUT_S)
-    found = (await store.txn(Txn(then=(Get(_FENCE_KEY),)), timeout_s=_TIMEOUT_S)).results[0]
-    assert isinstance(found, Got)
-    assert found.kv is not None
-    committer = Committer(store, SystemClock(), fence=Fence(_FENCE_KEY, found.kv.create_revision))
+    fence = Fence(_FENCE_KEY, (await _get(store, _FENCE_KEY)).create_revision)
+    committer = Committer(store, SystemClock(), fence=fence)
     running = asyncio.create_task(committer.run())
     # The reaper would delete reports of unknown tasks: these lie beside the prefix that is watched.
-    reports = [_Report(f"/bench-own/{n}", _observed(n)) for n in range(AT_ONCE)]
+    reports = [Report(f"/bench-own/{n}", _observed(n)) for n in range(AT_ONCE)]
     answer("ready")
     async for _ in read_requests():
         started_s = time.perf_counter()
-        await asyncio.gather(*(report.write(committer) for report in reports))
+        await asyncio.gather(*(report.write(committer, store) for report in reports))
         answer(time.perf_counter() - started_s)
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
     await store.close()
 
 
-class _Report:
+async def _get(store: Store, key: str) -> KeyValue:
+    (found,) = (await store.txn(Txn(then=(Get(key),)), timeout_s=_TIMEOUT_S)).results
+    assert isinstance(found, Got)
+    assert found.kv is not None
+    return found.kv
+
+
+class Report:
     """One task's report, written again and again."""
 
     def __init__(self, key: str, record: TaskObserved) -> None:
@@ -72,14 +77,17 @@ class _Report:
         self._record = record
         self._revision = 0
 
-    async def write(self, committer: Committer) -> None:
+    async def write(self, committer: Committer, store: Store) -> None:
         self._record = replace(self._record, sequence=self._record.sequence + 1)
         change = Change(
             puts=(PutRecord(self._key, self._record),),
             preconditions=(Precondition(self._key, self._revision),),
             reason="report",
         )
-        self._revision = (await committer.commit(change, timeout_s=_TIMEOUT_S)).revision
+        try:
+            self._revision = (await committer.commit(change, timeout_s=_TIMEOUT_S)).revision
+        except PreconditionFailed:  # by its own first try, whose answer was late: nobody else writes here
+            self._revision = (await _get(store, self._key)).mod_revision
 
 
 def _observed(number: int) -> TaskObserved:

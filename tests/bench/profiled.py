@@ -7,6 +7,7 @@ Processor time of the main thread, because waiting, and a machine that is shared
 from __future__ import annotations
 
 import cProfile
+import os
 import runpy
 import signal
 import sys
@@ -25,7 +26,8 @@ def main() -> None:
         runpy.run_module(module, run_name="__main__", alter_sys=True)
     finally:
         profile.disable()
-        profile.dump_stats(out)
+        profile.dump_stats(f"{out}.part")
+        os.replace(f"{out}.part", out)  # whole or not at all: it may be killed meanwhile
 
 
 if __name__ == "__main__":

@@ -122,7 +122,7 @@ def dev_cluster(manifest: str = "", profile_to: Path | None = None, *, untold: b
             yield Cluster(table, time.monotonic() - before_s)
         finally:
             take_down(table, progress)
-            if profile_to is not None and isinstance(table.layout, _Profiled):
+            if profile_to is not None and isinstance(table.layout, _Profiled) and table.layout.profile_file.exists():
                 profile_to.write_bytes(table.layout.profile_file.read_bytes())
             purge(table.layout.state_dir)
 

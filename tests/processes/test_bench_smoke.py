@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
+
 import pytest
 
+from tests.architecture.tree import ROOT
 from tests.bench.bench import Bench
 from tests.bench.sections import agents, scheduler, transport
 
@@ -32,3 +36,19 @@ async def test_the_agents_section_gives_tasks_to_simulated_agents_and_holds_them
     assert figures["placed"].median > 0
     assert figures["unreachable"].median == 0
     assert 0 < figures["primary"].median <= figures["both"].median
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(
+    "words",
+    [
+        "scheduler --only one-1000n",
+        *(pytest.param(name, marks=pytest.mark.slow) for name in ("writes", "reads", "watch", "following", "startup")),
+        pytest.param("agents --nodes 8", marks=pytest.mark.slow),
+    ],
+)
+def test_a_section_is_profiled(words: str) -> None:
+    command = [sys.executable, "-m", "tests.bench", "--quick", "--profile", *words.split()]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    assert "function of ours" in done.stdout

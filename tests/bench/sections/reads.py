@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable
 from contextlib import AsyncExitStack
+from functools import partial
 from typing import Any
 
 from cloudless.cli.client.methods import GET_NODE, GET_WORKLOAD, LIST_WORKLOADS
@@ -20,6 +21,7 @@ from cloudless.rpc.v1.common_pb2 import (
 )
 from cloudless.rpc.v1.node_pb2 import GetNodeRequest
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest, ListWorkloadsRequest
+from tests.bench import costs
 from tests.bench.bench import Bench
 from tests.bench.echo import Echo
 from tests.bench.figures import Figure, at_least, ratio
@@ -34,6 +36,7 @@ _CONSISTENCIES = {
     "bounded": CONSISTENCY_BOUNDED,
     "linearizable": CONSISTENCY_LINEARIZABLE,
 }
+_COSTS = {"echo 1": costs.EMPTY, "list linearizable": costs.OURS, "range linearizable": costs.RAW}
 
 
 async def measure(bench: Bench) -> list[Figure]:
@@ -47,8 +50,9 @@ async def measure(bench: Bench) -> list[Figure]:
             alone = {name: step for name, step in gets.items() if step.in_flight == 1}
             many = {name: step for name, step in gets.items() if step.in_flight > 1}
             steps = {"echo 1": echo.step(1), **alone, "echo 64": echo.step(64), **many, **_lists(api, raw)}
+            spent = partial(costs.read_spent_s, cluster, echo.pid)
             cluster.start_profile()
-            loads = await take_turns(bench.chosen(steps), bench.rounds, bench.slice_s, bench.say)
+            loads = await take_turns(bench.chosen(steps), bench.rounds, bench.slice_s, bench.say, spent)
     return bench.partial(loads) or _figures(loads)
 
 
@@ -116,4 +120,4 @@ def _figures(loads: dict[str, list[Load]]) -> list[Figure]:
                                ("linearizable", "list linearizable", "range linearizable")):  # fmt: skip
         text = f"{kind} list of {LISTED} / etcd's range, per second"
         figures.append(ratio(f"list_{kind}_to_range", text, rate[ours], rate[theirs], at_least(1.0)))
-    return figures
+    return figures + [figure for name, parts in _COSTS.items() for figure in costs.cost_figures(loads, name, parts)]

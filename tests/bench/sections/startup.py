@@ -10,6 +10,7 @@ from pathlib import Path
 
 from tests.bench.bench import Bench
 from tests.bench.children import start_module
+from tests.bench.costs import used_s
 from tests.bench.figures import Figure, at_most
 from tests.bench.members import bare_members
 from tests.bench.population import populate
@@ -31,12 +32,13 @@ async def measure(bench: Bench) -> list[Figure]:
 
 async def _load(bench: Bench) -> list[Figure]:
     tasks = bench.size(TASKS)
-    took_s, memory_mb = [], []
+    took_s, memory_mb, own_s, etcd_s = [], [], [], []
     with bare_members(1) as members:
         await members.leader()
         await populate(members.endpoints[0], tasks)
         bench.say(f"{tasks:,} tasks written")
         for _ in range(min(bench.rounds, _STARTS_MAX)):
+            before_s = used_s(*members.pids)
             async with AsyncExitStack() as stack:
                 endpoint = members.endpoints[0]
                 child = await start_module(
@@ -44,6 +46,8 @@ async def _load(bench: Bench) -> list[Figure]:
                 )
                 told = await child.read_json()
             took_s.append(told["load_s"])
+            own_s.append(told["cpu_s"])
+            etcd_s.append(used_s(*members.pids) - before_s)
             memory_mb.append(told["rss_mb"])
             bench.say(f"loaded {told['entries']:,} entries in {told['load_s']:.2f} s, {told['rss_mb']:.0f} MB")
     text = f"a fresh coordinator's state with {tasks:,} tasks"
@@ -51,6 +55,8 @@ async def _load(bench: Bench) -> list[Figure]:
         # Fewer tasks say nothing about the bar.
         Figure("load", f"{text}, ready after", "s", tuple(took_s), at_most(5.0) if tasks == TASKS else None),
         Figure("load_memory", f"{text}, memory of that process", "MB", tuple(memory_mb)),
+        Figure("load_cpu_coordinator", f"{text}, processor time of that process", "s", tuple(own_s)),
+        Figure("load_cpu_etcd", f"{text}, processor time of its etcd", "s", tuple(etcd_s)),
     ]
 
 

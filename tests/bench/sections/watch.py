@@ -8,6 +8,7 @@ etcd. *Apply lag* is from the answer of a transaction to its being applied in th
 from __future__ import annotations
 
 import asyncio
+import os
 import time
 from collections.abc import Iterator
 from contextlib import AsyncExitStack
@@ -24,6 +25,7 @@ from cloudless.rpc.codec import encode_record
 from cloudless.rpc.v1.event_pb2 import WatchRequest
 from tests.bench.bench import Bench
 from tests.bench.children import Child, start_module
+from tests.bench.costs import used_s
 from tests.bench.figures import Figure, at_most
 from tests.bench.members import bare_members
 from tests.bench.population import populate, report
@@ -115,13 +117,20 @@ async def _replica_lag(bench: Bench) -> list[Figure]:
             followers = [await start_module(stack, "tests.bench.loading", e) for e in members.endpoints]
             for follower in followers:
                 await follower.read_json()
+            parts = {"client": [os.getpid()], "replicas": [one.pid for one in followers], "etcd": members.pids}
+            costs_ms: dict[str, list[float]] = {part: [] for part in parts}
             for number in range(bench.rounds + 1):
+                before_s = {part: used_s(*pids) for part, pids in parts.items()}
                 turn = await write_at_pace(members.endpoints[0], TURN_S * bench.slice_s, transactions)
                 seen = [await _seen_by(follower, turn) for follower in followers]
                 if number:  # the first one warms up
                     turns.append((turn, seen))
                     say_lag(bench, "replica", turn, seen)
-    return lag_figures("replica", "a coordinator's copy", turns, at_most(20.0))
+                    for part, pids in parts.items():
+                        costs_ms[part].append(1000 * (used_s(*pids) - before_s[part]) / len(turn.answered_s))
+    text = f"processor time for a transaction of {CHANGES_A_TXN} changes, of the"
+    costs = [Figure(f"replica_cpu_{part}", f"{text} {part}", "ms", tuple(found)) for part, found in costs_ms.items()]
+    return lag_figures("replica", "a coordinator's copy", turns, at_most(20.0)) + costs
 
 
 async def _seen_by(follower: Child, turn: Turn) -> dict[int, float]:

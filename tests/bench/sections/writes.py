@@ -8,12 +8,14 @@ request). Each is answered when a majority of etcd has it on disk and the coordi
 from __future__ import annotations
 
 from contextlib import AsyncExitStack
+from functools import partial
 from itertools import count
 
 from cloudless.adapters.yaml_documents import DOCUMENTS_MAX
 from cloudless.cli.client.methods import APPLY_WORKLOAD, UPDATE_NODE
 from cloudless.rpc.v1.node_pb2 import UpdateNodeRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
+from tests.bench import costs
 from tests.bench.bench import Bench
 from tests.bench.echo import Echo
 from tests.bench.figures import Figure, at_least, at_most, ratio
@@ -26,6 +28,11 @@ from tests.bench.stage import Api, dev_cluster
 MANY, MORE = 64, 256
 BATCH = min(100, DOCUMENTS_MAX)
 BATCHES_IN_FLIGHT = 12
+_COSTS = {
+    "echo 64": costs.EMPTY,
+    **dict.fromkeys(("raw 1", "raw 256"), costs.RAW),
+    **dict.fromkeys(("apply 1", "apply 64", "apply 64 one", "batches", "batches one"), costs.OURS),
+}
 
 
 async def measure(bench: Bench) -> list[Figure]:
@@ -40,8 +47,9 @@ async def measure(bench: Bench) -> list[Figure]:
                 await create_nodes(cluster.etcd_endpoints[0], api, MORE),
             )
             steps = bench.chosen(_steps(echo, raw, writes, own))
+            spent = partial(costs.read_spent_s, cluster, echo.pid)
             cluster.start_profile()
-            loads = await take_turns(steps, bench.rounds, bench.slice_s, bench.say)
+            loads = await take_turns(steps, bench.rounds, bench.slice_s, bench.say, spent)
     return bench.partial(loads) or _figures(loads)
 
 
@@ -134,4 +142,4 @@ def _figures(loads: dict[str, list[Load]]) -> list[Figure]:
         ("own_to_raw", "own writes / raw puts, 256 in flight", rate["own"], rate["raw 256"], at_least(2.0)),
     ):
         figures.append(ratio(name, text, over, under, bar))
-    return figures
+    return figures + [figure for name, parts in _COSTS.items() for figure in costs.cost_figures(loads, name, parts)]
