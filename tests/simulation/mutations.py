@@ -493,7 +493,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         (
             Patch(
                 "cloudless.coordinator.api.access:Access._current",
-                "async with asyncio.timeout(self._left_s(ends_s)):",
+                "async with asyncio.timeout(left_s):",
                 "if True:",
             ),
         ),
