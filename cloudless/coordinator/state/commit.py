@@ -3,7 +3,7 @@
 Writes waiting at this coordinator travel together in one transaction: an outer compare (the fence of a
 leader's writes) and one nested transaction per change with the change's own preconditions, so that
 changes succeed or fail independently. A lone write leaves at once; writes that arrive while
-`in_flight_max` transactions are under way wait for the next.
+a transaction is under way wait a moment for its answer, and then leave together.
 
 Guarantees: a change happens whole or not at all; under one request id at most once, whatever is retried
 here or by the caller; a fenced change never after a newer term has begun. A transaction without an
@@ -15,6 +15,7 @@ done unheard therefore ends as PreconditionFailed: look again before doing it ag
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
@@ -53,11 +54,16 @@ class CommitSettings:
     flight while etcd's leader dies is lost, but would hang 5 s and more; so does one sent before the death is
     noticed). After `patience_s` without an answer the store is slow rather than between two leaders, and each
     further attempt gets twice the time, so that repeating does not add to its load.
+
+    A transaction costs every member and coordinator several times what one more change in it does. So up to
+    `in_flight_max` are under way only if `gathered_enough` changes wait, or they have waited for `gather_s`.
     """
 
     batch_ops_max: int = 512
     batch_bytes_max: int = 1 << 20
     in_flight_max: int = 3
+    gathered_enough: int = 32
+    gather_s: float = 0.02
     queue_length_max: int = 10_000
     attempt_timeout_least_s: float = 0.12
     attempt_timeout_s: float = 0.4
@@ -130,6 +136,8 @@ class Committer:
         self._queue: deque[_Waiting] = deque()
         self._arrived = asyncio.Event()
         self._slots = asyncio.Semaphore(self._settings.in_flight_max)
+        self._under_way = 0
+        self._gathered = asyncio.Event()
         self._closed: CloudlessError | None = None
         self._round_trip = RoundTrip(self._settings.attempt_timeout_least_s, self._settings.attempt_timeout_s)
         self.counters = counters or CommitCounters()
@@ -187,6 +195,8 @@ class Committer:
         waiting = self._prepare(change, request, timeout_s)
         self._queue.append(waiting)
         self._arrived.set()
+        if len(self._queue) >= self._settings.gathered_enough:
+            self._gathered.set()
         return waiting
 
     async def find_done(self, request_id: str, fingerprint: str, *, timeout_s: float) -> Committed | None:
@@ -221,11 +231,13 @@ class Committer:
             async with asyncio.TaskGroup() as batches:
                 while True:
                     await self._arrived.wait()
+                    await self._gather()
                     await self._slots.acquire()
                     batch = self._take_batch()
                     if not batch:
                         self._slots.release()
                         continue
+                    self._under_way += 1
                     # A task that is cancelled before it began runs nothing: what must be done stands in the callback.
                     batches.create_task(self._send(batch)).add_done_callback(partial(self._finish, batch))
         finally:
@@ -233,6 +245,14 @@ class Committer:
             for waiting in self._queue:
                 _fail(waiting, self._closed)
             self._queue.clear()
+
+    async def _gather(self) -> None:
+        """Return when nothing is under way, enough changes wait, or they have waited long enough."""
+        if self._under_way and len(self._queue) < self._settings.gathered_enough:
+            self._gathered.clear()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(self._settings.gather_s):
+                    await self._gathered.wait()
 
     def _take_batch(self) -> list[_Waiting]:
         """Take what fits one transaction, in order, without those whose callers gave up.
@@ -262,6 +282,9 @@ class Committer:
     def _finish(self, batch: list[_Waiting], task: asyncio.Task[None]) -> None:
         """Free the slot; answer those that the task could not answer because it was cancelled or failed."""
         self._slots.release()
+        self._under_way -= 1
+        if not self._under_way:
+            self._gathered.set()
         for waiting in batch:
             _fail(waiting, _unanswered(waiting, "the coordinator stopped while the write was under way"))
 

@@ -476,3 +476,40 @@ async def test_a_full_store_refuses_puts_and_takes_the_deletions_that_travel_wit
             *(committer.commit(change) for change in (create("a"), forget, create("b"))), return_exceptions=True
         )
     assert [type(result) for result in results] == [NoSpace, Committed, NoSpace]
+
+
+# --- gathering ---
+
+
+async def trickle(committer: Committer, count: int) -> list[asyncio.Task[Committed]]:
+    """Begin writes one after the other, as a server takes calls."""
+    writes = []
+    for number in range(count):
+        writes.append(asyncio.create_task(committer.commit(create(f"n{number}"))))
+        await asyncio.sleep(0.0001)
+    return writes
+
+
+@virtually
+async def test_writes_that_come_while_one_is_under_way_leave_together_at_its_answer() -> None:
+    _, faulty = build_store(script(Fault(answer_delay_s=0.005)))
+    async with committing(faulty) as committer:
+        began_s = CLOCK.monotonic_s()
+        await asyncio.gather(*await trickle(committer, 6))
+        assert [len(txn.then) for txn in faulty.transactions] == [1, 5]
+        assert CLOCK.monotonic_s() - began_s < CommitSettings().gather_s
+
+
+@pytest.mark.parametrize(("count", "waited_s"), [(1, CommitSettings().gather_s), (CommitSettings().gathered_enough, 0)])
+@virtually
+async def test_a_lost_transaction_holds_a_few_writes_up_for_a_moment_and_many_not_at_all(
+    count: int, waited_s: float
+) -> None:
+    _, faulty = build_store(script(REQUEST_LOST))
+    async with committing(faulty) as committer:
+        began_s = CLOCK.monotonic_s()
+        lost, *others = await trickle(committer, 1 + count)
+        await asyncio.gather(*others)
+        assert CLOCK.monotonic_s() - began_s == pytest.approx(waited_s, abs=0.005)
+        assert not lost.done()
+        await lost
