@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import struct
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -12,12 +13,15 @@ from cloudless.core.network.kernel.host import HostPort
 
 _WAITING = {"tcp": "0A", "udp": "07"}
 """The state of a socket that takes calls from anybody."""
+_UNUSED = re.compile(r"^(TCP6?): inuse 0\b", re.MULTILINE)
 
 
 def find_listeners(pid: int = 0) -> tuple[frozenset[HostPort], frozenset[HostPort]]:
     """Return the ports in use for other hosts, and those in use on the loopback: here, or in the network of `pid`."""
     tables = Path("/proc", str(pid or "thread-self"), "net")
-    found = [one for kind in _WAITING for table in (kind, f"{kind}6") for one in _read(kind, tables / table)]
+    empty = _find_empty(tables)
+    names = [(kind, name) for kind in _WAITING for name in (kind, f"{kind}6") if name not in empty]
+    found = [one for kind, name in names for one in _read(kind, tables / name)]
     return (
         frozenset(port for port, address in found if not address.is_loopback),
         frozenset(port for port, address in found if address.is_loopback),
@@ -42,6 +46,15 @@ def read_ephemeral_ports() -> range:
     """Return the ports that this host's clients call from."""
     lowest, highest = Path("/proc/sys/net/ipv4/ip_local_port_range").read_text(encoding="ascii").split()
     return range(int(lowest), int(highest) + 1)
+
+
+def _find_empty(tables: Path) -> set[str]:
+    """Return the TCP tables without a socket. To show even an empty one, the kernel searches for milliseconds."""
+    empty: set[str] = set()
+    for counts in ("sockstat", "sockstat6"):
+        with suppress(FileNotFoundError):
+            empty.update(name.lower() for name in _UNUSED.findall((tables / counts).read_text(encoding="ascii")))
+    return empty
 
 
 def _read(protocol: str, table: Path) -> Iterator[tuple[HostPort, IPv4Address | IPv6Address]]:
