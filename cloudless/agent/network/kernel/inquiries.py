@@ -31,15 +31,22 @@ class Inquiries:
         self._agent_id = agent_id
         self._footprint = footprint
         self._asking_docker = asyncio.Lock()
+        self._docker_wanted = 0
+        self._docker_answered = 0
         # Not the loop's own threads, which a silent resolver would keep from everybody.
         self._threads = ThreadPoolExecutor(LOOKUPS_MAX, "host-names")
         self._lookups: dict[str, asyncio.Task[None]] = {}
 
     async def ask_docker(self) -> None:
+        """Have an answer that was asked for after this call began. All who have waited for their turn share one."""
+        self._docker_wanted = wanted = self._docker_wanted + 1
         with suppress(ExecutorError, TimeoutError):
             async with asyncio.timeout(DOCKER_S), self._asking_docker:
-                self._footprint.bridges = await find_bridges(self._engine)
-                self._footprint.containers = await find_addresses(self._engine, self._agent_id)
+                if self._docker_answered < wanted:
+                    asked = self._docker_wanted
+                    self._footprint.bridges = await find_bridges(self._engine)
+                    self._footprint.containers = await find_addresses(self._engine, self._agent_id)
+                    self._docker_answered = asked
 
     async def ask_firewalld(self) -> None:
         self.firewalld = await asyncio.to_thread(find_firewalld)
