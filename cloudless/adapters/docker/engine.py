@@ -215,12 +215,15 @@ class Engine:
 
         with self._connecting:
             if self._client is None:
-                self._client = docker.APIClient(
+                client = docker.APIClient(
                     base_url=self.host,
                     version="auto",
                     timeout=self.limits.call_timeout_s,
                     max_pool_size=self.limits.calls_max + self.limits.slow_calls_max,
                 )
+                # A socket has no proxy, and looking for one is a third of what a call costs.
+                client.trust_env = False
+                self._client = client
             return self._client
 
 
