@@ -29,8 +29,8 @@ LABEL = "bench.workload"
 """What the observer knows a workload's containers by."""
 COMMAND = ("/bin/sleep", "100000")
 EVENTS_WAIT_S = 180.0
-OF_DOCKER = ("docker", "containerd", "runc")
-"""How the names of Docker's processes begin."""
+OF_DOCKER = ("docker", "containerd", "runc", "sleep")
+"""How the names of the processes of Docker, and in its containers, begin."""
 _SHARED_DIRS = ("/run/containerd", "/run/docker", "/run/cloudless", "/dev/shm")
 _RELOAD_S = 0.5
 
