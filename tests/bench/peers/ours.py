@@ -80,8 +80,10 @@ class Ours:
         asked = {"_CLOUDLESS_COMPLETE": "bash_complete", "COMP_WORDS": f"cloudless workload get {begun}"}
         return self._cloudless(**asked, COMP_CWORD="3")
 
-    def empty_python(self) -> Command:
-        return Command([sys.executable, "-c", "pass"], self._cloudless().environment)
+    def python(self, *modules: str) -> Command:
+        """Return a Python process that only imports these, without the collector, as the command line does."""
+        program = f"import gc; gc.disable(); import {', '.join(modules)}; gc.freeze()" if modules else "pass"
+        return Command([sys.executable, "-c", program], self._cloudless().environment)
 
     def fill_to(self, count: int) -> None:
         """Add workloads without replicas until there are so many."""

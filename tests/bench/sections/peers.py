@@ -18,6 +18,7 @@ import tempfile
 import threading
 from collections.abc import Iterator
 from contextlib import closing
+from itertools import pairwise
 from pathlib import Path
 
 from etcd.find import Search, find
@@ -38,6 +39,8 @@ from tests.integration.trusted import Trusted
 TABLES = {1000: 9.5, 5000: 25.0}
 """Workloads in a list, and how many empty Python processes it may take."""
 COMMAND_GOAL = 4.8
+LIBRARIES = {"click": "click", "grpc": "grpc", "protobuf": "google.protobuf.descriptor_pb2"}
+"""What no command that calls a coordinator can do without."""
 MEMORY_GOALS_MB = {"coordinator": 70.0, "etcd": 40.0, "agent": 45.0}
 _CALM_S = 5.0
 _STEPS_OF_BOTH = ("one", "many", "list", "failover")
@@ -97,14 +100,15 @@ def _measure_ours(bench: Bench, engines: Engines, ours: Ours) -> Taken:
     if rounds.wants("list"):
         completion = ours.completion("cloudless-w")
         assert "cloudless-warm" in completion.run()
-        commands = {"python": ours.empty_python(), "list": ours.listing(), "completion": completion}
+        commands = {"python": ours.python(), "list": ours.listing(), "completion": completion}
+        commands |= {name: ours.python(*[*LIBRARIES.values()][:count]) for count, name in enumerate(LIBRARIES, 1)}
         rounds.time_in_turns(commands, 3 * bench.rounds)
     rounds.time_many()
     rounds.remove_all()
     rounds.time_failovers()
     for full in TABLES if rounds.wants("tables") else ():
         ours.fill_to(bench.size(full))
-        rounds.time_in_turns({f"python_{full}": ours.empty_python(), f"table_{full}": ours.listing()}, bench.rounds)
+        rounds.time_in_turns({f"python_{full}": ours.python(), f"table_{full}": ours.listing()}, bench.rounds)
     return rounds.taken
 
 
@@ -144,7 +148,9 @@ def _beside_swarm(bench: Bench, ours: Taken, swarm: Taken) -> Iterator[Figure]:
 
 
 def _commands(bench: Bench, ours: Taken, swarm: Taken) -> Iterator[Figure]:
-    yield from _found(ours, "python", "an empty Python process", "s")
+    if "python" in ours:
+        yield Figure("python", "an empty Python process", "ms", tuple(1000 * value for value in ours["python"]))
+    yield from _command_parts(ours)
     yield from _found(swarm, "list", "list command, Swarm", "s", "_swarm")
     for name, text, empty, goal in (
         ("list", "list command", "python", COMMAND_GOAL),
@@ -154,6 +160,14 @@ def _commands(bench: Bench, ours: Taken, swarm: Taken) -> Iterator[Figure]:
         if name in ours:
             yield from _found(ours, name, text, "s")
             yield ratio(f"{name}_ratio", f"{text}, to an empty Python process", ours[name], ours[empty], at_most(goal))
+
+
+def _command_parts(ours: Taken) -> Iterator[Figure]:
+    """Yield what each library adds to an empty process, and what the list command adds to them all."""
+    for before, name in pairwise(("python", *LIBRARIES, "list")) if "list" in ours else ():
+        added_ms = 1000 * (statistics.median(ours[name]) - statistics.median(ours[before]))
+        text = f"importing {name}" if name in LIBRARIES else "modules of cloudless, connection, call and table"
+        yield Figure(f"part_{name}", f"list command: {text}", "ms", (added_ms,))
 
 
 def _memory(ours: Taken, swarm: Taken) -> Iterator[Figure]:
