@@ -10,13 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from cloudless import __version__
 from cloudless.adapters.manifest_reader import process, worker
 from cloudless.adapters.manifest_reader.process import ReaderProcess
 from cloudless.adapters.yaml_documents import TEXT_BYTES_MAX, load_documents
 from cloudless.core.manifest import parse_manifests
 from cloudless.errors import InvalidSpec, TooLarge, Unavailable
-from tests.waiting import DEADLINE_S, until
+from tests.waiting import DEADLINE_S
 
 EXAMPLES = sorted(Path(__file__).parents[2].joinpath("examples").glob("*.yaml"))
 SMALL = "apiVersion: cloudless/v1\nkind: Workload\nmetadata: {name: web}\nspec: {command: [run]}\n"
@@ -115,18 +114,3 @@ async def test_it_ends_with_its_coordinator(reader: ReaderProcess) -> None:
     held.stdin.close()  # as the kernel does for a process that is killed
     async with asyncio.timeout(DEADLINE_S):
         assert await held.wait() == 0
-
-
-async def test_it_ends_when_it_is_idle_and_begins_again(reader: ReaderProcess, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(process, "IDLE_S", 0.0)
-    first = await reader.read(SMALL)
-    await until(lambda: reader._process is None)
-    monkeypatch.undo()
-    assert await reader.read(SMALL) == first
-
-
-async def test_files_of_another_version_read_nothing(reader: ReaderProcess, monkeypatch: pytest.MonkeyPatch) -> None:
-    *flags, program = process._COMMAND
-    monkeypatch.setattr(process, "_COMMAND", (*flags, program.replace(f"main({__version__!r})", "main('0.0.1')")))
-    with pytest.raises(Unavailable, match="another version"):
-        await reader.read(SMALL)

@@ -1,4 +1,4 @@
-"""The coordinator's side of the process that reads manifests: begun when it is needed, ended when it has been idle."""
+"""The coordinator's side of the process that reads manifests: begun at the first need, and anew after it has ended."""
 
 from __future__ import annotations
 
@@ -17,29 +17,18 @@ from typing import Any
 import yaml
 
 from cloudless import __file__ as own_file
-from cloudless import __version__
-from cloudless.adapters.manifest_reader.worker import (
-    INVALID,
-    LENGTH,
-    OTHER_VERSION,
-    OVERTIME,
-    PROCESSOR_S,
-    SPLIT,
-    TOO_LARGE,
-)
+from cloudless.adapters.manifest_reader.worker import INVALID, LENGTH, OVERTIME, PROCESSOR_S, SPLIT, TOO_LARGE
 from cloudless.adapters.yaml_documents import TEXT_BYTES_MAX, refuse_large
 from cloudless.core.manifest import WorkloadManifest
 from cloudless.errors import InvalidSpec, TooLarge, Unavailable
 
 PATIENCE_S = 10.0
 """By the clock on the wall: a machine that is short of processor time is no fault of the text."""
-IDLE_S = 60.0
-"""Then it is ended: it takes 20 MB, and a third of a second to begin."""
 _VALUES = ("cloudless.core.model.", "cloudless.core.manifest.", "cloudless.core.text.typed", "cloudless.errors")
 _MODULE = "cloudless.adapters.manifest_reader.worker"
 _PATHS = tuple(dict.fromkeys(str(Path(file).resolve().parents[1]) for file in (own_file, yaml.__file__)))
 # -I -S: neither the user's modules nor anything that site-packages would start are imported.
-_COMMAND = ("-I", "-S", "-c", f"import sys; sys.path += {_PATHS!r}; from {_MODULE} import main; main({__version__!r})")
+_COMMAND = ("-I", "-S", "-c", f"import sys; sys.path += {_PATHS!r}; from {_MODULE} import main; main()")
 
 
 class ReaderProcess:
@@ -47,7 +36,6 @@ class ReaderProcess:
 
     def __init__(self) -> None:
         self._process: Process | None = None
-        self._idle: asyncio.TimerHandle | None = None
 
     async def read(self, text: str) -> tuple[WorkloadManifest, ...]:
         """Return the workloads of a manifest. Raises InvalidSpec, TooLarge, Unavailable."""
@@ -63,7 +51,6 @@ class ReaderProcess:
             raise
 
     async def _read(self, text: str) -> tuple[WorkloadManifest, ...]:
-        self._keep()
         process = self._process
         if process is None or process.returncode is not None:
             process = await self._begin()
@@ -79,7 +66,6 @@ class ReaderProcess:
         finally:
             if not done:  # half an answer may be on its way
                 await self.stop()
-        self._idle = asyncio.get_running_loop().call_later(IDLE_S, self._kill)
         if kind == INVALID:
             raise InvalidSpec(found[0], hint=found[1])
         if kind == TOO_LARGE:
@@ -88,20 +74,11 @@ class ReaderProcess:
 
     async def stop(self) -> None:
         """End the process, if there is one; the next manifest begins another."""
-        self._keep()
-        if process := self._kill():
-            await process.wait()
-
-    def _keep(self) -> None:
-        if self._idle is not None:
-            self._idle.cancel()
-
-    def _kill(self) -> Process | None:
         process, self._process = self._process, None
         if process is not None:
             with suppress(ProcessLookupError):
                 process.kill()
-        return process
+            await process.wait()
 
     async def _begin(self) -> Process:
         try:
@@ -125,11 +102,6 @@ def _blame(exit_code: int) -> TooLarge | Unavailable:
     """Return why there is no answer. What the text has done must not be tried on the next coordinator."""
     if -exit_code in (signal.SIGKILL, signal.SIGTERM):
         return Unavailable("the process that reads manifests was ended", hint="try again")
-    if exit_code == OTHER_VERSION:
-        return Unavailable(
-            "another version of cloudless was installed on this coordinator's host",
-            hint="restart this coordinator, or ask another",
-        )
     if -exit_code == OVERTIME:
         return TooLarge(f"the manifest takes more than {PROCESSOR_S:g} s of processor time to read", hint=SPLIT)
     return TooLarge(f"the manifest ended the process that read it (exit code {exit_code})", hint=SPLIT)

@@ -14,7 +14,6 @@ import struct
 import sys
 from typing import BinaryIO
 
-from cloudless import __version__
 from cloudless.adapters.yaml_documents import load_documents
 from cloudless.core.manifest import parse_manifests
 from cloudless.errors import InvalidSpec, TooLarge
@@ -24,16 +23,12 @@ PROCESSOR_S = 2.0
 """For one text; the largest takes a quarter of it."""
 MEMORY_BYTES = 256 << 20
 OVERTIME = signal.SIGPROF
-OTHER_VERSION = 3
-"""Its exit code when an upgrade has replaced its files: the coordinator would misread what it pickles."""
 SPLIT = "split it into several"
 READ, INVALID, TOO_LARGE = range(3)
 
 
-def main(wanted_version: str = __version__) -> None:
+def main() -> None:
     """Answer until the input ends."""
-    if wanted_version != __version__:
-        sys.exit(OTHER_VERSION)
     os.setpriority(os.PRIO_PROCESS, 0, max(0, os.getpriority(os.PRIO_PROCESS, 0)))  # a coordinator's may be higher
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES, MEMORY_BYTES))
