@@ -19,13 +19,16 @@ def recognise(file: ContextFile, book: Book, seeds: tuple[str, ...]) -> str | No
 
     This only chooses what to try: the connection that follows proves the cluster.
     """
-    if book.current and _is_current(file, book, seeds):
-        return book.current
+    match _is_current(file, book, seeds) if book.current else False:
+        case True:
+            return book.current
+        case None:
+            return None
     return _compare_all(file, book, seeds)
 
 
-def _is_current(file: ContextFile, book: Book, seeds: tuple[str, ...]) -> bool:
-    """Return whether it surely is the current context's cluster: the usual case, told without `cryptography`."""
+def _is_current(file: ContextFile, book: Book, seeds: tuple[str, ...]) -> bool | None:
+    """Return whether it surely is the current context's cluster, without `cryptography`; None if nobody answers."""
     try:
         held = find_fresh(file.identity_path(book.current), int(time.time() * 1000))
         return held is not None and asyncio.run(_first_is_of(held.roots_pem, find_addresses(seeds, os.environ)))
@@ -33,8 +36,8 @@ def _is_current(file: ContextFile, book: Book, seeds: tuple[str, ...]) -> bool:
         return False
 
 
-async def _first_is_of(roots_pem: bytes, addresses: tuple[str, ...]) -> bool:
-    """Return whether the first to answer a handshake is a coordinator under these CAs. Nothing is sent to it."""
+async def _first_is_of(roots_pem: bytes, addresses: tuple[str, ...]) -> bool | None:
+    """Return whether the first to answer a handshake, if any, is a coordinator under these CAs. Nothing is sent."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(cadata=roots_pem.decode("ascii"))
     context.set_alpn_protocols(["h2"])
@@ -56,7 +59,7 @@ async def _first_is_of(roots_pem: bytes, addresses: tuple[str, ...]) -> bool:
     for asked in asyncio.as_completed([ask(address) for address in dict.fromkeys(addresses)]):
         if (answer := await asked) is not None:
             return answer
-    return False
+    return None
 
 
 def _compare_all(file: ContextFile, book: Book, seeds: tuple[str, ...]) -> str | None:

@@ -13,6 +13,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
+from itertools import islice, takewhile
 
 from loguru import logger
 
@@ -37,6 +38,7 @@ from cloudless.core.orchestration import (
 )
 from cloudless.core.orchestration.changes import Decider
 from cloudless.core.plan import Change
+from cloudless.core.orchestration.replicas import priority_of
 from cloudless.core.scheduling import Diagnosis, FreeCapacity
 from cloudless.core.scheduling.queueing_hints import UNBLOCKED_BY, ClusterEvent, unblocking
 from cloudless.core.scheduling.touched import find_touched
@@ -133,8 +135,8 @@ class WorkloadScheduler:
                 if self._clock.monotonic_s() >= next_resync_s and not self._resyncing:
                     self._begin_resync()
                     next_resync_s = self._clock.monotonic_s() + self._settings.resync_period_s
-                self._mark_resyncing()
                 self._mark_due()
+                self._mark_resyncing()
                 if self._dirty:
                     await self._plan_round(term, committer)
                     await self._clock.sleep(0)  # between rounds the loop belongs to the others
@@ -318,8 +320,14 @@ class WorkloadScheduler:
         self._resyncing = dict.fromkeys(in_order_of_priority(machine, refs))
 
     def _mark_resyncing(self) -> None:
-        """Let one round of the resync in at a time, so that a change does not wait until all workloads are planned."""
-        for ref in self._take_round(self._resyncing):
+        """Let one round of the resync in at a time, so that a change waits only for workloads of higher priority."""
+        if not self._resyncing:
+            return
+        machine, refs = self._replica.machine, self._take_round(self._resyncing)
+        if self._dirty:
+            lowest = min(priority_of(machine, ref) for ref in self._dirty)
+            refs += takewhile(lambda ref: priority_of(machine, ref) > lowest, islice(self._resyncing, len(refs), None))
+        for ref in refs:
             del self._resyncing[ref]
             self._dirty[ref] = None
 

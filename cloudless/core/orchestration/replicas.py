@@ -90,13 +90,14 @@ def plan_workloads(
 
 
 def in_order_of_priority(view: View, refs: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
-    """Return workloads with the highest priority first, each once; a name without a workload counts as 0."""
+    """Return workloads with the highest priority first, each once."""
+    return sorted(dict.fromkeys(refs), key=lambda ref: -priority_of(view, ref))
 
-    def urgency(ref: tuple[str, str]) -> int:
-        workload = view.workloads.get(ref)
-        return -workload.record.spec.priority if workload is not None else 0
 
-    return sorted(dict.fromkeys(refs), key=urgency)
+def priority_of(view: View, ref: tuple[str, str]) -> int:
+    """Return a workload's priority; a name without a workload counts as 0."""
+    workload = view.workloads.get(ref)
+    return workload.record.spec.priority if workload is not None else 0
 
 
 def count_planned(view: View, namespace: str, name: str, spec: WorkloadSpec | None = None) -> int:

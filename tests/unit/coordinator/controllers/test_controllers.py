@@ -93,8 +93,9 @@ async def test_what_waits_is_planned_again_only_when_something_can_unblock_it() 
             await eventually(lambda: vast in blocked and blocked[vast] is not since, within_s=1)
 
 
+@pytest.mark.parametrize("settings", [{"round_size_max": 2}, {"round_tasks_max": 5}])
 @virtually
-async def test_a_new_leader_plans_a_change_before_it_has_looked_at_all_and_higher_priorities_first() -> None:
+async def test_a_new_leader_plans_a_change_before_it_has_looked_at_all_and_higher_priorities_first(settings):
     async def slowly(view, tasks, actor, plan):
         await asyncio.sleep(0.1)
         made = plan(view)
@@ -104,15 +105,17 @@ async def test_a_new_leader_plans_a_change_before_it_has_looked_at_all_and_highe
     planned: list[str] = []
     async with leading() as cluster:
         for number in range(40):
-            await cluster.add_workload(build_workload(f"w{number}", uid=f"u{number}", priority=int(number > 35)))
+            await cluster.add_workload(
+                build_workload(f"w{number}", uid=f"u{number}", replicas=3, priority=int(number > 35))
+            )
         await eventually(lambda: len(cluster.replica.machine.workloads) == 40)
-        settings = WorkloadSchedulerSettings(round_size_max=2)
-        scheduler = WorkloadScheduler(cluster.replica, CLOCK, settings, make_plan=slowly)
+        scheduler = WorkloadScheduler(cluster.replica, CLOCK, WorkloadSchedulerSettings(**settings), make_plan=slowly)
         async with running(scheduler.run(TERM, cluster.committer)):
             await asyncio.sleep(0.01)
             await cluster.add_workload(build_workload("new", uid="new"))
             await eventually(lambda: len(set(planned)) == 41, within_s=10)
-    assert planned[:5] == ["w36", "w37", "w38", "w39", "new"]
+    assert planned[:4] == ["w36", "w37", "w38", "w39"]
+    assert "new" in planned[4:7]
 
 
 @virtually

@@ -1,0 +1,18 @@
+"""A command that runs for long does not keep its garbage."""
+
+import subprocess
+import sys
+
+PROGRAM = """
+import gc
+from cloudless.cli.collector import collecting_rarely
+usual = gc.get_threshold()
+with collecting_rarely():
+    assert gc.get_threshold() > usual
+    kept = [[] for _ in range(200_000)]
+    assert gc.get_threshold() == usual
+"""
+
+
+def test_the_first_collection_brings_the_usual_rule_back():
+    subprocess.run([sys.executable, "-c", PROGRAM], check=True)
