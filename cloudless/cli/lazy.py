@@ -7,6 +7,7 @@ Aliases are other words for the same command; they work everywhere and are shown
 from __future__ import annotations
 
 import importlib
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -51,7 +52,10 @@ class LazyGroup(click.Group):
         name = args[0]
         if not name.startswith("-") and self.get_command(ctx, name) is None and not ctx.resilient_parsing:
             ctx.fail(f"no such command: {name}{self._suggestion(name)}")
-        return super().resolve_command(ctx, args)
+        found = super().resolve_command(ctx, args)
+        if ctx.resilient_parsing and found[1] is not None:
+            _complete_paths(found[1])
+        return found
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         rows = [(name, text) for name, (_, text) in self._lazy.items()]
@@ -67,3 +71,11 @@ class LazyGroup(click.Group):
 
         near = difflib.get_close_matches(name, [*self._lazy, *self.commands], n=1)
         return f"; did you mean {near[0]}?" if near else ""
+
+
+def _complete_paths(command: click.Command) -> None:
+    """Have the shell offer files for whatever help calls FILE or DIR; commands check these themselves."""
+    for parameter in command.params:
+        shown = parameter.metavar or parameter.human_readable_name.upper()
+        if parameter.type is click.STRING and re.search(r"\b(FILE|DIR)\b", shown):
+            parameter.type = click.Path(readable=False, allow_dash=True)

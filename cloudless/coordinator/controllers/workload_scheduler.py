@@ -37,8 +37,8 @@ from cloudless.core.orchestration import (
     plan_workloads,
 )
 from cloudless.core.orchestration.changes import Decider
-from cloudless.core.plan import Change
 from cloudless.core.orchestration.replicas import priority_of
+from cloudless.core.plan import Change
 from cloudless.core.scheduling import Diagnosis, FreeCapacity
 from cloudless.core.scheduling.queueing_hints import UNBLOCKED_BY, ClusterEvent, unblocking
 from cloudless.core.scheduling.touched import find_touched

@@ -200,3 +200,11 @@ def test_what_a_nodes_phase_does_not_tell_is_said_once_for_all_nodes(coordinator
     assert short.endswith(": turned off")
     coordinator.answer(methods.GET_NODE, node_pb2.GetNodeResponse(node=pis[0]))
     assert "pi-0 cannot limit memory" in run("node", "get", "pi-0").stderr
+
+
+@pytest.mark.parametrize(
+    "words", ["workload apply -f", "workload apply", "workload delete -f", "secret set db -f", "compose -f"]
+)
+def test_the_shell_is_told_to_complete_files(words):
+    found = ShellComplete(cli, {}, "cloudless", "_CLOUDLESS_COMPLETE").get_completions(words.split(), "we")
+    assert (found[0].type, found[0].value) == ("file", "we")
