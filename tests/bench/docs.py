@@ -22,11 +22,9 @@ WIDTH = 120
 _INTRODUCTION = """\
 # Performance
 
-All figures are medians of short, repeated runs; the plots and [stored results](../results/README.md) show their ranges.
-Coordinators, etcd and load share one machine. Raw etcd and empty gRPC calls are measured in turns with cloudless, so
-ratios (÷) change less on other machines. `✗≥0.6`: a goal of at least 0.6 is missed. `✓`: it is met.
-
-`scripts/bench --write-docs` measures all of it and writes this page.
+Figures are medians; the [stored results](../results/README.md) have their ranges, and more figures. Cluster and load
+share one machine, so ratios (÷) say more than times. `✗≥0.6`: a goal of at least 0.6 is missed. `✓`: it is met.
+`scripts/bench --write-docs` measures and writes this page.
 """
 
 
@@ -50,24 +48,29 @@ def _facts(result: dict[str, Any]) -> Iterator[str]:
 
 def _section(layout: Layout, result: dict[str, Any]) -> Iterator[str]:
     sections = [result["sections"][name] for name in layout.sections if name in result["sections"]]
-    if not sections:
+    figures, plot = layout.figures(result), layout.sections[0]
+    tables = () if result["quick"] else layout.tables  # their headings name the sizes of a full run
+    shown = {name for table in tables for name in table.names()}
+    rest = [one for name, one in figures.items() if name not in shown and (result["quick"] or one["met"] is False)]
+    if not sections or not (tables or rest or any("failed" in section for section in sections)):
         return
     yield f"## {layout.title}"
     yield ""
-    if layout.text:
-        yield textwrap.fill(layout.text, WIDTH)
-        yield ""
+    yield from _paragraph(layout.text)
     for section in sections:
         yield from _notes(section, result["date"])
-    figures, plot = layout.figures(result), layout.sections[0]
     if plot in PLOTS and figures:
         yield f"![{PLOTS[plot].title}](../plots/{plot}.svg)"
         yield ""
-    tables = () if result["quick"] else layout.tables  # their headings name the sizes of a full run
     for table in tables:
         yield from _table(table, figures)
-    shown = {name for table in tables for name in table.names()}
-    yield from _list(figure for name, figure in figures.items() if name not in shown)
+    yield from _list(rest)
+
+
+def _paragraph(text: str) -> Iterator[str]:
+    if text:
+        yield textwrap.fill(text, WIDTH, break_on_hyphens=False, break_long_words=False)
+        yield ""
 
 
 def _notes(section: dict[str, Any], date: str) -> Iterator[str]:
@@ -84,6 +87,7 @@ def _notes(section: dict[str, Any], date: str) -> Iterator[str]:
 def _table(table: Table, figures: dict[str, Any]) -> Iterator[str]:
     rows = [row for row in table.rows if figures.keys() & set(row[1:])]
     if rows:
+        yield from _paragraph(table.text)
         yield from _head(*table.columns)
         for label, *names in rows:
             yield _row(label, *(_value(figures[name]) if name in figures else "" for name in names))

@@ -1,7 +1,7 @@
 """How docs/reference/performance.md shows the figures: headings, a few words, and tables.
 
-Figures are named as in docs/results/bench.json. Those that stand in no table here are listed below the tables by their
-own words, so that a new figure shows without a change here. How a section measures is in the docstring of its module.
+Figures are named as in docs/results/bench.json. One that stands in no table here is shown only if it misses its goal.
+How a section measures is in the docstring of its module.
 """
 
 from __future__ import annotations
@@ -13,10 +13,14 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """Column headings with their units, and rows: a label, then names of figures ("": an empty cell)."""
+    """Column headings with their units, and rows: a label, then names of figures ("": an empty cell).
+
+    `text` stands above it.
+    """
 
     columns: tuple[str, ...]
     rows: tuple[tuple[str, ...], ...]
+    text: str = ""
 
     def names(self) -> Iterator[str]:
         for _, *names in self.rows:
@@ -38,147 +42,149 @@ class Layout:
         return {figure["name"]: figure for section in sections for figure in section["figures"]}
 
 
+def _beside(label: str, name: str, *, swarm: bool = True) -> tuple[str, ...]:
+    return label, name, f"{name}_swarm" if swarm else "", f"{name}_ratio"
+
+
+def _growth(what: str, sizes: tuple[int, ...]) -> Table:
+    costs = {"memory": "memory, MB", "idle": "idle, % of a processor", "takeover": "takeover, ms", "list": "list, ms"}
+    rows = (
+        (label, *(f"{cost}_{size}_{what}" for size in sizes)) for cost, label in (costs | {"plan": "plan, ms"}).items()
+    )
+    return Table((what, *(f"{size:,}" for size in sizes)), tuple(rows))
+
+
+def _costs(label: str, step: str, *, ours: bool = True) -> tuple[str, ...]:
+    parts = ("client", "asked", "others", "etcd")
+    return label, *(f"{step}_cpu_{part}" if ours or part in ("client", "etcd") else "" for part in parts)
+
+
+_COSTS = ("processor ms", "client", "asked coordinator", "other two", "etcd")
+
 # fmt: off
 LAYOUTS = (
-    Layout(("failover",), "Failover",
-        "How long writes stop after each fault of `cloudless dev drill`. Bare etcd has the same load.", (
-        Table(("killed", "no writes, s", "no leader, s", "÷ bare etcd, p50", "÷ bare etcd, p99"), (
-            ("leader of bare etcd", "raw_gap"),
-            ("leading coordinator and its etcd", "kill_leader_write_gap", "kill_leader_leader_gap",
-             "kill_leader_to_raw_p50", "kill_leader_to_raw_p99"),
-            ("etcd's leader and its coordinator", "kill_raft_leader_write_gap", "", "kill_raft_leader_to_raw_p50",
-             "kill_raft_leader_to_raw_p99"),
-            ("none: leadership transferred", "transfer_write_gap", "transfer_leader_gap"),
+    Layout(("peers",), "Beside Docker Swarm",
+        "Both have three managers and three nodes, with TLS, on the same engines, image and kind of bridge. Ratios "
+        "are to Swarm; those of lists and completion are to an empty Python process.", (
+        Table(("seconds", "cloudless", "Swarm", "÷"), (
+            _beside("leader killed, next command done", "failover"),
+            _beside("list command", "list"),
+            _beside("completing a name", "completion", swarm=False),
+            _beside("table of 1,000 workloads", "table_1000", swarm=False),
+            _beside("table of 5,000", "table_5000", swarm=False),
+            _beside("one container runs", "one"),
+            _beside("30 containers", "many_30"),
+            _beside("100 containers", "many_100"),
         )),
-        Table(("in all these faults", "count"), (
-            ("acknowledged writes lost", "writes_lost"),
-            ("untouched tasks restarted", "tasks_restarted"),
-            ("problems found", "findings"),
+        Table(("MB with 100 containers", "cloudless", "Swarm"), (
+            ("coordinator", "coordinator_memory"),
+            ("etcd", "etcd_memory"),
+            ("agent and name server", "agent_memory"),
+            ("dockerd", "dockerd_memory", "dockerd_memory_swarm"),
         )),
-    )),
-    Layout(("writes",), "Writes",
-        "*Apply* stores a small workload, *cordon* changes a node. Both are answered when a majority of etcd has them "
-        "on disk.", (
-        Table(("write, number in flight", "per second", "÷ raw puts", "÷ empty calls", "p50, ms", "p99, ms",
-               "p99 ÷ raw put's"), (
-            ("raw etcd put, 1", "raw_1", "", "", "raw_1_p50", "raw_1_p99"),
-            ("apply, 1", "apply_1", "apply_1_to_raw", "", "apply_1_p50", "apply_1_p99", "apply_1_p99_to_raw"),
-            ("cordon, 1", "cordon_1", "cordon_1_to_raw"),
-            ("empty call, 64", "echo_64"),
-            ("raw etcd put, 64", "raw_64", "", "", "raw_64_p50", "raw_64_p99"),
-            ("apply, 64", "apply_64", "", "apply_64_to_echo", "apply_64_p50", "apply_64_p99"),
-            ("apply, 64, one coordinator", "apply_64_one"),
-            ("cordon, 64", "cordon_64", "", "cordon_64_to_echo"),
-            ("raw etcd put, 256", "raw_256"),
-            ("apply, 256", "apply_256"),
-            ("apply, 12 requests of 100", "batches", "batched_to_raw"),
-            ("the same, one coordinator", "batches_one"),
-            ("leader's own writes", "own", "own_to_raw"),
-        )),
-    )),
-    Layout(("reads",), "Reads", "By consistency, 64 in flight at one coordinator.", (
-        Table(("get", "per second", "÷ empty calls", "p99, ms", "per second, 1 in flight"), (
-            ("empty call", "echo_64"),
-            ("workload, stale", "stale_64", "stale_to_echo", "stale_64_p99", "stale_1"),
-            ("workload, bounded", "bounded_64", "bounded_to_echo", "bounded_64_p99", "bounded_1"),
-            ("workload, linearizable", "linearizable_64", "linearizable_to_echo", "linearizable_64_p99",
-             "linearizable_1"),
-            ("node, stale", "stale_node_64"),
-        )),
-        Table(("list 1,000 workloads", "p50, ms", "etcd's range, ms", "rate ÷ etcd's"), (
-            ("stale", "list_stale_p50", "range_serializable_p50", "list_stale_to_range"),
-            ("linearizable", "list_linearizable_p50", "range_linearizable_p50", "list_linearizable_to_range"),
-        )),
-    )),
-    Layout(("watch", "following"), "Watches",
-        "How long after etcd's answer a change is seen, at 5,000 changes a second.", (
-        Table(("seen by", "p50, ms", "p99, ms", "slowest p99, ms", "changes per second"), (
-            ("coordinator's copy of the state", "replica_lag_p50", "replica_lag_p99", "replica_lag_worst",
-             "replica_changes"),
-            ("client of the API", "api_lag_p50", "api_lag_p99", "api_lag_worst", "api_changes"),
-        )),
-        Table(("clients", "half see an event after, ms", "all, ms", "events per second"), (
-            ("1,000", "fan_out_first_half", "fan_out_all", "fan_out_events"),
-        )),
-    )),
-    Layout(("agents",), "Many agents", "All simulated in one process, beside three coordinators.", (
-        Table(("agents", "1,000", "5,000"), (
-            ("tasks placed and acknowledged per second", "placed"),
-            ("the same beside 20,000 tasks", "placed_beside"),
-            ("tasks moved by mistake", "again"),
-            ("processor speed, million Python additions per second", "speed"),
-            ("processors used by idle coordinators", "idle_coordinators", "held_coordinators"),
-            ("by their etcd", "idle_etcd", "held_etcd"),
-            ("by the agents", "idle_agents", "held_agents"),
-            ("coordinator's memory, MB", "", "coordinator_rss"),
-        )),
-        Table(("leader killed, 5,000 agents", ""), (
-            ("nodes marked unreachable", "unreachable"),
-            ("all agents reconnected, s", "primary"),
-            ("all with a second session, s", "both"),
-        )),
-    )),
-    Layout(("scheduler",), "Scheduler",
-        "Tasks per second, without store and network. *Place* chooses nodes; *plan* is the leader's whole round.", (
-        Table(("nodes", "1,000", "5,000", "10,000"), (
-            *((label, *(f"{name}_{nodes}" for nodes in (1000, 5000, 10000))) for label, name in (
-                ("place 1 workload of 10,000", "place_one"),
-                ("place 1,000 workloads of 10", "place_thousand"),
-                ("plan 1 workload of 10,000", "plan_one"),
-                ("plan 100 workloads of 10", "plan_thousand"),
-            )),
-            ("place 1,000 with all constraints", "", "place_mixed_5000"),
-        )),
-        Table(("one new workload beside 20,000 tasks", "p50, ms", "p95, ms"), (
-            ("plan, 5,000 nodes", "decide_mixed_5000_p50", "decide_mixed_5000_p95"),
-        )),
+        Table(("", "Python", "click", "gRPC", "protobuf", "cloudless"), (
+            ("list command, ms", "python", "part_click", "part_grpc", "part_protobuf", "part_list"),
+        ), "**Commands** mostly import libraries. gRPC cannot resume TLS in another process. The command is also most "
+            "of the time after a leader's death."),
+        Table(("ms", ""), (
+            ("command", "road_command"),
+            ("storing", "road_commit"),
+            ("planning", "road_plan"),
+            ("assignment", "road_assignment"),
+            ("journal", "road_journal"),
+            ("image check", "road_image"),
+            ("network", "road_network"),
+            ("Docker: create", "road_create"),
+            ("Docker: start", "road_start"),
+        ), "**One container** waits mostly for the command and for Docker. These parts come from "
+            "[traces](../guides/tracing.md), which slow the command."),
+        Table(("processor seconds, 100 containers", "cloudless", "Swarm"), (
+            ("Docker", "docker_processor", "docker_processor_swarm"),
+            ("coordinators, etcd, agents", "other_processor"),
+        ), "**Many containers** are limited by the two processors, which all nodes share. Three coordinators, "
+            "etcd members and agents run beside Docker; agents also keep names and nftables rules current."),
     )),
     Layout(("memory",), "Memory",
-        "The largest process of each kind, idle and after a minute of writes at full speed.", (
-        Table(("process", "idle, MB", "files", "threads", "busy, MB", "files", "threads"), tuple(
-            (kind, *(f"{kind}_{phase}_{what}" for phase in ("idle", "busy") for what in ("memory", "fds", "threads")))
-            for kind in ("coordinator", "agent", "etcd")
+        "Today's servers are larger than these, by the modules for volumes, secrets, images and the service network. "
+        "`scripts/bench memory` shows the parts.", (
+        Table(("MB", "idle", "after writes at full speed"), tuple(
+            (kind, f"{kind}_idle_memory", f"{kind}_busy_memory") for kind in ("coordinator", "agent", "etcd")
+        )),
+    )),
+    Layout(("growth",), "Growth",
+        "Cost for one coordinator. Workloads, of one task each, grow on 100 nodes; nodes grow under 100 workloads. "
+        "*Takeover* lasts until a new leader has placed a new workload.", (
+        _growth("workloads", (100, 1_000, 10_000)),
+        _growth("nodes", (3, 100, 1_000)),
+    )),
+    Layout(("failover",), "Failover", "Faults of `cloudless dev drill`, under load.", (
+        Table(("killed", "no writes, s", "÷ bare etcd"), (
+            ("leader of bare etcd", "raw_gap"),
+            ("leading coordinator", "kill_leader_write_gap", "kill_leader_to_raw_p50"),
+            ("etcd's leader", "kill_raft_leader_write_gap", "kill_raft_leader_to_raw_p50"),
+        )),
+        Table(("", "writes lost", "tasks restarted"), (("in all faults", "writes_lost", "tasks_restarted"),)),
+    )),
+    Layout(("writes",), "Writes",
+        "An apply is answered when a majority of etcd has it on disk. Concurrent and batched applies have lower ratios "
+        "than 0.1.0 had on another machine.", (
+        Table(("", "per second", "÷"), (
+            ("1 in flight, ÷ raw puts", "apply_1", "apply_1_to_raw"),
+            ("64 in flight, ÷ empty calls", "apply_64", "apply_64_to_echo"),
+            ("batches of 100, ÷ raw puts", "batches", "batched_to_raw"),
+            ("leader's own, ÷ raw puts", "own", "own_to_raw"),
+        )),
+        Table(_COSTS, (
+            _costs("raw put", "raw_1", ours=False),
+            _costs("apply, 1", "apply_1"),
+            _costs("apply, 64", "apply_64"),
+            _costs("in a batch", "batches"),
+        ), "The processors are the limit: beside a raw put's work, three coordinators decode and index each change."),
+    )),
+    Layout(("reads",), "Reads", "A linearizable read first asks etcd for its revision.", (
+        Table(("", "stale", "linearizable"), (
+            ("gets ÷ empty calls", "stale_to_echo", "linearizable_to_echo"),
+            ("lists of 1,000 ÷ etcd's range", "list_stale_to_range", "list_linearizable_to_range"),
+        )),
+    )),
+    Layout(("watch",), "Watches", "", (
+        Table(("5,000 changes a second", "p50, ms", "slowest p99, ms"), (
+            ("until a coordinator has one", "replica_lag_p50", "replica_lag_worst"),
+        )),
+    )),
+    Layout(("agents",), "Many agents",
+        "All are simulated in one process. Version 0.3 places tasks at half this rate or less, and so misses "
+        "the goal.", (
+        Table(("", ""), (
+            ("1,000 agents: tasks placed and acknowledged per second", "placed"),
+            ("5,000 agents: coordinator, MB", "coordinator_rss"),
+            ("leader killed: all reconnected, s", "primary"),
+            ("nodes marked unreachable", "unreachable"),
+        )),
+    )),
+    Layout(("scheduler",), "Scheduler", "", (
+        Table(("tasks placed per second", "5,000 nodes", "10,000 nodes"), (
+            ("1 workload of 10,000", "place_one_5000", "place_one_10000"),
+            ("1,000 workloads of 10", "place_thousand_5000", "place_thousand_10000"),
         )),
     )),
     Layout(("startup",), "Start", "", (
         Table(("ready after", "s", "MB"), (
             ("coordinator with 100,000 tasks", "load", "load_memory"),
             ("`cloudless dev up`", "dev_up"),
-            ("`cloudless --help`", "cli_help"),
-            ("`cloudless version`", "cli_version"),
-            ("empty Python program", "python"),
         )),
     )),
     Layout(("services",), "Service addresses and HTTPS",
-        "200 services with a route each and 1,000 tasks on three nodes. *Plain* is one nftables rule, or Caddy with "
-        "one site.", (
-        Table(("until it holds", "in every kernel, s", "slowest", "in every proxy, s", "slowest"), (
-            ("an endpoint is gone, from `apply`", "gone_kernel", "gone_kernel_max", "gone_proxy", "gone_proxy_max"),
-            ("a new task answers, from its start", "new_kernel", "new_kernel_max", "new_proxy", "new_proxy_max"),
-            ("the same from `apply`", "applied_kernel", "applied_kernel_max", "applied_proxy", "applied_proxy_max"),
+        "200 services with a route each and 1,000 tasks on three nodes.", (
+        Table(("slowest, s", "in every kernel", "in every proxy"), (
+            ("an endpoint is gone, from `apply`", "gone_kernel_max", "gone_proxy_max"),
+            ("a new task answers, from its start", "new_kernel_max", "new_proxy_max"),
+            ("the same from `apply`", "applied_kernel_max", "applied_proxy_max"),
         )),
-        Table(("16 in flight", "per second", "plain", "÷ plain"), (
-            ("new connections to a service address", "connections", "connections_plain", "connections_to_plain"),
-            ("GET over HTTPS", "gets", "gets_plain", "gets_to_plain"),
-            ("POST over HTTPS", "posts", "posts_plain", "posts_to_plain"),
-        )),
-        Table(("after that load", "agent", "name server", "proxy", "plain Caddy"), (
-            ("memory, MB", "agent_rss", "names_rss", "proxy_rss", "plain_rss"),
-        )),
-    )),
-    Layout(("telling",), "Cost of metrics and HTTP API", "Applies, 64 in flight.", (
-        Table(("cluster", "per second", "CPU ms each", "rate ÷ without", "CPU ÷ without"), (
-            ("without metrics", "untold_rate", "untold_cpu"),
-            ("with metrics, scraped", "told_rate", "told_cpu", "rate", "cpu"),
-            ("also streaming all changes", "followed_rate", "followed_cpu", "followed"),
-        )),
-    )),
-    Layout(("transport",), "Empty gRPC calls", "Nothing served through gRPC can be faster.", (
-        Table(("in flight", "per second", "p50, ms", "p99, ms"), (
-            ("1 call", "echo_1", "echo_1_p50"),
-            ("64 calls", "echo_64", "", "echo_64_p99"),
-            ("messages on 1 stream", "stream_1"),
-            ("messages on 100 streams", "stream_100"),
+        Table(("", "per second", "÷ plain nftables or Caddy"), (
+            ("connections to a service address", "connections", "connections_to_plain"),
+            ("GET over HTTPS", "gets", "gets_to_plain"),
+            ("POST over HTTPS", "posts", "posts_to_plain"),
         )),
     )),
 )

@@ -22,25 +22,16 @@ class Plot:
 
 
 PLOTS = {
-    "transport": Plot("empty calls and messages, per second", ("echo_1", "echo_64", "stream_1", "stream_100")),
+    "failover": Plot(
+        "gap in writes, seconds",
+        ("raw_gap", "kill_raft_leader_write_gap", "kill_leader_write_gap", "transfer_write_gap"),
+    ),
     "writes": Plot(
         "writes per second",
         ("echo_64", "raw_1", "apply_1", "cordon_1", "raw_64", "apply_64", "cordon_64", "raw_256", "apply_256",
          "batches", "own"),
     ),
     "reads": Plot("gets per second, 64 in flight", ("echo_64", "stale_64", "bounded_64", "linearizable_64")),
-    "watch": Plot(
-        "milliseconds until a change is seen",
-        ("replica_lag_p50", "replica_lag_p99", "api_lag_p50", "api_lag_p99"), log=True,
-    ),
-    "failover": Plot(
-        "gap in writes, seconds",
-        ("raw_gap", "kill_raft_leader_write_gap", "kill_leader_write_gap", "transfer_write_gap"),
-    ),
-    "memory": Plot(
-        "resident memory, MB",
-        tuple(f"{kind}_{phase}_memory" for kind in ("coordinator", "agent", "etcd") for phase in ("idle", "busy")),
-    ),
     "scheduler": Plot(
         "placements per second",
         tuple(f"{what}_{shape}_{nodes}" for nodes in (1000, 5000, 10000) for what in ("place", "plan")

@@ -33,7 +33,7 @@ def build_result(*figures: Figure, quick: bool = False) -> dict[str, Any]:
             "load_1min_at_start": 0.1,
         },
         "versions": {"cloudless": "0.1", "etcd": "3.5.30"},
-        "sections": {"transport": {"took_s": 1.0, "figures": [figure.to_plain() for figure in figures]}},
+        "sections": {"reads": {"took_s": 1.0, "figures": [figure.to_plain() for figure in figures]}},
     }  # fmt: skip
 
 
@@ -61,11 +61,18 @@ def test_the_page_names_every_figure_and_marks_the_goals_that_are_missed() -> No
     assert "quick run" in page
 
 
+def test_a_figure_without_a_place_is_shown_if_it_misses_its_goal() -> None:
+    page = page_of(
+        build_result(*(Figure(text, text, "s", (1.0,), at_most(n)) for n, text in enumerate(("slow", "fine"))))
+    )
+    assert ("| slow |" in page, "| fine |" in page) == (True, False)
+
+
 def test_a_section_measured_anew_stands_beside_the_others_with_its_own_date_and_machine() -> None:
-    old, new = build_result(Figure("f", "old", "s", (1.0,))), build_result(Figure("f", "new", "s", (2.0,)))
+    old, new = (build_result(Figure("f", text, "s", (1.0,), at_most(0))) for text in ("old", "new"))
     old["versions"]["commit"], new["versions"]["commit"] = "aaa", "bbb"
-    old["sections"]["writes"] = old["sections"]["transport"]
-    new["sections"]["transport"] |= {"date": "2026-02-03T04:05Z", "commit": "bbb"}
+    old["sections"]["writes"] = old["sections"]["reads"]
+    new["sections"]["reads"] |= {"date": "2026-02-03T04:05Z", "commit": "bbb"}
     page = page_of(put_beside(old, new))
     assert "Measured 2026-02-03T04:05Z at commit bbb." in page
     assert page.index("new |") > page.index("old |")
@@ -78,6 +85,7 @@ def test_the_page_in_the_repository_is_what_the_stored_result_gives() -> None:
     stored = json.loads(STORED.read_text(encoding="utf-8"))
     page = (ROOT / "docs/reference/performance.md").read_text(encoding="utf-8")
     assert page == page_of(stored), "scripts/bench --redraw writes it anew"
+    assert len(page.split()) <= 1500
     drawn = {name for name in PLOTS if stored["sections"][name]["figures"]}
     assert {file.stem for file in (ROOT / "docs/plots").iterdir()} == drawn
 
@@ -96,7 +104,6 @@ def test_a_section_that_could_not_be_measured_is_told_as_such() -> None:
     result["sections"]["watch"] = {"took_s": 1.0, "figures": [], "failed": "Unavailable: nobody answers"}
     page = page_of(result)
     assert "Could not be measured: Unavailable: nobody answers" in page
-    assert "plots/watch.svg" not in page
 
 
 def test_the_machine_is_described_without_its_name() -> None:
@@ -107,10 +114,10 @@ def test_the_machine_is_described_without_its_name() -> None:
 
 @pytest.mark.skipif(importlib.util.find_spec("matplotlib") is None, reason="plots need the extra `bench`")
 def test_plots_are_the_same_bytes_each_time_they_are_drawn(tmp_path: Path) -> None:
-    result = build_result(Figure("echo_1", "one", "1/s", (1.0, 2.0), at_least(1.0)), Figure("other", "x", "s", (1.0,)))
+    result = build_result(Figure("echo_64", "one", "1/s", (1.0, 2.0), at_least(1.0)), Figure("other", "x", "s", (1.0,)))
     draw(result, tmp_path / "a")
     draw(result, tmp_path / "b")
-    assert sorted(p.name for p in (tmp_path / "a").iterdir()) == ["transport.svg"]
+    assert sorted(p.name for p in (tmp_path / "a").iterdir()) == ["reads.svg"]
     for file in (tmp_path / "a").iterdir():
         assert file.read_bytes() == (tmp_path / "b" / file.name).read_bytes()
 
