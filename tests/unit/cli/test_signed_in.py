@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import socket
 from contextlib import asynccontextmanager
 
 import pytest
@@ -13,6 +14,7 @@ from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.cli.identity.contexts import Book, Context, ContextFile
 from cloudless.cli.identity.coordinators import Directory, KnownCoordinators
 from cloudless.cli.identity.login import find_api
+from cloudless.cli.identity.recognition import recognise
 from cloudless.cli.main import cli
 from cloudless.coordinator.identity.guard import Guard
 from cloudless.core.discovery.told import answer_to, fingerprint, read_told, write_told
@@ -94,6 +96,16 @@ async def test_an_address_of_another_context_than_the_current_one_takes_that_ide
         file.save(file.load().with_context(Context(name="other", coordinators=(CLOSED,)), current=True))
         answer = await run("-c", f"{CLOSED},{address}", "node", "list")
         assert answer.exit_code == 0, answer.output
+
+
+def test_an_address_that_stays_silent_is_waited_for_once(file, cluster):
+    sign_in(file, cluster, CLOSED)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        assert recognise(file, file.load(), (f"127.0.0.1:{silent.getsockname()[1]}",)) is None
+        silent.setblocking(False)
+        silent.accept()[0].close()
+        with pytest.raises(BlockingIOError):
+            silent.accept()
 
 
 async def test_who_is_not_signed_in_is_told_so(file, cluster):
