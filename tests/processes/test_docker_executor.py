@@ -399,8 +399,9 @@ async def test_a_task_out_of_memory_says_so_with_its_limit(agent: Agent) -> None
 
         await eat("exec tail /dev/zero", 2)
         ended = await agent.wait("t2")
+        is_known = client.inspect_container("cloudless-t2-1")["State"]["OOMKilled"]
     assert (ended.exit_code, ended.signal) == (-1, signal.SIGKILL)
-    assert ended.message.replace("perhaps ", "") == "killed: out of memory (limit 16 MB)"
+    assert ended.message == f"killed: {'' if is_known else 'perhaps '}out of memory (limit 16 MB)"
 
 
 async def test_a_command_that_is_left_before_it_has_begun_does_not_run_on(agent: Agent) -> None:

@@ -101,9 +101,10 @@ def test_what_the_page_has_a_place_for_is_measured() -> None:
 
 def test_a_section_that_could_not_be_measured_is_told_as_such() -> None:
     result = build_result(Figure("echo_1", "one", "1/s", (1.0,)))
-    result["sections"]["watch"] = {"took_s": 1.0, "figures": [], "failed": "Unavailable: nobody answers"}
+    result["sections"]["writes"] = {"took_s": 1.0, "figures": [], "failed": "Unavailable: nobody answers"}
     page = page_of(result)
     assert "Could not be measured: Unavailable: nobody answers" in page
+    assert "plots/writes.svg" not in page
 
 
 def test_the_machine_is_described_without_its_name() -> None:

@@ -114,21 +114,22 @@ async def test_a_push_that_cannot_be_taken_says_why_and_leaves_no_record(tmp_pat
 async def test_a_file_that_changes_during_a_push_is_named_and_the_next_push_goes_on(tmp_path, site):
     (site / "e").write_text("short")
     async with serving(tmp_path, n1=0, n2=0) as made:
-        second, third = (hashlib.sha256((site / name).read_bytes()).hexdigest() for name in "bc")
+        sums = {name: hashlib.sha256((site / name).read_bytes()).hexdigest() for name in "abcd"}
         loop = asyncio.get_running_loop()
 
         def change_when_two_have_arrived(words):
             if words.endswith("3.1 of 4.2 MB"):
-                asyncio.run_coroutine_threadsafe(until(lambda: any(tmp_path.rglob(third))), loop).result()
+                asyncio.run_coroutine_threadsafe(until(lambda: any(tmp_path.rglob(sums["c"]))), loop).result()
                 (site / "e").write_text("another")
 
         with pytest.raises(Conflict, match="site/e has changed"):
             await made.push(site, change_when_two_have_arrived)
-        await until(lambda: any(store.blob_path(second).exists() for store in made.stores.values()))
+        await until(lambda: not any(tmp_path.glob("n?/**/incoming/*")))
+        lost = {name for name in sums if not any(one.blob_path(sums[name]).exists() for one in made.stores.values())}
+        assert lost <= {"c", "d"}, "only what was on its way"
         assert not await made.list()
         pushed = await made.push(site)
-        assert len(pushed.node_ids) == 2
-        assert pushed.sent_bytes - len("another") in (0, 1 << 20, 2 << 20)  # c and d were on their way
+        assert (pushed.sent_bytes, len(pushed.node_ids)) == (len("another") + (len(lost) << 20), 2)
 
 
 async def test_a_node_fetches_only_what_its_tasks_name_and_from_a_holder_whose_copy_is_good(tmp_path, site):

@@ -58,6 +58,8 @@ async def test_a_kept_message_is_what_would_be_made_now(seed: int) -> None:
             machine = cluster.replica.machine
             for workload in machine.workloads.values():
                 assert messages.of(workload) == to_workload(machine, workload)
+                name = f"{workload.record.namespace}/{workload.record.name}"
+                assert messages.entries_of([name])[0] is messages.entries_of([name])[0]
             every = [machine.workloads[ref] for ref in sorted(machine.workloads)]
             names = messages.list_names("default", {})
             assert names == messages.list_names("", {})
