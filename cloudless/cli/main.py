@@ -6,6 +6,7 @@ exit code that the one table in `cloudless.errors` gives its class.
 
 from __future__ import annotations
 
+import errno
 import importlib
 import os
 import sys
@@ -196,9 +197,20 @@ def _run(program: Any) -> int:
         show_error(error)
         return outcome_of(type(error)).exit_code
     except BrokenPipeError:
-        # The reader (`head`, `less`) has gone; Python would complain once more when it closes stdout.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        _drop_output()  # the reader (`head`, `less`) has gone
         return 0
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+            raise
+        _drop_output()
+        hint = "make room on this machine; what the command has changed in the cluster stays changed"
+        show_error(CloudlessError(f"cannot write {error.filename or 'its output'}: {error.strerror}", hint=hint))
+        return 1
+
+
+def _drop_output() -> None:
+    """Else Python would complain once more when it closes stdout."""
+    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
 def _print_version(ctx: click.Context, _: click.Parameter, wanted: bool) -> None:
