@@ -20,7 +20,7 @@ from etcd.find import Found
 from tests.architecture.tree import ROOT
 from tests.integration.broken_promises import breaks_of_answer, breaks_of_commands, breaks_of_shape
 from tests.integration.cluster import manifest_of
-from tests.integration.earlier_release import Answer, CommandLine, ask_release, install, unpack
+from tests.integration.earlier_release import COMMITS, Answer, CommandLine, ask_release, install, unpack
 from tests.integration.etcd_fixture import binary
 from tests.integration.recorded_answers import Record, Recorded, read_record
 from tests.integration.release_questions import (
@@ -63,7 +63,7 @@ def old(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return install(tmp_path_factory.mktemp("old"))
 
 
-@pytest.fixture(scope="module", params=["0.1.0", "0.2.0"])
+@pytest.fixture(scope="module", params=COMMITS)
 def released(request: pytest.FixtureRequest, old: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the tree of each release, one after the other."""
     version: str = request.param

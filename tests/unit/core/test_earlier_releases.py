@@ -31,6 +31,7 @@ from tests.simulation.known_fields import list_paths, read_known
 ABILITIES = {
     "0.1.0": "limit-cpu limit-memory limit-pids run-as-user mounts",
     "0.2.0": "secrets files keep-volumes fields-of-0.2",
+    "0.3.0": "configs service-map fields-of-0.3 give-gpus give-containers-gpus move-volumes",
 }
 """By release: the features that its agents name, beside those that earlier ones do."""
 
