@@ -3,7 +3,7 @@
 Writes waiting at this coordinator travel together in one transaction: an outer compare (the fence of a
 leader's writes) and one nested transaction per change with the change's own preconditions, so that
 changes succeed or fail independently. A lone write leaves at once; writes that arrive while
-a transaction is under way wait a moment for its answer, and then leave together.
+a transaction is under way wait a moment, and then leave together.
 
 Guarantees: a change happens whole or not at all; under one request id at most once, whatever is retried
 here or by the caller; a fenced change never after a newer term has begun. A transaction without an
@@ -56,7 +56,9 @@ class CommitSettings:
     further attempt gets twice the time, so that repeating does not add to its load.
 
     A transaction costs every member and coordinator several times what one more change in it does. So up to
-    `in_flight_max` are under way only if `gathered_enough` changes wait, or they have waited for `gather_s`.
+    `in_flight_max` are under way only if `gathered_enough` changes wait, or they have waited for `gather_s`. After
+    `busy_after` transactions without a break, an answer no longer ends that wait: gRPC hands a server one new call for
+    each turn of the event loop, so calls would queue in gRPC while each transaction carried one or two.
     """
 
     batch_ops_max: int = 512
@@ -64,6 +66,7 @@ class CommitSettings:
     in_flight_max: int = 3
     gathered_enough: int = 32
     gather_s: float = 0.02
+    busy_after: int = 3
     queue_length_max: int = 10_000
     attempt_timeout_least_s: float = 0.12
     attempt_timeout_s: float = 0.4
@@ -137,6 +140,7 @@ class Committer:
         self._arrived = asyncio.Event()
         self._slots = asyncio.Semaphore(self._settings.in_flight_max)
         self._under_way = 0
+        self._back_to_back = 0
         self._gathered = asyncio.Event()
         self._closed: CloudlessError | None = None
         self._round_trip = RoundTrip(self._settings.attempt_timeout_least_s, self._settings.attempt_timeout_s)
@@ -247,7 +251,7 @@ class Committer:
             self._queue.clear()
 
     async def _gather(self) -> None:
-        """Return when nothing is under way, enough changes wait, or they have waited long enough."""
+        """Return when enough changes wait, they have waited long enough, or the way is free and writes are few."""
         if self._under_way and len(self._queue) < self._settings.gathered_enough:
             self._gathered.clear()
             with contextlib.suppress(TimeoutError):
@@ -283,7 +287,8 @@ class Committer:
         """Free the slot; answer those that the task could not answer because it was cancelled or failed."""
         self._slots.release()
         self._under_way -= 1
-        if not self._under_way:
+        self._back_to_back = self._back_to_back + 1 if self._queue or self._under_way else 0
+        if not self._under_way and self._back_to_back < self._settings.busy_after:
             self._gathered.set()
         for waiting in batch:
             _fail(waiting, _unanswered(waiting, "the coordinator stopped while the write was under way"))

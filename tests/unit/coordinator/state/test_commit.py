@@ -500,6 +500,26 @@ async def test_writes_that_come_while_one_is_under_way_leave_together_at_its_ans
         assert CLOCK.monotonic_s() - began_s < CommitSettings().gather_s
 
 
+@virtually
+async def test_a_steady_stream_of_writes_shares_transactions_and_a_lone_write_after_it_leaves_at_once() -> None:
+    settings, answer_s, apart_s = CommitSettings(), 0.005, 0.002
+    _, faulty = build_store(always(Fault(answer_delay_s=answer_s)))
+    async with committing(faulty) as committer:
+
+        async def timed(name: str) -> float:
+            began_s = CLOCK.monotonic_s()
+            await committer.commit(create(name))
+            return CLOCK.monotonic_s() - began_s
+
+        writes = []
+        for number in range(200):
+            writes.append(asyncio.create_task(timed(f"n{number}")))
+            await asyncio.sleep(apart_s)
+        assert max(await asyncio.gather(*writes)) == pytest.approx(settings.gather_s + answer_s, abs=0.001)
+        assert min(len(txn.then) for txn in faulty.transactions[settings.busy_after : -1]) >= 10
+        assert await timed("lone") == pytest.approx(answer_s, abs=0.001)
+
+
 @pytest.mark.parametrize(("count", "waited_s"), [(1, CommitSettings().gather_s), (CommitSettings().gathered_enough, 0)])
 @virtually
 async def test_a_lost_transaction_holds_a_few_writes_up_for_a_moment_and_many_not_at_all(
