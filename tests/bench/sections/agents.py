@@ -5,10 +5,12 @@ each agent, every agent with a certificate of its own; their tasks run at once. 
 processors.
 
 *Placed and acknowledged*: from the first of several applies (a few hundred tasks each) until every agent has the
-durable acknowledgement that its tasks run; before each round nothing runs, but for the one *beside*. *Moved by
-mistake*: started again on another node, because its own was taken for lost. The processors are busy all the time then,
-so the rate goes with their speed, which is given beside it. *Leader killed*: with its etcd; a node that was ever marked
-unreachable since then says so in its status.
+durable acknowledgement that its tasks run; before each round nothing runs, but for the one *beside*. Replicas
+are spread over nodes, so nearly every task has an assignment, a report and an acknowledgement of its own; *packed* ones
+(`spreadTopology: none`) fill one node after the other and share these messages. *Moved by mistake*: started again on
+another node, because its own was taken for lost. The processors are busy all the time then, so the rate goes with their
+speed, which is given beside it. *Leader killed*: with its etcd; a node that was ever marked unreachable since then says
+so in its status.
 """
 
 from __future__ import annotations
@@ -57,19 +59,19 @@ def _measure(bench: Bench) -> list[Figure]:
 def _placing(bench: Bench, nodes: int) -> list[Figure]:
     tasks, rounds = bench.size(TASKS), min(bench.rounds, ROUNDS_PLACING)
     cpu = f"{max(1, nodes * CAPACITY.cpu_millicores // (4 * tasks))}m"  # half of what there is, for two rounds' tasks
-    rates: list[float] = []
+    rates: dict[str, list[float]] = {"none": [], "node": []}
     again: list[float] = []
     speeds: list[float] = []
 
-    def place(number: int, running: int) -> float:
+    def place(number: int, running: int, spread: str) -> float:
         """Return the tasks a second when a round's tasks come to those that run."""
         speeds.append(additions_per_s() / 1e6)
         began_s, before = time.monotonic(), fleet.until(lambda _: True, "told", _CALL_S).started
-        _apply(cluster, number, tasks, cpu)
+        _apply(cluster, number, tasks, cpu, spread)
         wanted = running + tasks
         news = fleet.until(lambda news: news.acknowledged >= wanted, "all run", _PLACED_S)
         took_s = news.acknowledged_s - began_s
-        bench.say(f"{tasks:,} tasks in {took_s:.1f} s beside {running:,}")
+        bench.say(f"{tasks:,} tasks in {took_s:.1f} s beside {running:,}, spread: {spread}")
         _require_stored(cluster, wanted)
         again.append(float(news.started - before - tasks))
         return tasks / took_s
@@ -79,16 +81,17 @@ def _placing(bench: Bench, nodes: int) -> list[Figure]:
         idle = processor_shares(cluster, fleet, QUIET_S * bench.slice_s)
         if bench.profile_dir:
             start_profiles(cluster)
-        for number in range(rounds):
+        for number, spread in enumerate([*rates] * rounds):
             if number:
                 _delete(cluster, number - 1, tasks)
                 fleet.until(lambda news: news.running == news.acknowledged == 0, "all have ended", _PLACED_S)
                 bench.say("all have ended")
-            rates.append(place(number, 0))
-        beside = place(rounds, tasks)
+            rates[spread].append(place(number, 0, spread))
+        beside = place(len(rates) * rounds, tasks, "node")
     text = f"{nodes:,} agents: tasks placed and acknowledged"
     return [
-        Figure("placed", text, "1/s", tuple(rates), at_least(1_000)),
+        Figure("placed", text, "1/s", tuple(rates["node"]), at_least(1_000)),
+        Figure("placed_packed", f"{text}, packed", "1/s", tuple(rates["none"]), at_least(1_000)),
         Figure("placed_beside", f"{text}, beside {tasks:,} that run", "1/s", (beside,)),
         Figure("again", f"{nodes:,} agents: tasks moved by mistake", "", tuple(again), at_most(0)),
         Figure("speed", "a processor, before each of these: additions in Python", "M/s", tuple(speeds)),
@@ -124,12 +127,12 @@ def _holding(bench: Bench, nodes: int) -> list[Figure]:
     ]
 
 
-def _apply(cluster: LocalCluster, number: int, tasks: int, cpu: str) -> None:
+def _apply(cluster: LocalCluster, number: int, tasks: int, cpu: str, spread: str) -> None:
     client = cluster.new_client()
     try:
         for name, replicas in _workloads(number, tasks):
             requests = {"requests": {"cpu": cpu, "memory": "1Mi"}}
-            manifest = manifest_of(name, replicas=replicas, resources=requests)
+            manifest = manifest_of(name, replicas=replicas, resources=requests, placement={"spreadTopology": spread})
             client.call(APPLY_WORKLOAD, ApplyWorkloadRequest(manifest=manifest), timeout_s=_CALL_S)
     finally:
         client.close()
