@@ -106,6 +106,7 @@ class Committed(NamedTuple):
 class _Waiting:
     change: Change
     request: RequestRecord | None
+    came_s: float
     deadline_s: float
     item: Txn
     written: frozenset[str]
@@ -225,9 +226,9 @@ class Committer:
                 hint="split the request",
             )
         relied_on = frozenset(compare.key for compare in item.compares)
-        deadline_s = self._clock.monotonic_s() + timeout_s
+        now_s = self._clock.monotonic_s()
         done: asyncio.Future[Committed] = asyncio.get_running_loop().create_future()
-        return _Waiting(change, request, deadline_s, item, change.keys(), relied_on, ops, size, done)
+        return _Waiting(change, request, now_s, now_s + timeout_s, item, change.keys(), relied_on, ops, size, done)
 
     async def run(self) -> None:
         """Send batches until cancelled; then every waiting change fails as not done or uncertain."""
@@ -252,10 +253,13 @@ class Committer:
 
     async def _gather(self) -> None:
         """Return when enough changes wait, they have waited long enough, or the way is free and writes are few."""
-        if self._under_way and len(self._queue) < self._settings.gathered_enough:
+        if not self._under_way or len(self._queue) >= self._settings.gathered_enough:
+            return
+        # From the first one's arrival: those that the last batch could not take have waited already.
+        if (left_s := self._queue[0].came_s + self._settings.gather_s - self._clock.monotonic_s()) > 0:
             self._gathered.clear()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._settings.gather_s):
+                async with asyncio.timeout(left_s):
                     await self._gathered.wait()
 
     def _take_batch(self) -> list[_Waiting]:

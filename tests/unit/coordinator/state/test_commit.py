@@ -520,6 +520,17 @@ async def test_a_steady_stream_of_writes_shares_transactions_and_a_lone_write_af
         assert await timed("lone") == pytest.approx(answer_s, abs=0.001)
 
 
+@virtually
+async def test_changes_of_one_key_need_a_transaction_each_and_still_wait_for_company_only_once() -> None:
+    answer_s, count = 0.002, 20
+    _, faulty = build_store(always(Fault(answer_delay_s=answer_s)))
+    async with committing(faulty) as committer:
+        began_s = CLOCK.monotonic_s()
+        results = await together(committer, *(create("a") for _ in range(count)))
+        assert CLOCK.monotonic_s() - began_s <= CommitSettings().gather_s + count * answer_s
+    assert [type(result) for result in results] == [Committed, *[PreconditionFailed] * (count - 1)]
+
+
 @pytest.mark.parametrize(("count", "waited_s"), [(1, CommitSettings().gather_s), (CommitSettings().gathered_enough, 0)])
 @virtually
 async def test_a_lost_transaction_holds_a_few_writes_up_for_a_moment_and_many_not_at_all(
