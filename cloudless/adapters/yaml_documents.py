@@ -215,11 +215,16 @@ def _check_shape(text: str) -> None:
             depth -= 1
         values += isinstance(event, yaml.NodeEvent)
         if values > VALUES_MAX:
-            raise _refusal(f"more than {VALUES_MAX} values", event)
+            raise _too_much(f"{VALUES_MAX} values", event)
         if depth > DEPTH_MAX:
             raise _refusal(f"nested deeper than {DEPTH_MAX} levels", event)
         if documents > DOCUMENTS_MAX:
-            raise _refusal(f"more than {DOCUMENTS_MAX} documents", event)
+            raise _too_much(f"{DOCUMENTS_MAX} documents", event)
+
+
+def _too_much(limit: str, event: Any) -> InvalidSpec:
+    words = f"has more than {limit}, from line {event.start_mark.line + 1} on; split it and apply the parts one by one"
+    return InvalidSpec([Problem("", words)])
 
 
 def _refusal(what: str, node: Any) -> yaml.YAMLError:
