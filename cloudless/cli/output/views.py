@@ -185,7 +185,7 @@ WORKLOADS: Listing[Workload] = Listing(
         Column("UNKNOWN", lambda w: str(w.summary.unknown)),
         Column("FAILED", lambda w: str(w.summary.failed)),
         Column("AGE", lambda w: format_age(w.record.created_at_ms, now_ms())),
-        Column("READY", lambda w: f"{w.summary.ready}/{w.summary.desired}", wide=True),
+        Column("READY/DESIRED", lambda w: f"{w.summary.ready}/{w.summary.desired}", wide=True),
         Column("COMPLETED", lambda w: str(w.summary.completed), wide=True),
         Column("GEN", lambda w: str(w.record.generation), wide=True),
         Column("REVISION", lambda w: str(w.revision), wide=True),
