@@ -58,6 +58,7 @@ async def measure(bench: Bench) -> list[Figure]:
             await api.call(0, APPLY_WORKLOAD, ApplyWorkloadRequest(manifest=large))
             helpers = _helper_figures(cluster.table)
     parts = [figure for kind in _FLOORS for figure in _part_figures(kind, _largest(taken["idle"][kind]))]
+    parts += _etcd_figures(_largest(taken["idle"]["etcd"]))
     writes = Figure("writes", f"writes meanwhile, {IN_FLIGHT} in flight", "1/s", (load.rate_per_s,))
     return [writes, *_figures(taken, full=bench.scale == 1), *helpers, *parts]
 
@@ -123,6 +124,14 @@ def _part_figures(kind: str, idle: Footprint) -> list[Figure]:
         *_memory(f"{kind}_floor", f"Python that only imports the libraries that every {kind} needs", floor),
         Figure(f"{kind}_on_demand", f"more for each {kind} {when}", "MB", (demanded.resident_mb - loaded.resident_mb,)),
         *(Figure(f"{kind}_part_{name}", f"idle {kind}: {text}", "MB", (mb,)) for name, (text, mb) in parts.items()),
+    ]
+
+
+def _etcd_figures(idle: Footprint) -> list[Figure]:
+    files_mb = idle.resident_mb - idle.private_mb
+    return [
+        Figure("etcd_part_files", "idle etcd: pages of its program and database", "MB", (files_mb,)),
+        Figure("etcd_part_work", "idle etcd: connections, raft's log and the rest", "MB", (idle.private_mb,)),
     ]
 
 
