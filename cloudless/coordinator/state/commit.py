@@ -2,8 +2,7 @@
 
 Writes waiting at this coordinator travel together in one transaction: an outer compare (the fence of a
 leader's writes) and one nested transaction per change with the change's own preconditions, so that
-changes succeed or fail independently. A lone write leaves at once; writes that arrive while
-a transaction is under way wait a moment, and then leave together.
+changes succeed or fail independently. `gathering` says when a transaction leaves.
 
 Guarantees: a change happens whole or not at all; under one request id at most once, whatever is retried
 here or by the caller; a fenced change never after a newer term has begun. A transaction without an
@@ -15,7 +14,6 @@ done unheard therefore ends as PreconditionFailed: look again before doing it ag
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
@@ -23,6 +21,7 @@ from functools import partial
 from typing import NamedTuple
 
 from cloudless.coordinator.state.counters import CommitCounters
+from cloudless.coordinator.state.gathering import Gathering
 from cloudless.coordinator.state.round_trip import RoundTrip
 from cloudless.core import keys
 from cloudless.core.model import RequestRecord
@@ -54,19 +53,11 @@ class CommitSettings:
     flight while etcd's leader dies is lost, but would hang 5 s and more; so does one sent before the death is
     noticed). After `patience_s` without an answer the store is slow rather than between two leaders, and each
     further attempt gets twice the time, so that repeating does not add to its load.
-
-    A transaction costs every member and coordinator several times what one more change in it does. So up to
-    `in_flight_max` are under way only if `gathered_enough` changes wait, or they have waited for `gather_s`. After
-    `busy_after` transactions without a break, an answer no longer ends that wait: gRPC hands a server one new call for
-    each turn of the event loop, so calls would queue in gRPC while each transaction carried one or two.
     """
 
     batch_ops_max: int = 512
     batch_bytes_max: int = 1 << 20
     in_flight_max: int = 3
-    gathered_enough: int = 32
-    gather_s: float = 0.02
-    busy_after: int = 3
     queue_length_max: int = 10_000
     attempt_timeout_least_s: float = 0.12
     attempt_timeout_s: float = 0.4
@@ -140,9 +131,7 @@ class Committer:
         self._queue: deque[_Waiting] = deque()
         self._arrived = asyncio.Event()
         self._slots = asyncio.Semaphore(self._settings.in_flight_max)
-        self._under_way = 0
-        self._back_to_back = 0
-        self._gathered = asyncio.Event()
+        self._gathering = Gathering(self._queue, clock)
         self._closed: CloudlessError | None = None
         self._round_trip = RoundTrip(self._settings.attempt_timeout_least_s, self._settings.attempt_timeout_s)
         self.counters = counters or CommitCounters()
@@ -200,8 +189,7 @@ class Committer:
         waiting = self._prepare(change, request, timeout_s)
         self._queue.append(waiting)
         self._arrived.set()
-        if len(self._queue) >= self._settings.gathered_enough:
-            self._gathered.set()
+        self._gathering.note_arrival()
         return waiting
 
     async def find_done(self, request_id: str, fingerprint: str, *, timeout_s: float) -> Committed | None:
@@ -236,13 +224,13 @@ class Committer:
             async with asyncio.TaskGroup() as batches:
                 while True:
                     await self._arrived.wait()
-                    await self._gather()
+                    await self._gathering.wait(self._queue[0].came_s)
                     await self._slots.acquire()
                     batch = self._take_batch()
                     if not batch:
                         self._slots.release()
                         continue
-                    self._under_way += 1
+                    self._gathering.note_sent()
                     # A task that is cancelled before it began runs nothing: what must be done stands in the callback.
                     batches.create_task(self._send(batch)).add_done_callback(partial(self._finish, batch))
         finally:
@@ -250,17 +238,6 @@ class Committer:
             for waiting in self._queue:
                 _fail(waiting, self._closed)
             self._queue.clear()
-
-    async def _gather(self) -> None:
-        """Return when enough changes wait, they have waited long enough, or the way is free and writes are few."""
-        if not self._under_way or len(self._queue) >= self._settings.gathered_enough:
-            return
-        # From the first one's arrival: those that the last batch could not take have waited already.
-        if (left_s := self._queue[0].came_s + self._settings.gather_s - self._clock.monotonic_s()) > 0:
-            self._gathered.clear()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(left_s):
-                    await self._gathered.wait()
 
     def _take_batch(self) -> list[_Waiting]:
         """Take what fits one transaction, in order, without those whose callers gave up.
@@ -290,10 +267,7 @@ class Committer:
     def _finish(self, batch: list[_Waiting], task: asyncio.Task[None]) -> None:
         """Free the slot; answer those that the task could not answer because it was cancelled or failed."""
         self._slots.release()
-        self._under_way -= 1
-        self._back_to_back = self._back_to_back + 1 if self._queue or self._under_way else 0
-        if not self._under_way and self._back_to_back < self._settings.busy_after:
-            self._gathered.set()
+        self._gathering.note_finished()
         for waiting in batch:
             _fail(waiting, _unanswered(waiting, "the coordinator stopped while the write was under way"))
 

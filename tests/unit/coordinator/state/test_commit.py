@@ -17,6 +17,7 @@ from cloudless.coordinator.state.commit import (
     PreconditionFailed,
     with_request,
 )
+from cloudless.coordinator.state.gathering import ENOUGH, QUIET_S, STEADY_AFTER, WAIT_MAX_S
 from cloudless.coordinator.state.record_leases import RollingLease
 from cloudless.core import keys
 from cloudless.core.model import NodeSpec, RequestRecord
@@ -497,12 +498,12 @@ async def test_writes_that_come_while_one_is_under_way_leave_together_at_its_ans
         began_s = CLOCK.monotonic_s()
         await asyncio.gather(*await trickle(committer, 6))
         assert [len(txn.then) for txn in faulty.transactions] == [1, 5]
-        assert CLOCK.monotonic_s() - began_s < CommitSettings().gather_s
+        assert CLOCK.monotonic_s() - began_s < WAIT_MAX_S
 
 
 @virtually
 async def test_a_steady_stream_of_writes_shares_transactions_and_a_lone_write_after_it_leaves_at_once() -> None:
-    settings, answer_s, apart_s = CommitSettings(), 0.005, 0.002
+    answer_s, apart_s = 0.005, 0.002
     _, faulty = build_store(always(Fault(answer_delay_s=answer_s)))
     async with committing(faulty) as committer:
 
@@ -515,8 +516,8 @@ async def test_a_steady_stream_of_writes_shares_transactions_and_a_lone_write_af
         for number in range(200):
             writes.append(asyncio.create_task(timed(f"n{number}")))
             await asyncio.sleep(apart_s)
-        assert max(await asyncio.gather(*writes)) == pytest.approx(settings.gather_s + answer_s, abs=0.001)
-        assert min(len(txn.then) for txn in faulty.transactions[settings.busy_after : -1]) >= 10
+        assert max(await asyncio.gather(*writes)) == pytest.approx(WAIT_MAX_S + answer_s, abs=0.001)
+        assert min(len(txn.then) for txn in faulty.transactions[STEADY_AFTER:-1]) >= 10
         assert await timed("lone") == pytest.approx(answer_s, abs=0.001)
 
 
@@ -527,11 +528,30 @@ async def test_changes_of_one_key_need_a_transaction_each_and_still_wait_for_com
     async with committing(faulty) as committer:
         began_s = CLOCK.monotonic_s()
         results = await together(committer, *(create("a") for _ in range(count)))
-        assert CLOCK.monotonic_s() - began_s <= CommitSettings().gather_s + count * answer_s
+        assert CLOCK.monotonic_s() - began_s <= WAIT_MAX_S + count * answer_s
     assert [type(result) for result in results] == [Committed, *[PreconditionFailed] * (count - 1)]
 
 
-@pytest.mark.parametrize(("count", "waited_s"), [(1, CommitSettings().gather_s), (CommitSettings().gathered_enough, 0)])
+@pytest.mark.parametrize("writers", [2, 4, 16])
+@virtually
+async def test_writers_who_each_wait_for_their_answer_are_not_kept_waiting_for_more(writers: int) -> None:
+    answer_s, took_s = 0.003, []
+    _, faulty = build_store(always(Fault(answer_delay_s=answer_s)))
+    async with committing(faulty) as committer:
+
+        async def write_on(writer: int) -> None:
+            for number in range(100):
+                await asyncio.sleep(0.001 + writer / 20_000)
+                began_s = CLOCK.monotonic_s()
+                await committer.commit(create(f"n{writer}-{number}"))
+                took_s.append(CLOCK.monotonic_s() - began_s)
+
+        await asyncio.gather(*map(write_on, range(writers)))
+    assert max(took_s) <= 2 * (answer_s + QUIET_S)
+    assert sum(took_s) / len(took_s) <= 2 * answer_s + QUIET_S / 2
+
+
+@pytest.mark.parametrize(("count", "waited_s"), [(1, WAIT_MAX_S), (ENOUGH, 0)])
 @virtually
 async def test_a_lost_transaction_holds_a_few_writes_up_for_a_moment_and_many_not_at_all(
     count: int, waited_s: float
