@@ -16,6 +16,7 @@ from tests.bench.objects import manifests
 from tests.bench.peers.engines import COMMAND, LABEL, NODES, OF_DOCKER, Engines
 from tests.bench.peers.rounds import Command
 from tests.docker_engine import IMAGE
+from tests.faults.rig.members import raft_leader
 from tests.integration.cluster import LocalCluster
 
 _DOCUMENTS_AT_ONCE = 50
@@ -96,6 +97,11 @@ class Ours:
     def find_leader(self) -> str:
         self._cluster.wait_ready()
         return self._cluster.leader()
+
+    def find_raft_leader(self) -> str:
+        """Return the coordinator whose etcd leads: as a rule another than the one that leads itself."""
+        self._cluster.wait_ready()
+        return self._cluster.until(lambda: raft_leader(self._cluster), "a leader of etcd")
 
     def kill(self, leader: str) -> None:
         self._cluster.kill(leader, etcd=True)

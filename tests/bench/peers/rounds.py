@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Protocol
@@ -56,9 +56,6 @@ class Peer(Protocol):
     def remove(self, workload: str) -> Command: ...
 
     def listing(self) -> Command: ...
-
-    def find_leader(self) -> str:
-        """Wait until all managers are well, and return the one that leads."""
 
     def kill(self, leader: str) -> None: ...
 
@@ -134,13 +131,13 @@ class Rounds:
             for name, command in commands.items():
                 self.note(name, command.time_s())
 
-    def time_failovers(self) -> None:
+    def time_failovers(self, name: str, find_leader: Callable[[], str]) -> None:
         for _ in range(self._bench.size(_FAILOVERS)) if self.wants("failover") else ():
-            leader = self._peer.find_leader()
+            leader = find_leader()
             began_s = time.perf_counter()
             self._peer.kill(leader)
             self._write_without(leader)
-            self.note("failover", time.perf_counter() - began_s)
+            self.note(name, time.perf_counter() - began_s)
             self._peer.revive(leader)
 
     def _time_start(self, name: str, workload: str, replicas: int) -> None:

@@ -120,7 +120,7 @@ def _holding(bench: Bench, nodes: int) -> list[Figure]:
     text = f"{nodes:,} agents, leader killed"
     return [
         Figure("unreachable", f"{text}: nodes ever marked unreachable", "", (float(len(flapped)),), at_most(0)),
-        Figure("primary", f"{text}: until every agent has a primary session", "s", (primary_s,)),
+        Figure("primary", f"{text}: until every agent has a primary session, to within 2 s", "s", (primary_s,)),
         Figure("both", f"{text}: until every agent has two sessions", "s", (both_s,)),
         Figure("coordinator_rss", f"{nodes:,} agents: a coordinator's memory", "MB", tuple(rss_mb)),
         *_share_figures("held", f"{nodes:,} agents, nothing to do", idle),

@@ -92,7 +92,10 @@ def _figures(taken: dict[str, Usage], *, full: bool) -> list[Figure]:
     figures = []
     for phase, usage in taken.items():
         for kind, each in usage.items():
-            bar: Bar | None = at_most(_BARS_MB[kind]) if phase == "busy" and full else None
+            judged = "idle" if kind == "agent" else "busy"  # no write reaches an agent: the workloads have no tasks
+            if phase not in ("idle", judged):
+                continue
+            bar: Bar | None = at_most(_BARS_MB[kind]) if phase == judged and full else None
             name, text = f"{kind}_{phase}", f"largest {kind} {_PHASES[phase]}"
             figures += _memory(name, text, _largest(each), bar)
             figures.append(Figure(f"{name}_fds", f"{text}, descriptors", "", (max(e.descriptors for e in each),)))

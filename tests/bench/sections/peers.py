@@ -3,6 +3,8 @@
 Needs root and Docker, and touches neither this machine's engine nor its network: all runs in a sandbox, which ends
 with the process that measures. `--only` takes `road`, `one`, `many`, `list`, `tables` and `failover`, also after the
 name of a peer: `--only "cloudless many"`.
+
+Swarm has one leader. cloudless has two, on different hosts, and each is killed: a write needs only that of etcd.
 """
 
 from __future__ import annotations
@@ -105,7 +107,8 @@ def _measure_ours(bench: Bench, engines: Engines, ours: Ours) -> Taken:
         rounds.time_in_turns(commands, 3 * bench.rounds)
     rounds.time_many()
     rounds.remove_all()
-    rounds.time_failovers()
+    rounds.time_failovers("failover", ours.find_leader)
+    rounds.time_failovers("raft_failover", ours.find_raft_leader)
     for full in TABLES if rounds.wants("tables") else ():
         ours.fill_to(bench.size(full))
         rounds.time_in_turns({f"python_{full}": ours.python(), f"table_{full}": ours.listing()}, bench.rounds)
@@ -121,7 +124,7 @@ def _measure_swarm(bench: Bench, engines: Engines, swarm: Swarm) -> Taken:
     rounds.time_many()
     if rounds.wants("failover"):
         rounds.remove_all()
-        rounds.time_failovers()
+        rounds.time_failovers("failover", swarm.find_leader)
     return rounds.taken
 
 
@@ -141,6 +144,11 @@ def _beside_swarm(bench: Bench, ours: Taken, swarm: Taken) -> Iterator[Figure]:
         if name in ours and name in swarm:
             under = [statistics.median(swarm[name])] * len(ours[name])
             yield ratio(f"{name}_ratio", f"{text}, to Swarm", ours[name], under, at_most(round(goal, 3)))
+    text = "host of etcd's leader killed, until the next command is done"
+    yield from _found(ours, "raft_failover", text, "s")
+    if "raft_failover" in ours and "failover" in swarm:
+        under = [statistics.median(swarm["failover"])] * len(ours["raft_failover"])
+        yield ratio("raft_failover_ratio", f"{text}, to Swarm", ours["raft_failover"], under)
     text = f"processor time for {bench.size(MANY[-1])} containers"
     yield from _found(ours, "other_processor", f"{text}, cloudless itself", "s")
     yield from _found(ours, "docker_processor", f"{text}, Docker under cloudless", "s")

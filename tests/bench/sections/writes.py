@@ -25,7 +25,7 @@ from tests.bench.own import OwnWrites
 from tests.bench.rawetcd import RawEtcd
 from tests.bench.stage import Api, dev_cluster
 
-MANY, MORE = 64, 256
+FEW, MANY, MORE = 4, 64, 256
 BATCH = min(100, DOCUMENTS_MAX)
 BATCHES_IN_FLIGHT = 12
 _COSTS = {
@@ -93,6 +93,7 @@ def _steps(echo: Echo, raw: RawEtcd, writes: _Writes, own: OwnWrites) -> dict[st
         "raw 1": raw.puts(1, spread=False),
         "apply 1": writes.apply(1, spread=False),
         "cordon 1": writes.cordon(1, spread=False),
+        "apply 4": writes.apply(FEW, spread=False),
         "echo 64": echo.step(MANY),
         "apply 64": writes.apply(MANY, spread=True),
         "apply 64 one": writes.apply(MANY, spread=False),
@@ -118,6 +119,7 @@ def _figures(loads: dict[str, list[Load]]) -> list[Figure]:
             ("raw 256", "raw etcd puts, 256 in flight over three members"),
             ("apply 1", "apply, 1 in flight"),
             ("cordon 1", "cordon, 1 in flight"),
+            ("apply 4", "apply, 4 in flight through one coordinator"),
             ("apply 64", "apply, 64 in flight over three coordinators"),
             ("apply 64 one", "apply, 64 in flight through one coordinator"),
             ("cordon 64", "cordon, 64 in flight over three coordinators"),
