@@ -31,6 +31,7 @@ COMMAND = ("/bin/sleep", "100000")
 EVENTS_WAIT_S = 180.0
 OF_DOCKER = ("docker", "containerd", "runc", "sleep")
 """How the names of the processes of Docker, and in its containers, begin."""
+_KINDS = {"coordinator run": "coordinators", "agent run": "agents", "cloudless-names": "agents", "etcd ": "etcd"}
 _SHARED_DIRS = ("/run/containerd", "/run/docker", "/run/cloudless", "/dev/shm")
 _RELOAD_S = 0.5
 
@@ -113,12 +114,24 @@ class Engines:
 
 
 def read_processor_s() -> Counter[str]:
-    """Return the processor time of the sandbox so far, ended processes included: `docker`'s and the `other`."""
+    """Return the processor time of the sandbox so far, by kind of process. Ended ones count with their parent.
+
+    Those of an agent are its `tools`: nft, ip and iptables.
+    """
     used_s: Counter[str] = Counter()
     for process in psutil.process_iter():
         with suppress(psutil.NoSuchProcess):
-            used_s["docker" if process.name().startswith(OF_DOCKER) else "other"] += sum(process.cpu_times()[:4])
+            kind, times = _classify(process), process.cpu_times()
+            used_s[kind] += times.user + times.system
+            used_s["tools" if kind == "agents" else kind] += times.children_user + times.children_system
     return used_s
+
+
+def _classify(process: psutil.Process) -> str:
+    if process.name().startswith(OF_DOCKER):
+        return "docker"
+    command = " ".join((process.name(), *process.cmdline()))
+    return next((kind for mark, kind in _KINDS.items() if mark in command), "other")
 
 
 def _settings_of(daemon: DockerDaemon) -> Path:

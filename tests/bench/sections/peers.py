@@ -44,6 +44,13 @@ COMMAND_GOAL = 4.8
 LIBRARIES = {"click": "click", "grpc": "grpc", "protobuf": "google.protobuf.descriptor_pb2"}
 """What no command that calls a coordinator can do without."""
 MEMORY_GOALS_MB = {"coordinator": 70.0, "etcd": 40.0, "agent": 45.0}
+_SPENDERS = {
+    "coordinators": "three coordinators",
+    "etcd": "three etcd members",
+    "agents": "three agents with their name servers",
+    "tools": "nft, ip and iptables of the agents",
+    "other": "the command, the observer and the rest",
+}
 _CALM_S = 5.0
 _STEPS_OF_BOTH = ("one", "many", "list", "failover")
 
@@ -150,7 +157,8 @@ def _beside_swarm(bench: Bench, ours: Taken, swarm: Taken) -> Iterator[Figure]:
         under = [statistics.median(swarm["failover"])] * len(ours["raft_failover"])
         yield ratio("raft_failover_ratio", f"{text}, to Swarm", ours["raft_failover"], under)
     text = f"processor time for {bench.size(MANY[-1])} containers"
-    yield from _found(ours, "other_processor", f"{text}, cloudless itself", "s")
+    for kind, who in _SPENDERS.items():
+        yield from _found(ours, f"{kind}_processor", f"{text}, {who}", "s")
     yield from _found(ours, "docker_processor", f"{text}, Docker under cloudless", "s")
     yield from _found(swarm, "docker_processor", f"{text}, Docker with Swarm", "s", "_swarm")
 
