@@ -59,15 +59,24 @@ def _costs(label: str, step: str, *, ours: bool = True) -> tuple[str, ...]:
     return label, *(f"{step}_cpu_{part}" if ours or part in ("client", "etcd") else "" for part in parts)
 
 
+_SERVERS = ("coordinator", "agent", "etcd")
+
+
+def _memory(label: str, name: str, measured: tuple[str, ...] = _SERVERS) -> tuple[str, ...]:
+    return label, *(f"{kind}_{name}" if kind in measured else "" for kind in _SERVERS)
+
+
 _COSTS = ("processor ms", "client", "asked coordinator", "other two", "etcd")
 
 # fmt: off
 LAYOUTS = (
     Layout(("peers",), "Beside Docker Swarm",
         "Both have three managers and three nodes, with TLS, on the same engines, image and kind of bridge. Ratios "
-        "are to Swarm; those of lists and completion are to an empty Python process.", (
+        "are to Swarm; those of lists and completion are to an empty Python process. Swarm has one leader; cloudless "
+        "and its etcd are led from different hosts, and commands need only etcd's leader.", (
         Table(("seconds", "cloudless", "Swarm", "÷"), (
             _beside("leader killed, next command done", "failover"),
+            _beside("the same for etcd's leader", "raft_failover", swarm=False),
             _beside("list command", "list"),
             _beside("completing a name", "completion", swarm=False),
             _beside("table of 1,000 workloads", "table_1000", swarm=False),
@@ -84,8 +93,8 @@ LAYOUTS = (
         )),
         Table(("", "Python", "click", "gRPC", "protobuf", "cloudless"), (
             ("list command, ms", "python", "part_click", "part_grpc", "part_protobuf", "part_list"),
-        ), "**Commands** mostly import libraries. gRPC cannot resume TLS in another process. The command is also most "
-            "of the time after a leader's death."),
+        ), "**Commands** spend half their time starting Python and its libraries. The other half includes a full TLS "
+            "handshake, which gRPC cannot resume in a new process."),
         Table(("ms", ""), (
             ("command", "road_command"),
             ("storing", "road_commit"),
@@ -96,28 +105,41 @@ LAYOUTS = (
             ("network", "road_network"),
             ("Docker: create", "road_create"),
             ("Docker: start", "road_start"),
-        ), "**One container** waits mostly for the command and for Docker. These parts come from "
-            "[traces](../guides/tracing.md), which slow the command."),
+        ), "**One container** waits mostly for the command and for Docker, whose time varies by a third between runs. "
+            "These parts come from [traces](../guides/tracing.md) of separate rounds."),
         Table(("processor seconds, 100 containers", "cloudless", "Swarm"), (
             ("Docker", "docker_processor", "docker_processor_swarm"),
-            ("coordinators, etcd, agents", "other_processor"),
-        ), "**Many containers** are limited by the two processors, which all nodes share. Three coordinators, "
-            "etcd members and agents run beside Docker; agents also keep names and nftables rules current."),
+            ("agents", "agents_processor"),
+            ("their `nft`, `ip`, `iptables`", "tools_processor"),
+            ("coordinators", "coordinators_processor"),
+            ("etcd", "etcd_processor"),
+        ), "**Many containers** are limited by the two processors, which all nodes share. Docker's part alone fills "
+            "both for nearly as long as the goal allows. Unlike in 0.1.0, each container also gets a namespace's "
+            "network, names and nftables rules."),
     )),
     Layout(("memory",), "Memory",
-        "Today's servers are larger than these, by the modules for volumes, secrets, images and the service network. "
-        "`scripts/bench memory` shows the parts.", (
-        Table(("MB", "idle", "after writes at full speed"), tuple(
-            (kind, f"{kind}_idle_memory", f"{kind}_busy_memory") for kind in ("coordinator", "agent", "etcd")
+        "The first two rows alone exceed the goals of 70 and 45 MB. Modules for volumes, secrets, images and networking "
+        "make both larger than in 0.1.0. With containers an agent adds Docker's client and a name server. etcd keeps "
+        "recent writes in memory.", (
+        Table(("MB", *_SERVERS), (
+            _memory("mapped program files", "part_files"),
+            _memory("Python and libraries", "part_libraries", _SERVERS[:2]),
+            _memory("cloudless modules", "part_modules", _SERVERS[:2]),
+            _memory("connections and state", "part_work"),
+            _memory("idle, in all", "idle_memory"),
+            _memory("after a minute of full-speed writes", "busy_memory", _SERVERS[::2]),
         )),
     )),
     Layout(("growth",), "Growth",
         "Cost for one coordinator. Workloads, of one task each, grow on 100 nodes; nodes grow under 100 workloads. "
-        "*Takeover* lasts until a new leader has placed a new workload.", (
+        "*Takeover* lasts until a new leader has placed a new workload. Lists take one call per 1,000 "
+        "entries; the longest varies tenfold between rounds.", (
         _growth("workloads", (100, 1_000, 10_000)),
         _growth("nodes", (3, 100, 1_000)),
     )),
-    Layout(("failover",), "Failover", "Faults of `cloudless dev drill`, under load.", (
+    Layout(("failover",), "Failover",
+        "Faults of `cloudless dev drill`, under load. etcd's election timeout is random, so figures vary up to "
+        "twofold.", (
         Table(("killed", "no writes, s", "÷ bare etcd"), (
             ("leader of bare etcd", "raw_gap"),
             ("leading coordinator", "kill_leader_write_gap", "kill_leader_to_raw_p50"),
@@ -126,8 +148,8 @@ LAYOUTS = (
         Table(("", "writes lost", "tasks restarted"), (("in all faults", "writes_lost", "tasks_restarted"),)),
     )),
     Layout(("writes",), "Writes",
-        "An apply is answered when a majority of etcd has it on disk. Concurrent and batched applies have lower ratios "
-        "than 0.1.0 had on another machine.", (
+        "An apply is answered when a majority of etcd has it on disk. Rounds vary by a fifth, machines more: at 64 in "
+        "flight, 0.1.0 has the ratio 0.21 on another and 0.08 on this one.", (
         Table(("", "per second", "÷"), (
             ("1 in flight, ÷ raw puts", "apply_1", "apply_1_to_raw"),
             ("64 in flight, ÷ empty calls", "apply_64", "apply_64_to_echo"),
@@ -141,7 +163,9 @@ LAYOUTS = (
             _costs("in a batch", "batches"),
         ), "The processors are the limit: beside a raw put's work, three coordinators decode and index each change."),
     )),
-    Layout(("reads",), "Reads", "A linearizable read first asks etcd for its revision.", (
+    Layout(("reads",), "Reads",
+        "A linearizable read first asks etcd for its revision. Rounds vary by a fifth, machines more: for such gets, "
+        "0.1.0 has the ratio 0.5 on another and 0.32 on this one.", (
         Table(("", "stale", "linearizable"), (
             ("gets ÷ empty calls", "stale_to_echo", "linearizable_to_echo"),
             ("lists of 1,000 ÷ etcd's range", "list_stale_to_range", "list_linearizable_to_range"),
@@ -153,12 +177,14 @@ LAYOUTS = (
         )),
     )),
     Layout(("agents",), "Many agents",
-        "All are simulated in one process. Version 0.3 places tasks at half this rate or less, and so misses "
-        "the goal.", (
+        "All are simulated in one process. Replicas are spread over nodes by default, which costs three messages for "
+        "nearly every task. Packed ones (`spreadTopology: none`, the default of 0.1.0) share them. Memory includes the "
+        "service map, new since then.", (
         Table(("", ""), (
-            ("1,000 agents: tasks placed and acknowledged per second", "placed"),
+            ("1,000 agents: tasks placed per second, spread", "placed"),
+            ("packed", "placed_packed"),
             ("5,000 agents: coordinator, MB", "coordinator_rss"),
-            ("leader killed: all reconnected, s", "primary"),
+            ("leader killed: all have two sessions again, s", "both"),
             ("nodes marked unreachable", "unreachable"),
         )),
     )),
