@@ -67,6 +67,8 @@ def main() -> int:
         result = put_beside(stored, result)
         _write_json(RESULT, result)
         _write_docs(result)
+    if options.quick:
+        print("a quick run shows that the benchmark works; do not compare its figures or verdicts", file=sys.stderr)
     failed = [name for name, section in result["sections"].items() if "failed" in section]
     print(f"failed: {', '.join(failed)}" if failed else "all measured", file=sys.stderr)
     return 1 if failed else 0

@@ -41,6 +41,7 @@ from tests.integration.trusted import Trusted
 TABLES = {1000: 9.5, 5000: 25.0}
 """Workloads in a list, and how many empty Python processes it may take."""
 COMMAND_GOAL = 4.8
+FAILOVER_GOAL = 0.024
 LIBRARIES = {"click": "click", "grpc": "grpc", "protobuf": "google.protobuf.descriptor_pb2"}
 """What no command that calls a coordinator can do without."""
 MEMORY_GOALS_MB = {"coordinator": 70.0, "etcd": 40.0, "agent": 45.0}
@@ -142,7 +143,7 @@ def build_figures(bench: Bench, ours: Taken, swarm: Taken) -> list[Figure]:
 
 def _beside_swarm(bench: Bench, ours: Taken, swarm: Taken) -> Iterator[Figure]:
     for name, text, goal in (
-        ("failover", "leader killed, until the next command is done", 0.3 / 12.6),
+        ("failover", "leader killed, until the next command is done", FAILOVER_GOAL),
         ("one", "one container runs", 0.5 / 0.64),
         *((f"many_{full}", f"{bench.size(full)} containers run", 0.9) for full in MANY),
     ):
@@ -155,7 +156,7 @@ def _beside_swarm(bench: Bench, ours: Taken, swarm: Taken) -> Iterator[Figure]:
     yield from _found(ours, "raft_failover", text, "s")
     if "raft_failover" in ours and "failover" in swarm:
         under = [statistics.median(swarm["failover"])] * len(ours["raft_failover"])
-        yield ratio("raft_failover_ratio", f"{text}, to Swarm", ours["raft_failover"], under)
+        yield ratio("raft_failover_ratio", f"{text}, to Swarm", ours["raft_failover"], under, at_most(FAILOVER_GOAL))
     text = f"processor time for {bench.size(MANY[-1])} containers"
     for kind, who in _SPENDERS.items():
         yield from _found(ours, f"{kind}_processor", f"{text}, {who}", "s")
