@@ -22,9 +22,9 @@ WIDTH = 120
 _INTRODUCTION = """\
 # Performance
 
-Figures are medians; the [stored results](../results/README.md) have their ranges, and more figures. Cluster and load
-share one machine, so ratios (÷) say more than times. `✗≥0.6`: a goal of at least 0.6 is missed. `✓`: it is met.
-`scripts/bench --write-docs` measures and writes this page.
+Figures are medians or single measurements; the [stored results](../results/README.md) say which. Cluster and load
+share one machine, so ratios (÷) say more than times. `✗≥0.6`: our goal of at least 0.6 is missed. `✓`: it is met.
+`scripts/bench SECTION` measures on your machine.
 """
 
 

@@ -71,21 +71,23 @@ _COSTS = ("processor ms", "client", "asked coordinator", "other two", "etcd")
 # fmt: off
 LAYOUTS = (
     Layout(("peers",), "Beside Docker Swarm",
-        "Both have three managers and three nodes, with TLS, on the same engines, image and kind of bridge. Ratios "
-        "are to Swarm; those of lists and completion are to an empty Python process. Swarm has one leader; cloudless "
-        "and its etcd are led from different hosts, and commands need only etcd's leader.", (
-        Table(("seconds", "cloudless", "Swarm", "÷"), (
+        "Both have three managers and three nodes, with TLS, on the same engines, image and kind of bridge. "
+        "cloudless keeps its leader and etcd's on different hosts. Commands need only etcd's, and wait for its "
+        "election timeout when it dies. Otherwise the time is mostly the command's own.", (
+        Table(("seconds", "cloudless", "Swarm", "÷ Swarm"), (
             _beside("leader killed, next command done", "failover"),
-            _beside("the same for etcd's leader", "raft_failover", swarm=False),
-            _beside("list command", "list"),
-            _beside("completing a name", "completion", swarm=False),
-            _beside("table of 1,000 workloads", "table_1000", swarm=False),
-            _beside("table of 5,000", "table_5000", swarm=False),
+            _beside("etcd's leader killed", "raft_failover", swarm=False),
             _beside("one container runs", "one"),
             _beside("30 containers", "many_30"),
             _beside("100 containers", "many_100"),
         )),
-        Table(("MB with 100 containers", "cloudless", "Swarm"), (
+        Table(("seconds", "cloudless", "Swarm", "÷ empty Python"), (
+            _beside("list command", "list"),
+            _beside("completing a name", "completion", swarm=False),
+            _beside("table of 1,000 workloads", "table_1000", swarm=False),
+            _beside("table of 5,000", "table_5000", swarm=False),
+        )),
+        Table(("MB with 100 containers; these add up", "cloudless", "Swarm"), (
             ("coordinator", "coordinator_memory"),
             ("etcd", "etcd_memory"),
             ("agent and name server", "agent_memory"),
@@ -105,8 +107,8 @@ LAYOUTS = (
             ("network", "road_network"),
             ("Docker: create", "road_create"),
             ("Docker: start", "road_start"),
-        ), "**One container** waits mostly for the command and for Docker, whose time varies by a third between runs. "
-            "These parts come from [traces](../guides/tracing.md) of separate rounds."),
+        ), "**One container** waits mostly for the command and for Docker, whose time varies by half between runs. "
+            "[Traces](../guides/tracing.md) of other rounds give the parts."),
         Table(("processor seconds, 100 containers", "cloudless", "Swarm"), (
             ("Docker", "docker_processor", "docker_processor_swarm"),
             ("agents", "agents_processor"),
@@ -145,27 +147,28 @@ LAYOUTS = (
             ("leading coordinator", "kill_leader_write_gap", "kill_leader_to_raw_p50"),
             ("etcd's leader", "kill_raft_leader_write_gap", "kill_raft_leader_to_raw_p50"),
         )),
-        Table(("", "writes lost", "tasks restarted"), (("in all faults", "writes_lost", "tasks_restarted"),)),
+        Table(("in all faults", ""), (("writes lost", "writes_lost"), ("tasks restarted", "tasks_restarted"))),
     )),
     Layout(("writes",), "Writes",
-        "An apply is answered when a majority of etcd has it on disk. Rounds vary by a fifth, machines more: at 64 in "
-        "flight, 0.1.0 has the ratio 0.21 on another and 0.08 on this one.", (
+        "An apply is answered when a majority of etcd has it on disk; so is a node's cordon. Empty calls are "
+        "bare gRPC. Rounds vary by a fifth. Machines differ more: at 64 in flight, version 0.1.0 scored 0.21 "
+        "elsewhere, 0.08 here.", (
         Table(("", "per second", "÷"), (
             ("1 in flight, ÷ raw puts", "apply_1", "apply_1_to_raw"),
             ("64 in flight, ÷ empty calls", "apply_64", "apply_64_to_echo"),
             ("batches of 100, ÷ raw puts", "batches", "batched_to_raw"),
-            ("leader's own, ÷ raw puts", "own", "own_to_raw"),
+            ("task reports, ÷ raw puts", "own", "own_to_raw"),
         )),
         Table(_COSTS, (
             _costs("raw put", "raw_1", ours=False),
             _costs("apply, 1", "apply_1"),
             _costs("apply, 64", "apply_64"),
-            _costs("in a batch", "batches"),
+            _costs("batched", "batches"),
         ), "The processors are the limit: beside a raw put's work, three coordinators decode and index each change."),
     )),
     Layout(("reads",), "Reads",
-        "A linearizable read first asks etcd for its revision. Rounds vary by a fifth, machines more: for such gets, "
-        "0.1.0 has the ratio 0.5 on another and 0.32 on this one.", (
+        "A linearizable read adds a call to etcd. Rounds vary by a fifth. Machines differ more: for such gets, "
+        "version 0.1.0 scored 0.5 elsewhere, 0.32 here.", (
         Table(("", "stale", "linearizable"), (
             ("gets ÷ empty calls", "stale_to_echo", "linearizable_to_echo"),
             ("lists of 1,000 ÷ etcd's range", "list_stale_to_range", "list_linearizable_to_range"),
@@ -205,7 +208,6 @@ LAYOUTS = (
         Table(("slowest, s", "in every kernel", "in every proxy"), (
             ("an endpoint is gone, from `apply`", "gone_kernel_max", "gone_proxy_max"),
             ("a new task answers, from its start", "new_kernel_max", "new_proxy_max"),
-            ("the same from `apply`", "applied_kernel_max", "applied_proxy_max"),
         )),
         Table(("", "per second", "÷ plain nftables or Caddy"), (
             ("connections to a service address", "connections", "connections_to_plain"),
