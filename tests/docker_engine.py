@@ -181,12 +181,18 @@ class DockerDaemon:
 
     def clear(self) -> None:
         """Remove all containers, volumes and networks."""
-        from docker.errors import NotFound
+        from docker.errors import APIError
 
         with contextlib.closing(self.client()) as client:
-            for row in client.containers(all=True):
-                with contextlib.suppress(NotFound):  # one that was listed while it was being removed
-                    client.remove_container(row["Id"], v=True, force=True)
+            deadline_s = time.monotonic() + START_S
+            while rows := client.containers(all=True):
+                assert time.monotonic() < deadline_s, f"the engine keeps {[row['Names'] for row in rows]}"
+                for row in rows:
+                    try:
+                        client.remove_container(row["Id"], v=True, force=True)
+                    except APIError as error:
+                        if error.status_code not in (404, 409):  # gone, or still being removed for an agent
+                            raise
             for volume in client.volumes()["Volumes"] or ():
                 client.remove_volume(volume["Name"])
             client.prune_networks()
