@@ -13,7 +13,7 @@ from tests.faults.rig.processes import RUN_VARIABLE, tasks_running
 from tests.faults.rig.scenario import scenario
 from tests.faults.rig.tasks import SPREAD, running, wait_running
 from tests.faults.rig.trap import Trap
-from tests.faults.rig.trial import Trial
+from tests.faults.rig.trial import STEADY, Trial
 from tests.integration.cluster import LocalCluster, manifest_of
 
 NAME = "crossed"
@@ -28,6 +28,7 @@ Step = Callable[[], object]
 def test_an_operation_that_lost_its_leader_at_any_write_is_finished_by_the_next_one(trial: Trial) -> None:
     """Round n kills the leader at the n-th write of each operation."""
     cluster = trial.start(agents=3)
+    on_drained = frozenset(id for id, seen in running(cluster, STEADY).items() if seen.node_id == "agent-3")
     crashes = 0
     for number in trial.rounds():
         nth = 1 + (number - 1) % WRITES_MAX
@@ -39,7 +40,7 @@ def test_an_operation_that_lost_its_leader_at_any_write_is_finished_by_the_next_
             whole(cluster)
         crashes += sum(hit)
         trial.figure("crashes", crashes)
-        trial.settle()
+        trial.settle(replaced=on_drained)
         # How many writes an operation takes depends on how many tasks were ready at once. It takes one, save a drain of
         # a node that happens to have no task.
         assert any(hit), f"no operation had {nth} writes"
@@ -96,7 +97,10 @@ def crossed(trial: Trial, what: str, nth: int, do: Step) -> bool:
     with Trap(trial.load, watched, nth=nth, counts=is_orders, pid=cluster.processes[leader].pid) as trap:
         trial.note(f"{what}: under {leader}")
         do()
-        return trap.sprung.wait(HIT_S)
+        trap.sprung.wait(HIT_S)
+    if trap.sprung.is_set():  # or it would still count as living, and not be started again
+        cluster.until(lambda: not cluster.processes[leader].lives, "the leader is dead")
+    return trap.sprung.is_set()
 
 
 def is_orders(key: str) -> bool:
