@@ -521,6 +521,24 @@ async def test_a_steady_stream_of_writes_shares_transactions_and_a_lone_write_af
         assert await timed("lone") == pytest.approx(answer_s, abs=0.001)
 
 
+@pytest.mark.parametrize("fault", [REQUEST_LOST, ANSWER_LOST, REFUSED])
+@virtually
+async def test_faults_in_a_steady_stream_of_repeated_requests_lose_none_and_double_none(fault: Fault) -> None:
+    usual = [Fault(answer_delay_s=0.005)] * (STEADY_AFTER + 2)
+    memory, faulty = build_store(script(*usual, fault, fault, *usual, fault, *usual))
+    names = [f"n{number}" for number in range(200)]
+    async with committing(faulty) as committer:
+        writes = []
+        for name in sorted(names * 2):
+            change, request = requested(name, id=name)
+            writes.append(asyncio.create_task(committer.commit(change, request=request)))
+            await asyncio.sleep(0.001)
+        answers = await asyncio.gather(*writes)
+    assert len(faulty.transactions) > 2 * len(usual) + 3, "all faults were met"
+    for name, answer in zip(sorted(names * 2), answers, strict=True):
+        assert await revisions(memory, name) == [answer.revision]
+
+
 @virtually
 async def test_changes_of_one_key_need_a_transaction_each_and_still_wait_for_company_only_once() -> None:
     answer_s, count = 0.002, 20
