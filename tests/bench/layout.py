@@ -122,7 +122,7 @@ LAYOUTS = (
     Layout(("memory",), "Memory",
         "The first two rows alone exceed the goals of 70 and 45 MB. Modules for volumes, secrets, images and "
         "networking make both larger than in 0.1.0. With containers an agent adds Docker's client and a name server. "
-        "etcd keeps recent writes in memory.", (
+        "etcd keeps recent writes in memory; its idle size varies by 1 MB between runs.", (
         Table(("MB", *_SERVERS), (
             _memory("mapped program files", "part_files"),
             _memory("Python and libraries", "part_libraries", _SERVERS[:2]),
