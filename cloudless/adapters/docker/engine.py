@@ -65,7 +65,10 @@ class Engine:
         self.on_slow: list[Callable[[str], None]] = []
         self._turns = Turns(self.limits.calls_max, self.limits.slow_calls_max, self.limits.patience_s, self._tell_slow)
         self._streams = asyncio.Semaphore(self.limits.streams_max)
-        self._probes = asyncio.Semaphore(1)
+        self._ping_thread = asyncio.Semaphore(1)
+        self._pinging = asyncio.Lock()
+        self._pings_sent = 0
+        self._last_ping_judged = 0
         self._pending: set[asyncio.Future[Any]] = set()
         self._suspected = asyncio.Event()
         self._client: Any = None
@@ -141,20 +144,32 @@ class Engine:
             await asyncio.sleep(self.limits.probe_period_s / 10)
 
     async def probe(self) -> bool:
-        """Ask the engine for a sign of life; return whether it came in time."""
+        """Return whether the engine answers a ping that is sent from now on.
+
+        Pings go one at a time, and all who wait share the next. So waiting behind others is not held against the
+        engine, and no verdict replaces a newer one.
+        """
+        sent_before = self._pings_sent
+        async with self._pinging:
+            if self._last_ping_judged <= sent_before:
+                self._pings_sent += 1
+                self._set_fault(await self._find_fault())
+                self._last_ping_judged = self._pings_sent
+            return not self.fault
+
+    async def _find_fault(self) -> str:
+        """Ping the engine; return why no answer came in time, "" if one did."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         timeout_s = self.limits.probe_timeout_s
         try:
             async with asyncio.timeout(timeout_s):
-                await self._start(self._probes, future, lambda client: _ping(client, timeout_s))
+                await self._start(self._ping_thread, future, lambda client: _ping(client, timeout_s))
                 await future
         except TimeoutError:
-            self._set_fault(f"the Docker engine at {self.host} does not answer")
+            return f"the Docker engine at {self.host} does not answer"
         except Temporary as error:
-            self._set_fault(error.message)
-        else:
-            self._set_fault("")
-        return not self.fault
+            return error.message
+        return ""
 
     async def is_listening(self) -> bool:
         """Return whether anybody listens at the engine's socket. Costs no thread and imports nothing."""

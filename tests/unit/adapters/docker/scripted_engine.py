@@ -24,6 +24,7 @@ class ScriptedEngine:
         self.host = f"unix://{path}"
         self.mute = False
         self.stuck: set[str] = set()
+        self.delay_s = 0.0
         self.containers: dict[str, dict[str, Any]] = {}
         self.more: dict[str, Any] = {}
         """Answers to further requests, or to one in place of its own."""
@@ -60,6 +61,8 @@ class ScriptedEngine:
                 self.asked.append(path)
                 while self.mute or not self.stuck.isdisjoint(path.partition("?")[0].split("/")):
                     await asyncio.sleep(0.01)
+                if self.delay_s:
+                    await asyncio.sleep(self.delay_s)
                 self._answer(writer, path.partition("?")[0])
                 await writer.drain()
         except (asyncio.IncompleteReadError, OSError):

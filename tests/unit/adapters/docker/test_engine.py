@@ -125,6 +125,39 @@ async def test_an_engine_that_comes_back_on_another_socket_is_connected_anew(
     assert (await engine.call(info))["Name"] == "scripted"
 
 
+async def test_a_slow_engine_is_not_called_away_because_many_starts_ask_for_it(scripted: ScriptedEngine) -> None:
+    engine = Engine(scripted.host, EngineLimits(probe_timeout_s=10.0))
+    changes: list[str] = []
+    engine.on_change.append(lambda: changes.append(engine.fault))
+    scripted.delay_s = 0.1  # one after the other, the probes would take twice their time-out
+    assert all(await asyncio.gather(*(engine.probe() for _ in range(200))))
+    assert changes == []
+    assert sum(path.endswith("/_ping") for path in scripted.asked) == 2
+
+
+async def test_a_probe_is_not_answered_by_a_ping_that_was_sent_before_it(scripted: ScriptedEngine) -> None:
+    engine = Engine(scripted.host)
+    assert await engine.probe()
+    scripted.asked.clear()
+    scripted.mute = True
+    first = asyncio.create_task(engine.probe())
+    await until(lambda: scripted.asked)
+    second = asyncio.create_task(engine.probe())
+    await asyncio.sleep(0)
+    scripted.mute = False
+    await asyncio.gather(first, second)
+    assert len(scripted.asked) == 2
+
+
+async def test_a_probe_that_is_cancelled_leaves_the_others_to_ask_for_themselves(tmp_path: Path) -> None:
+    engine = Engine(f"unix://{tmp_path}/none.sock", LIMITS)
+    first, second, third = (asyncio.create_task(engine.probe()) for _ in range(3))
+    for cancelled in (first, second):
+        await asyncio.sleep(0)
+        cancelled.cancel()
+    assert not await third
+
+
 async def test_a_stream_is_read_item_by_item_and_its_thread_ends_with_its_reader(engine: Engine) -> None:
     async with engine.stream(lambda client: ask_stream(client, "GET", "/events", params={}), json_lines) as items:
         seen = []
