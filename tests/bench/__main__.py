@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.architecture.tree import ROOT
-from tests.bench.bench import QUICK, Bench
+from tests.bench.bench import QUICK, Bench, Lacking
 from tests.bench.docs import RESULT, page_of
 from tests.bench.figures import SCHEMA
 from tests.bench.hotspots import show_hotspots
@@ -122,7 +122,10 @@ def _measured_or_failed(runner: asyncio.Runner, name: str, bench: Bench) -> dict
     try:
         return runner.run(_measured(name, bench))
     except Exception as error:
-        traceback.print_exception(error)
+        if isinstance(error, Lacking):
+            print(error, file=sys.stderr)
+        else:
+            traceback.print_exception(error)
         cause: BaseException = error
         while isinstance(cause, BaseExceptionGroup):
             cause = cause.exceptions[0]

@@ -12,6 +12,10 @@ from tests.bench.figures import Figure
 from tests.bench.load import Load, Step, p50s, p99s, rates
 
 
+class Lacking(Exception):
+    """This machine lacks what a section needs; the message says what."""
+
+
 @dataclass(frozen=True, slots=True)
 class Bench:
     """Settings of a run.

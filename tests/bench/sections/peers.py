@@ -25,7 +25,7 @@ from pathlib import Path
 
 from etcd.find import Search, find
 from tests.architecture.tree import ROOT
-from tests.bench.bench import Bench
+from tests.bench.bench import Bench, Lacking
 from tests.bench.figures import Figure, at_most, ratio
 from tests.bench.peers.engines import Engines, build_daemons
 from tests.bench.peers.ours import Ours
@@ -59,7 +59,7 @@ _STEPS_OF_BOTH = ("one", "many", "list", "failover")
 async def measure(bench: Bench) -> list[Figure]:
     missing = [tool for tool in ("docker", "nft", "iptables") if shutil.which(tool) is None]
     if lack := find_lack() or sandbox.lack() or (missing and f"needs {', '.join(missing)}"):
-        raise RuntimeError(f"this section runs Docker engines in network namespaces: {lack}")
+        raise Lacking(f"this section runs Docker engines in network namespaces: {lack}")
     with tempfile.TemporaryDirectory(prefix="clpeers-") as root:  # short: sockets lie below it
         daemons = build_daemons(Path(root))
         try:

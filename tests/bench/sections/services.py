@@ -29,7 +29,7 @@ import psutil
 from cloudless.adapters.caddy.find import find_caddy
 from etcd.find import Search, find
 from tests.architecture.tree import ROOT
-from tests.bench.bench import Bench
+from tests.bench.bench import Bench, Lacking
 from tests.bench.figures import Figure, at_most, ratio
 from tests.faults.rig import sandbox
 from tests.faults.rig.net import Net
@@ -48,7 +48,7 @@ LOOK_S = 0.02
 
 async def measure(bench: Bench) -> list[Figure]:
     if lack := sandbox.lack() or ("" if shutil.which("wrk") else "wrk is not installed"):
-        raise RuntimeError(lack)
+        raise Lacking(lack)
     order = pickle.dumps((bench, Path(find(Search()).path), find_caddy()))
     command = sandbox.wrap([sys.executable, "-m", __name__])
     return pickle.loads(await asyncio.to_thread(subprocess.check_output, command, input=order, cwd=ROOT))
