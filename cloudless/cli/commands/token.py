@@ -12,7 +12,7 @@ from cloudless.cli.lazy import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, Options, current
-from cloudless.cli.options.names import TOKEN
+from cloudless.cli.options.names import NAMESPACE, TOKEN
 from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
@@ -48,6 +48,7 @@ def token() -> None:
     "--namespace",
     "-n",
     "namespaces",
+    type=NAMESPACE,
     multiple=True,
     metavar="NAMESPACE",
     help="Restrict a viewer or operator to this namespace.",

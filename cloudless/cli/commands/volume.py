@@ -9,7 +9,7 @@ import click
 from cloudless.cli.lazy import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
-from cloudless.cli.options.names import VOLUME
+from cloudless.cli.options.names import NODE, VOLUME
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -76,6 +76,7 @@ def get(name: str) -> None:
 @click.option(
     "--node",
     "node_id",
+    type=NODE,
     default="",
     metavar="NODE",
     help="The node that is to have it. Default: that of the namespace's other claims, else one with Docker and room.",
@@ -105,7 +106,7 @@ def import_(name: str, source: str, node_id: str, request_id: str) -> None:
 
 @volume.command("move", cls=Command)
 @click.argument("name", type=VOLUME)
-@click.option("--to", "node_id", default="", metavar="NODE", help="The node that is to have the data.")
+@click.option("--to", "node_id", type=NODE, default="", metavar="NODE", help="The node that is to have the data.")
 @click.option("--cancel", is_flag=True, help="Leave a volume that is being moved where it is.")
 @click.option("--wait", is_flag=True, help="Wait until the volume is there.")
 @click.option("--wait-timeout", default=3600.0, show_default=True, metavar="SECONDS", help="Time limit for --wait.")
@@ -143,7 +144,7 @@ def move(
 
 @volume.command("adopt", cls=Command)
 @click.argument("name", type=VOLUME)
-@click.option("--node", "node_id", default="", metavar="NODE", help="Take the copy on this node.")
+@click.option("--node", "node_id", type=NODE, default="", metavar="NODE", help="Take the copy on this node.")
 @click.option("--id", "volume_id", default="", metavar="ID", help="Take the copy with this id.")
 @_write_options
 @accepts_yes
@@ -199,7 +200,7 @@ def release(name: str, yes: bool, if_revision: int, request_id: str) -> None:
 
 @volume.command("delete", cls=Command)
 @click.argument("names", type=VOLUME, nargs=-1, required=True)
-@click.option("--node", "node_id", default="", metavar="NODE", help="Delete only the data on this node.")
+@click.option("--node", "node_id", type=NODE, default="", metavar="NODE", help="Delete only the data on this node.")
 @click.option("--id", "volume_id", default="", metavar="ID", help="Delete only the data with this id.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @_write_options

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from cloudless.cli.options.names import CONTEXT, NAMESPACE
 from cloudless.errors import Unavailable
 
 if TYPE_CHECKING:
@@ -220,6 +221,7 @@ def build_options(*, on_program: bool) -> list[click.Parameter]:
         ),
         click.Option(
             ["--context"],
+            type=CONTEXT,
             expose_value=False,
             callback=_set("context"),
             metavar="NAME",
@@ -254,6 +256,7 @@ def build_options(*, on_program: bool) -> list[click.Parameter]:
         ),
         click.Option(
             ["--namespace", "-n"],
+            type=NAMESPACE,
             expose_value=False,
             callback=_set("namespace"),
             metavar="NAME",

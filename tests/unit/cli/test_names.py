@@ -7,6 +7,7 @@ from click.shell_completion import ShellComplete
 from click.testing import CliRunner
 
 from cloudless.cli.client import methods
+from cloudless.cli.identity.contexts import Book, Context, ContextFile
 from cloudless.cli.main import cli
 from cloudless.errors import NotFound
 from cloudless.rpc.v1 import (
@@ -146,6 +147,25 @@ def test_names_are_completed(coordinator):
     assert complete("node", "drain", "") == ["node-1"]
     coordinator.stop()
     assert complete("node", "drain", "") == []
+
+
+@pytest.mark.parametrize(
+    ("line", "names"),
+    [
+        ("-n s", ["shop"]),
+        ("workload list --namespace ", ["default", "shop"]),
+        ("token create --bind s", ["shop"]),
+        ("--context ", ["prod"]),
+        ("task list --node ", ["node-1"]),
+        ("volume move data --to ", ["node-1"]),
+        *((f"volume {verb} data --node ", ["node-1"]) for verb in ("import", "adopt", "delete")),
+    ],
+)
+def test_names_are_completed_after_options(coordinator, tmp_path, line, names):
+    ContextFile(tmp_path).save(Book().with_context(Context(name="prod", coordinators=("a:1",)), current=False))
+    spaces = [{"settings": {"name": name}} for name in ("default", "shop")]
+    coordinator.answer(methods.LIST_NAMESPACES, cluster_pb2.ListNamespacesResponse(namespaces=spaces))
+    assert complete(*line.split(" ")) == names
 
 
 def test_events_of_a_workload_are_found_without_its_namespace(coordinator):
