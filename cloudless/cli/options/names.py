@@ -38,7 +38,8 @@ class Name(click.ParamType):
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         prefix = next((prefix for prefix in self._prefixes if str(value).startswith(prefix)), "")
-        return value[len(prefix) :] if prefix else value
+        # `node/` alone stays: as "" it would mean that no node was named.
+        return (value[len(prefix) :] or value) if prefix else value
 
     def shell_complete(self, ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
         from click.shell_completion import CompletionItem

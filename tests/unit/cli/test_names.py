@@ -75,6 +75,11 @@ def test_what_a_list_prints_as_names_is_taken_back(coordinator):
     assert coordinator.requests[-1].coordinator_id == "coordinator-3"
 
 
+def test_a_kind_without_a_name_does_not_mean_all(coordinator):
+    run("task", "list", "--node", "node/", "-n", "namespace/")
+    assert (coordinator.requests[0].node_id, coordinator.requests[0].namespace) == ("node/", "namespace/")
+
+
 def test_identities_are_taken_back_too(coordinator):
     coordinator.answer(methods.REVOKE_IDENTITY, identity_pb2.RevokeIdentityResponse())
     assert run("identity", "revoke", "identity/agent/a1", "identity/agent/a2").exit_code == 0
