@@ -386,7 +386,7 @@ class Execution(Protocol):
     """A command under way beside an attempt."""
 
     def output(self) -> AsyncGenerator[LogChunk, None]:
-        """Yield its output to the end, once. What is not taken holds the command up; nothing piles up."""
+        """Yield its output until it has ended, once. What is not taken holds the command up; nothing piles up."""
         ...
 
     async def write(self, data: bytes) -> None:

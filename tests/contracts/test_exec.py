@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+from contextlib import aclosing
 from pathlib import Path
 
 import psutil
@@ -144,6 +145,12 @@ async def test_a_command_beside_a_process_is_run_by_the_same_user_in_the_same_mo
     assert [line.split()[1] for line in status if line.startswith("CapAmb")] == [f"{1 << 10:016x}"]
 
 
+async def test_a_command_beside_a_process_has_no_open_file_but_its_streams(real: Harness) -> None:
+    await real.start("run")
+    _, out, _ = await run_beside(real, "ls /proc/self/fd")
+    assert out.split() == [b"0", b"1", b"2", b"3"], "the last is the directory that ls reads"
+
+
 async def test_what_a_command_beside_a_task_leaves_behind_is_ended_with_it(real: Harness) -> None:
     await real.start("run")
     script = "setsid sleep 601 & (setsid env -i sleep 602 &) ; trap '' TERM HUP; echo begun"
@@ -198,6 +205,19 @@ async def test_an_agent_that_is_gone_takes_the_commands_beside_its_tasks_with_it
 def with_terminals(request: pytest.FixtureRequest) -> Harness:
     found: Harness = request.getfixturevalue(request.param)
     return found
+
+
+async def test_the_output_of_a_command_that_closes_its_streams_ends_only_with_it(with_terminals: Harness) -> None:
+    await with_terminals.start("run")
+    request = StartRequest(task_id="t1", attempt=1, spec=TaskSpec(command=("x",)))
+    command = ("sh", "-c", "echo begun; exec sleep 600 >/dev/null 2>&1")
+    async with (
+        with_terminals.executor.exec(ExecRequest(attempt=request, command=command)) as execution,
+        aclosing(execution.output()) as output,
+    ):
+        assert (await anext(output)).data == b"begun\n"
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(anext(output, None), 1.0)
 
 
 async def test_a_command_beside_a_task_can_have_a_terminal_that_changes_its_size(with_terminals: Harness) -> None:

@@ -305,7 +305,9 @@ class Launcher:
 
     def take(self) -> bool:
         """Take one message of the agent; return False if it is gone."""
-        name, files, _, _ = socket.recv_fds(self.agent, MESSAGE_BYTES_MAX, FILES_MAX, socket.MSG_CMSG_CLOEXEC)
+        name, files, _, _ = socket.recv_fds(self.agent, MESSAGE_BYTES_MAX, FILES_MAX)
+        for handle in files:
+            os.set_inheritable(handle, False)  # recv_fds ignores MSG_CMSG_CLOEXEC
         if not name:
             return False
         if files:

@@ -97,6 +97,7 @@ class ProcessExecution:
                     left -= 1
                 else:
                     yield chunk
+            await asyncio.wait({self._launch.ended})  # it may have closed both streams and run on
         finally:
             for pump in pumps:
                 pump.cancel()

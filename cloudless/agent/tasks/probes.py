@@ -191,9 +191,9 @@ class Prober:
                 async with asyncio.timeout(probe.timeout_s):
                     async for chunk in execution.output():
                         said += chunk.data[: WORDS_BYTES_MAX - len(said)]
-                    code = await execution.wait()
             except TimeoutError:
                 return self._judge_lateness(ends_s, f"{probe.command[0]} did not end within {probe.timeout_s:g} s")
+            code = await execution.wait()  # it has ended: how long its executor takes to say how is not its time
         if code == 0:
             return ProbeAnswer.SUCCESS, ""
         words = " ".join(said.decode(errors="replace").split())

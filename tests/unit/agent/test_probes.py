@@ -32,7 +32,7 @@ from cloudless.core.tasks.local_task import LocalTask
 from cloudless.errors import ExecutorAway
 from cloudless.ports import ExecRequest
 from cloudless.settings import AgentSettings
-from cloudless.testing.fake_executor import FakeExecutor, FakeMachine
+from cloudless.testing.fake_executor import FakeExecution, FakeExecutor, FakeMachine
 from tests.waiting import until
 
 RUNNING = TaskState.RUNNING
@@ -160,6 +160,20 @@ async def test_two_hundred_tasks_are_probed_while_one_of_each_kind_hangs(tmp_pat
         assert time.process_time() - began < 5
         assert not any(world.task(f"slow{n}").ready for n in range(10))
     await until(lambda: world.machine.executions == 0)
+
+
+async def test_a_command_that_ends_in_time_passes_though_its_exit_code_comes_late(tmp_path: Path, monkeypatch) -> None:
+    probe = exec_probe("exit", "0", failure_threshold=1)
+
+    async def wait(self: FakeExecution) -> int:
+        await asyncio.sleep(2 * probe.timeout_s)
+        return 0
+
+    monkeypatch.setattr(FakeExecution, "wait", wait)
+    async with living(tmp_path, FakeMachine()) as world:
+        world.runner.assign(build_task(readiness_probe=probe))
+        await until(lambda: world.task().ready or world.task().message.startswith("not ready: exit"))
+        assert world.task().ready
 
 
 async def test_an_executor_that_is_away_says_nothing_of_its_tasks(tmp_path: Path) -> None:
