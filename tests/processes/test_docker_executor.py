@@ -47,10 +47,9 @@ pytestmark = [pytest.mark.integration, pytest.mark.docker]
 LIMITS = EngineLimits(
     call_timeout_s=5.0, probe_period_s=0.2, probe_timeout_s=0.5, retry_s=0.1, list_period_s=1.0, progress_period_s=0.0
 )
+"""Only while the engine is frozen."""
 PATIENT = replace(LIMITS, call_timeout_s=DEADLINE_S, probe_timeout_s=DEADLINE_S / 4)
 """For an engine that does its best on a busy machine."""
-impatient = pytest.mark.parametrize("limits", [LIMITS], ids=["impatient"])
-"""For tests of an engine that does not answer."""
 SLEEP = "trap 'exit 143' TERM; echo ready; sleep 600 & wait"
 
 
@@ -78,6 +77,16 @@ class Agent:
             self._running.cancel()
             await asyncio.gather(self._running, return_exceptions=True)
             self._running = None
+
+    async def freeze(self) -> None:
+        """Freeze the engine, and have that noticed soon."""
+        self.engine.limits = LIMITS
+        await self.engine.probe()  # the last patient ping has ended
+        self.daemon.freeze()
+
+    def thaw(self) -> None:
+        self.engine.limits = self.limits
+        self.daemon.thaw()
 
     async def start(self, script: str = SLEEP, *, task_id: str = "t1", attempt: int = 1, **spec: Any) -> Instance:
         ports, given = spec.pop("ports_given", {}), spec.pop("files_given", ())
@@ -121,6 +130,10 @@ class Agent:
 
     def states(self) -> dict[str, str]:
         return {row["Names"][0].removeprefix("/"): row["State"] for row in self.daemon.containers()}
+
+
+def count_threads() -> int:
+    return sum(thread.name == "docker" for thread in threading.enumerate())
 
 
 @pytest.fixture
@@ -213,7 +226,7 @@ async def test_a_reader_that_leaves_lets_its_thread_go(agent: Agent) -> None:
                 assert len(chunk.data) <= 64 * 1024
                 break
     # One remains: it listens to the engine's events.
-    await agent.until(lambda: sum(thread.name == "docker" for thread in threading.enumerate()) <= 1)
+    await agent.until(lambda: count_threads() <= 1)
 
 
 async def test_a_container_finds_its_secrets_and_files_and_only_its_user_reads_them(
@@ -552,7 +565,6 @@ async def test_a_later_attempt_ends_an_earlier_one_and_only_the_newest_are_kept(
 
 
 @pytest.mark.parametrize("crash", [False, True], ids=["in order", "by a crash"])
-@impatient
 async def test_an_engine_that_restarts_is_listed_anew_and_nothing_runs_twice(agent: Agent, crash: bool) -> None:
     await agent.start()
     waiting = asyncio.create_task(agent.executor.wait("t1", 1))
@@ -576,12 +588,12 @@ async def test_an_engine_that_restarts_is_listed_anew_and_nothing_runs_twice(age
     assert (adopted.attempt, adopted.running) == (2, True)
 
 
-@impatient
 async def test_a_frozen_engine_blocks_nobody_and_is_taken_up_again(agent: Agent) -> None:
     await agent.start()
     waiting = asyncio.create_task(agent.executor.wait("t1", 1))
     await asyncio.sleep(0)
-    agent.daemon.freeze()
+    await agent.until(lambda: count_threads() <= 1)
+    await agent.freeze()
     with Stopwatch() as watch:
         calls = [asyncio.create_task(agent.executor.adopt()) for _ in range(3 * LIMITS.calls_max)]
         outcomes = await asyncio.gather(*calls, return_exceptions=True)
@@ -593,17 +605,17 @@ async def test_a_frozen_engine_blocks_nobody_and_is_taken_up_again(agent: Agent)
         await agent.executor.remove("t1")
     assert watch.passed_s < LIMITS.call_timeout_s / 2, "known to be away, it is not asked"
     # The loop is free all the while: a stop returns at once, and is carried out later.
-    await agent.executor.stop("t1", 1, grace_s=0.5)
-    assert sum(thread.name == "docker" for thread in threading.enumerate()) <= LIMITS.calls_max + 2
+    await agent.executor.stop("t1", 1, grace_s=DEADLINE_S / 2)
+    assert count_threads() <= LIMITS.calls_max + 2
     assert not waiting.done()
-    agent.daemon.thaw()
+    agent.thaw()
     async with asyncio.timeout(DEADLINE_S):
         ended = await waiting
     assert ended.signal == signal.SIGTERM
-    await agent.until(lambda: sum(thread.name == "docker" for thread in threading.enumerate()) <= 1)
+    await agent.until(lambda: count_threads() <= 1)
 
 
-@impatient
+@pytest.mark.parametrize("limits", [replace(PATIENT, call_timeout_s=LIMITS.call_timeout_s)], ids=["short calls"])
 async def test_containers_that_hang_make_their_own_tasks_unknown_and_no_others(agent: Agent) -> None:
     hung = ("t1", "t2", "t3")
     # What the engine asks about a container goes to its supervisor, which is its first process's parent.
@@ -628,10 +640,10 @@ async def test_containers_that_hang_make_their_own_tasks_unknown_and_no_others(a
     assert {ended.signal for ended in await asyncio.gather(*waits)} <= {signal.SIGTERM, signal.SIGKILL}
 
 
-@impatient
 async def test_a_start_waits_for_a_frozen_engine_and_says_so_unless_it_is_stopped(agent: Agent) -> None:
     await agent.start("exit 0", task_id="warm")
-    agent.daemon.freeze()
+    await agent.wait("warm")
+    await agent.freeze()
     starting = asyncio.create_task(agent.start(task_id="t1"))
     stopped = asyncio.create_task(agent.start(task_id="t2"))
     await agent.until(
@@ -641,12 +653,29 @@ async def test_a_start_waits_for_a_frozen_engine_and_says_so_unless_it_is_stoppe
     with pytest.raises(ExecutorAway):
         await stopped
     assert not starting.done()
-    agent.daemon.thaw()
+    agent.thaw()
     assert (await starting).running
     assert agent.states() == {"cloudless-warm-1": "exited", "cloudless-t1-1": "running"}
 
 
-@impatient
+async def test_who_is_cancelled_in_a_command_ends_though_the_engine_is_frozen(agent: Agent) -> None:
+    await agent.start()
+    attempt, begun = StartRequest(task_id="t1", attempt=1, spec=TaskSpec(command=("x",))), asyncio.Event()
+
+    async def run() -> None:
+        async with agent.executor.exec(ExecRequest(attempt=attempt, command=("sleep", "600"))):
+            begun.set()
+            await asyncio.Event().wait()
+
+    running = asyncio.create_task(run())
+    await agent.until(begun.is_set)
+    await agent.freeze()
+    running.cancel()
+    await agent.until(running.done)
+    agent.thaw()
+    assert running.cancelled()
+
+
 async def test_a_start_that_happens_after_it_was_given_up_is_undone(
     agent: Agent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -654,11 +683,11 @@ async def test_a_start_that_happens_after_it_was_given_up_is_undone(
 
     async def create_and_freeze(*arguments: Any) -> None:
         await create(*arguments)
-        agent.daemon.freeze()
+        await agent.freeze()
 
     monkeypatch.setattr(agent.executor, "_create", create_and_freeze)
     with pytest.raises(ExecutorAway):
         await agent.start()
-    agent.daemon.thaw()
+    agent.thaw()
     await agent.until(lambda: agent.daemon.containers() == [])
     assert await agent.executor.adopt() == ()

@@ -19,9 +19,10 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from cloudless.adapters.docker.faults import Unanswered, translate
+from cloudless.adapters.docker.ping import find_fault
+from cloudless.adapters.docker.shared_question import SharedQuestion
 from cloudless.adapters.docker.stream import Pump
 from cloudless.adapters.docker.turns import Turn, Turns
-from cloudless.errors import Temporary
 
 T = TypeVar("T")
 Slots = asyncio.Semaphore | Turn
@@ -66,9 +67,7 @@ class Engine:
         self._turns = Turns(self.limits.calls_max, self.limits.slow_calls_max, self.limits.patience_s, self._tell_slow)
         self._streams = asyncio.Semaphore(self.limits.streams_max)
         self._ping_thread = asyncio.Semaphore(1)
-        self._pinging = asyncio.Lock()
-        self._pings_sent = 0
-        self._last_ping_judged = 0
+        self._pings = SharedQuestion(self._ping)
         self._pending: set[asyncio.Future[Any]] = set()
         self._suspected = asyncio.Event()
         self._client: Any = None
@@ -85,7 +84,7 @@ class Engine:
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self._pending.add(future)
         # Beside it, so that who still waits for a thread is told at once when the engine is found to be away.
-        starting = asyncio.create_task(self._start(self._turns.new(about), future, work))
+        starting = asyncio.create_task(self._start(self._turns.new(about), future, lambda: work(self._connected())))
         try:
             async with asyncio.timeout(self.limits.call_timeout_s):
                 return await future
@@ -114,7 +113,7 @@ class Engine:
         try:
             try:
                 async with asyncio.timeout(self.limits.call_timeout_s):
-                    await self._start(self._streams, ended, pump.run)
+                    await self._start(self._streams, ended, lambda: pump.run(self._connected))
                     await pump.opened()
             except TimeoutError as error:
                 raise Unanswered(f"the Docker engine at {self.host} does not answer") from error
@@ -144,32 +143,9 @@ class Engine:
             await asyncio.sleep(self.limits.probe_period_s / 10)
 
     async def probe(self) -> bool:
-        """Return whether the engine answers a ping that is sent from now on.
-
-        Pings go one at a time, and all who wait share the next. So waiting behind others is not held against the
-        engine, and no verdict replaces a newer one.
-        """
-        sent_before = self._pings_sent
-        async with self._pinging:
-            if self._last_ping_judged <= sent_before:
-                self._pings_sent += 1
-                self._set_fault(await self._find_fault())
-                self._last_ping_judged = self._pings_sent
-            return not self.fault
-
-    async def _find_fault(self) -> str:
-        """Ping the engine; return why no answer came in time, "" if one did."""
-        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        timeout_s = self.limits.probe_timeout_s
-        try:
-            async with asyncio.timeout(timeout_s):
-                await self._start(self._ping_thread, future, lambda client: _ping(client, timeout_s))
-                await future
-        except TimeoutError:
-            return f"the Docker engine at {self.host} does not answer"
-        except Temporary as error:
-            return error.message
-        return ""
+        """Return whether the engine answers a ping that is sent from now on."""
+        await self._pings.ask()
+        return not self.fault
 
     async def is_listening(self) -> bool:
         """Return whether anybody listens at the engine's socket. Costs no thread and imports nothing."""
@@ -180,6 +156,11 @@ class Engine:
             return False
         writer.close()
         return True
+
+    async def _ping(self) -> None:
+        found: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        await self._start(self._ping_thread, found, lambda: find_fault(self.host, self.limits.probe_timeout_s))
+        self._set_fault(await found)
 
     def _tell_slow(self, container: str) -> None:
         for call in self.on_slow:
@@ -204,7 +185,7 @@ class Engine:
 
     # --- threads --------------------------------------------------------------------------------
 
-    async def _start(self, slots: Slots, future: asyncio.Future[Any], work: Callable[[Any], Any]) -> None:
+    async def _start(self, slots: Slots, future: asyncio.Future[Any], work: Callable[[], Any]) -> None:
         """Run `work` in a thread as soon as one of `slots` is free; the thread gives it back when it ends."""
         await slots.acquire()
         if future.done():
@@ -216,7 +197,7 @@ class Engine:
     def _work(self, loop: asyncio.AbstractEventLoop, slots: Slots, future: asyncio.Future[Any], work: Any) -> None:
         result, error = None, None
         try:
-            result = work(self._connected())
+            result = work()
         except Exception as caught:
             error = translate(caught, self.host)
         with suppress(RuntimeError):  # the loop is closed: nobody waits any longer
@@ -240,10 +221,6 @@ class Engine:
                 client.trust_env = False
                 self._client = client
             return self._client
-
-
-def _ping(client: Any, timeout_s: float) -> None:
-    client.get(f"{client.base_url}/_ping", timeout=timeout_s).raise_for_status()
 
 
 def _finish(slots: Slots, future: asyncio.Future[Any], result: Any, error: BaseException | None) -> None:

@@ -45,7 +45,7 @@ _PROC = Path("/proc")
 
 
 class DockerExecution:
-    """Implements `ports.Execution`. `open` it first; `close` kills what has not ended."""
+    """Implements `ports.Execution`. Enter and `open` it first; leaving it kills what has not ended."""
 
     def __init__(self, engine: Engine, container: str, request: ExecRequest, command: list[str]) -> None:
         self._engine = engine
@@ -60,6 +60,16 @@ class DockerExecution:
         self._asked = False
         self._code: int | None = None
         self._refusal = b""
+
+    async def __aenter__(self) -> DockerExecution:
+        return self
+
+    async def __aexit__(self, _: object, error: BaseException | None, __: object) -> None:
+        try:
+            await self._close()
+        except Unanswered:
+            if not isinstance(error, asyncio.CancelledError):  # else whoever was cancelled would go on
+                raise
 
     async def open(self) -> None:
         """Create the command and return when it has begun. Raises NotFound, Unanswered or Refused."""
@@ -128,7 +138,7 @@ class DockerExecution:
             await asyncio.sleep(END_LOOK_S)
         raise Unanswered(f"the Docker engine at {self._engine.host} does not say how the command ended")
 
-    async def close(self) -> None:
+    async def _close(self) -> None:
         """Kill the command and all it started, unless it is known to have ended by itself.
 
         Raises Unanswered if the engine does not answer: then nobody can say whether the command was slow or the engine.

@@ -242,12 +242,9 @@ class DockerExecutor:
     async def exec(self, request: ExecRequest) -> AsyncIterator[DockerExecution]:
         """Run a command inside a living attempt's container, as the container's user."""
         name = container_name(request.attempt.task_id, request.attempt.attempt)
-        execution = DockerExecution(self._engine, name, request, build_exec(request))
-        try:
+        async with DockerExecution(self._engine, name, request, build_exec(request)) as execution:
             await execution.open()
             yield execution
-        finally:
-            await execution.close()
 
     async def run(self) -> None:
         """Watch the engine and its events until cancelled."""

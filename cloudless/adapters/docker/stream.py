@@ -69,10 +69,10 @@ class Pump:
 
     # --- in the thread --------------------------------------------------------------------------
 
-    def run(self, client: Any) -> None:
+    def run(self, connect: Callable[[], Any]) -> None:
         end: BaseException | None = None
         try:
-            response = self._ask(client)
+            response = self._ask(connect())
             with self._lock:
                 self._response = response
             with response:

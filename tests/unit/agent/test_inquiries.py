@@ -1,31 +1,47 @@
-"""Containers that start together share their questions to Docker, and none goes by an answer from before it asked."""
+"""Containers that start together share their questions to Docker, and a slow or failing engine loses no answer."""
 
 import asyncio
-
-import pytest
 
 from cloudless.adapters.nftables.footprint import Footprint
 from cloudless.agent.network.kernel import inquiries
 from cloudless.errors import Temporary
+from tests.waiting import until
 
 
-@pytest.mark.parametrize(("failing", "questions"), [((), 2), ((2,), 3)])
-async def test_those_who_wait_share_the_next_answer(monkeypatch, failing, questions):
-    asked = []
-
-    async def find_bridges(engine):
-        asked.append(len(asked) + 1)
-        await asyncio.sleep(0)
-        if asked[-1] in failing:
-            raise Temporary("away")
-        return (f"answer-{asked[-1]}",)
-
+def build(monkeypatch, find_bridges):
     async def find_addresses(engine, agent_id):
         return {}
 
     monkeypatch.setattr(inquiries, "find_bridges", find_bridges)
     monkeypatch.setattr(inquiries, "find_addresses", find_addresses)
     footprint = Footprint()
-    asking = inquiries.Inquiries("unix:///nowhere", "agent", footprint)
-    await asyncio.gather(*(asking.ask_docker() for _ in range(5)))
-    assert footprint.bridges == (f"answer-{questions}",)
+    return inquiries.Inquiries("unix:///nowhere", "agent", footprint), footprint
+
+
+async def test_those_who_ask_together_share_an_answer_which_counts_on_while_docker_is_away(monkeypatch):
+    asked = []
+
+    async def find_bridges(engine):
+        asked.append(len(asked) + 1)
+        if asked[-1] == 2:
+            raise Temporary("away")
+        return (f"answer-{asked[-1]}",)
+
+    asking, footprint = build(monkeypatch, find_bridges)
+    for counting in ("answer-1", "answer-1", "answer-3"):
+        await asyncio.gather(*(asking.ask_docker() for _ in range(5)))
+        assert footprint.bridges == (counting,)
+
+
+async def test_an_answer_counts_though_nobody_could_wait_for_it(monkeypatch):
+    answered = asyncio.Event()
+
+    async def find_bridges(engine):
+        await answered.wait()
+        return ("late",)
+
+    monkeypatch.setattr(inquiries, "DOCKER_S", 0.01)
+    asking, footprint = build(monkeypatch, find_bridges)
+    await asking.ask_docker()
+    answered.set()
+    await until(lambda: footprint.bridges == ("late",))

@@ -13,6 +13,7 @@ from contextlib import suppress
 
 from cloudless.adapters.docker import Engine
 from cloudless.adapters.docker.addresses import find_addresses, find_bridges
+from cloudless.adapters.docker.shared_question import SharedQuestion
 from cloudless.adapters.nftables.firewalls import find_firewalld
 from cloudless.adapters.nftables.footprint import Footprint
 from cloudless.core.network.kernel.firewall import Firewall
@@ -30,23 +31,16 @@ class Inquiries:
         self._engine = Engine(docker_host)
         self._agent_id = agent_id
         self._footprint = footprint
-        self._asking_docker = asyncio.Lock()
-        self._docker_wanted = 0
-        self._docker_answered = 0
+        self._docker = SharedQuestion(self._read_docker)
         # Not the loop's own threads, which a silent resolver would keep from everybody.
         self._threads = ThreadPoolExecutor(LOOKUPS_MAX, "host-names")
         self._lookups: dict[str, asyncio.Task[None]] = {}
 
     async def ask_docker(self) -> None:
-        """Have an answer that was asked for after this call began. All who have waited for their turn share one."""
-        self._docker_wanted = wanted = self._docker_wanted + 1
-        with suppress(ExecutorError, TimeoutError):
-            async with asyncio.timeout(DOCKER_S), self._asking_docker:
-                if self._docker_answered < wanted:
-                    asked = self._docker_wanted
-                    self._footprint.bridges = await find_bridges(self._engine)
-                    self._footprint.containers = await find_addresses(self._engine, self._agent_id)
-                    self._docker_answered = asked
+        """Have an answer that was asked for after this call began. One that takes long counts when it comes."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(DOCKER_S):
+                await self._docker.ask()
 
     async def ask_firewalld(self) -> None:
         self.firewalld = await asyncio.to_thread(find_firewalld)
@@ -62,6 +56,11 @@ class Inquiries:
     def close(self) -> None:
         for task in self._lookups.values():
             task.cancel()
+
+    async def _read_docker(self) -> None:
+        with suppress(ExecutorError):
+            self._footprint.bridges = await find_bridges(self._engine)
+            self._footprint.containers = await find_addresses(self._engine, self._agent_id)
 
     async def _look_up(self, name: str) -> None:
         with suppress(OSError, ValueError):

@@ -6,7 +6,9 @@ The engine is scripted.
 from __future__ import annotations
 
 import asyncio
+import socket
 import threading
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -18,7 +20,7 @@ from cloudless.adapters.docker.engine import Engine, EngineLimits
 from cloudless.adapters.docker.faults import Refused, Unanswered
 from cloudless.adapters.docker.stream import ask_stream, json_lines
 from tests.unit.adapters.docker.scripted_engine import ScriptedEngine, serving
-from tests.waiting import Stopwatch, until
+from tests.waiting import DEADLINE_S, Stopwatch, until
 
 LIMITS = EngineLimits(
     call_timeout_s=2.0,
@@ -127,35 +129,49 @@ async def test_an_engine_that_comes_back_on_another_socket_is_connected_anew(
 
 async def test_a_slow_engine_is_not_called_away_because_many_starts_ask_for_it(scripted: ScriptedEngine) -> None:
     engine = Engine(scripted.host, EngineLimits(probe_timeout_s=10.0))
-    changes: list[str] = []
-    engine.on_change.append(lambda: changes.append(engine.fault))
     scripted.delay_s = 0.1  # one after the other, the probes would take twice their time-out
     assert all(await asyncio.gather(*(engine.probe() for _ in range(200))))
-    assert changes == []
-    assert sum(path.endswith("/_ping") for path in scripted.asked) == 2
+    assert scripted.asked == ["/_ping"], "nor does asking for its version take any of the time"
 
 
-async def test_a_probe_is_not_answered_by_a_ping_that_was_sent_before_it(scripted: ScriptedEngine) -> None:
-    engine = Engine(scripted.host)
-    assert await engine.probe()
-    scripted.asked.clear()
-    scripted.mute = True
-    first = asyncio.create_task(engine.probe())
-    await until(lambda: scripted.asked)
-    second = asyncio.create_task(engine.probe())
-    await asyncio.sleep(0)
-    scripted.mute = False
-    await asyncio.gather(first, second)
-    assert len(scripted.asked) == 2
+async def test_an_event_loop_that_is_held_up_is_not_taken_for_a_silent_engine(tmp_path_factory) -> None:
+    path = tmp_path_factory.mktemp("s") / "s"
+    engine = Engine(f"unix://{path}", LIMITS)
+    with socket.create_server(str(path), family=socket.AF_UNIX) as server:
+        server.setblocking(False)
+        probing = asyncio.create_task(engine.probe())
+        connection, _ = await asyncio.get_running_loop().sock_accept(server)
+        with connection:
+            connection.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
+            time.sleep(1.5 * LIMITS.probe_timeout_s)  # the whole loop
+            assert await probing
 
 
-async def test_a_probe_that_is_cancelled_leaves_the_others_to_ask_for_themselves(tmp_path: Path) -> None:
-    engine = Engine(f"unix://{tmp_path}/none.sock", LIMITS)
-    first, second, third = (asyncio.create_task(engine.probe()) for _ in range(3))
-    for cancelled in (first, second):
-        await asyncio.sleep(0)
-        cancelled.cancel()
-    assert not await third
+@pytest.mark.parametrize(
+    ("answer", "reason"),
+    [
+        (b"", "it closes the connection"),
+        (b"HTTP/1.1 403 Forbidden\r\n\r\n", "it answers 'HTTP/1.1 403 Forbidden'"),
+        (b"\x1b[2J\xff\n", "it answers '\\x1b[2J\ufffd'"),
+    ],
+)
+async def test_what_is_no_sign_of_life_is_told(tmp_path_factory, answer: bytes, reason: str) -> None:
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(answer)
+        writer.close()
+
+    path = tmp_path_factory.mktemp("s") / "s"
+    engine = Engine(f"unix://{path}", EngineLimits(probe_timeout_s=DEADLINE_S))
+    async with await asyncio.start_unix_server(serve, path):
+        assert not await engine.probe()
+    assert engine.fault.endswith(reason)
+
+
+async def test_a_stream_says_why_the_engine_cannot_be_reached() -> None:
+    with pytest.raises(Unanswered, match="cannot be reached: No such file"):
+        async with Engine("unix:///no/such.sock").stream(info, json_lines):
+            pytest.fail("nobody is there")
 
 
 async def test_a_stream_is_read_item_by_item_and_its_thread_ends_with_its_reader(engine: Engine) -> None:
