@@ -29,6 +29,8 @@ from tests.integration.cluster import LocalCluster
 
 # A descriptor or thread may be open for a moment; a leak grows with every round.
 FDS_SPARE = 12
+PEER_FDS = 3
+"""What a coordinator holds for each other one."""
 # The library that talks to Docker keeps a connection for each of the last 25 addresses it asked.
 ENGINE_FDS = 25
 THREADS_SPARE = 6
@@ -130,9 +132,11 @@ def nothing_was_leaked(seen: Evidence) -> list[str]:
     nodes = len(seen.cluster.phases())
     if sessions > SESSIONS_OF_AN_AGENT * nodes:
         found.append(f"coordinators count {sessions:g} sessions of {nodes} agents")
+    joined = {process.name for process in seen.cluster.coordinators} - seen.held_before.keys()
     for name, now in holdings(seen.cluster).items():
         was = seen.held_before.get(name, now)
-        if now.fds > was.fds + seen.fds_spare or now.threads > was.threads + THREADS_SPARE:
+        for_peers = PEER_FDS * len(joined) if seen.cluster.processes[name].role == "coordinator" else 0
+        if now.fds > was.fds + for_peers + seen.fds_spare or now.threads > was.threads + THREADS_SPARE:
             found.append(f"{name} held {was}, holds {now}")
     return found
 
