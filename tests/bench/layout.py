@@ -116,7 +116,7 @@ LAYOUTS = (
             ("coordinators", "coordinators_processor"),
             ("etcd", "etcd_processor"),
         ), "**Many containers** are limited by the two processors, which all nodes share. Docker's part alone fills "
-            "both for nearly as long as the goal allows. Unlike in 0.1.0, each container also gets a namespace's "
+            "both for most of the time that the goal allows. Unlike in 0.1.0, each container also gets a namespace's "
             "network, names and nftables rules."),
     )),
     Layout(("memory",), "Memory",
