@@ -23,6 +23,7 @@ from cloudless.adapters.docker.ping import find_fault
 from cloudless.adapters.docker.shared_question import SharedQuestion
 from cloudless.adapters.docker.stream import Pump
 from cloudless.adapters.docker.turns import Turn, Turns
+from cloudless.errors import Temporary
 
 T = TypeVar("T")
 Slots = asyncio.Semaphore | Turn
@@ -67,6 +68,7 @@ class Engine:
         self._turns = Turns(self.limits.calls_max, self.limits.slow_calls_max, self.limits.patience_s, self._tell_slow)
         self._streams = asyncio.Semaphore(self.limits.streams_max)
         self._ping_thread = asyncio.Semaphore(1)
+        self._connect_thread = asyncio.Semaphore(1)
         self._pings = SharedQuestion(self._ping)
         self._pending: set[asyncio.Future[Any]] = set()
         self._suspected = asyncio.Event()
@@ -158,9 +160,27 @@ class Engine:
         return True
 
     async def _ping(self) -> None:
-        found: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        found: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
         await self._start(self._ping_thread, found, lambda: find_fault(self.host, self.limits.probe_timeout_s))
-        self._set_fault(await found)
+        fault = await found
+        if fault:
+            self._client = None  # negotiated anew with whoever answers next: it may be another version
+            self._set_fault(fault)
+        elif fault is not None and self.fault:
+            self._set_fault(await self._reconnect())
+
+    async def _reconnect(self) -> str:
+        """Return why the engine is not back yet, "" once it has told its version. A late answer counts next time."""
+        connected: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        try:
+            async with asyncio.timeout(self.limits.probe_timeout_s):
+                await self._start(self._connect_thread, connected, self._connected)
+                await connected
+        except TimeoutError:
+            return f"the Docker engine at {self.host} does not answer"
+        except Temporary as error:
+            return error.message
+        return ""
 
     def _tell_slow(self, container: str) -> None:
         for call in self.on_slow:
@@ -174,8 +194,6 @@ class Engine:
         changed = bool(fault) != bool(self.fault)
         self.fault = fault
         if fault:
-            # Negotiated anew with whoever answers next: it may be another version.
-            self._client = None
             for future in self._pending:
                 if not future.done():
                     future.set_exception(Unanswered(fault))
@@ -192,7 +210,11 @@ class Engine:
             slots.release()
             return
         loop = asyncio.get_running_loop()
-        threading.Thread(target=self._work, args=(loop, slots, future, work), name="docker", daemon=True).start()
+        try:
+            threading.Thread(target=self._work, args=(loop, slots, future, work), name="docker", daemon=True).start()
+        except RuntimeError:  # no more threads
+            slots.release()
+            raise
 
     def _work(self, loop: asyncio.AbstractEventLoop, slots: Slots, future: asyncio.Future[Any], work: Any) -> None:
         result, error = None, None

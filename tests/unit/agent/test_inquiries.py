@@ -2,10 +2,12 @@
 
 import asyncio
 
+from cloudless.adapters.docker import EngineLimits
 from cloudless.adapters.nftables.footprint import Footprint
 from cloudless.agent.network.kernel import inquiries
 from cloudless.errors import Temporary
-from tests.waiting import until
+from tests.unit.adapters.docker.scripted_engine import serving
+from tests.waiting import Stopwatch, until
 
 
 def build(monkeypatch, find_bridges):
@@ -45,3 +47,14 @@ async def test_an_answer_counts_though_nobody_could_wait_for_it(monkeypatch):
     await asking.ask_docker()
     answered.set()
     await until(lambda: footprint.bridges == ("late",))
+
+
+async def test_a_request_that_hangs_holds_up_the_next_no_longer_than_its_callers(monkeypatch):
+    monkeypatch.setattr(inquiries, "DOCKER_S", 0.5)
+    async with serving() as scripted:
+        scripted.stuck = {"networks"}
+        asking = inquiries.Inquiries(scripted.host, "agent", Footprint())
+        with Stopwatch() as watch:
+            while sum("/networks" in path for path in scripted.asked) < 2:
+                await asking.ask_docker()
+                assert watch.passed_s < EngineLimits().call_timeout_s / 2

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
-from cloudless.adapters.docker import Engine
+from cloudless.adapters.docker import Engine, EngineLimits
 from cloudless.adapters.docker.addresses import find_addresses, find_bridges
 from cloudless.adapters.docker.shared_question import SharedQuestion
 from cloudless.adapters.nftables.firewalls import find_firewalld
@@ -28,7 +28,7 @@ class Inquiries:
 
     def __init__(self, docker_host: str, agent_id: str, footprint: Footprint) -> None:
         self.firewalld: Firewall | None = None
-        self._engine = Engine(docker_host)
+        self._engine = Engine(docker_host, EngineLimits(call_timeout_s=DOCKER_S))
         self._agent_id = agent_id
         self._footprint = footprint
         self._docker = SharedQuestion(self._read_docker)

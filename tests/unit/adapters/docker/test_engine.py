@@ -6,12 +6,15 @@ The engine is scripted.
 from __future__ import annotations
 
 import asyncio
+import errno
 import socket
 import threading
 import time
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import docker  # noqa: F401 - so that no call's time goes into loading it
 import pytest
@@ -136,14 +139,14 @@ async def test_a_slow_engine_is_not_called_away_because_many_starts_ask_for_it(s
 
 async def test_an_event_loop_that_is_held_up_is_not_taken_for_a_silent_engine(tmp_path_factory) -> None:
     path = tmp_path_factory.mktemp("s") / "s"
-    engine = Engine(f"unix://{path}", LIMITS)
+    engine = Engine(f"unix://{path}", EngineLimits(probe_timeout_s=5.0))
     with socket.create_server(str(path), family=socket.AF_UNIX) as server:
         server.setblocking(False)
         probing = asyncio.create_task(engine.probe())
         connection, _ = await asyncio.get_running_loop().sock_accept(server)
         with connection:
             connection.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
-            time.sleep(1.5 * LIMITS.probe_timeout_s)  # the whole loop
+            time.sleep(engine.limits.probe_timeout_s + 0.5)  # the whole loop
             assert await probing
 
 
@@ -166,6 +169,36 @@ async def test_what_is_no_sign_of_life_is_told(tmp_path_factory, answer: bytes, 
     async with await asyncio.start_unix_server(serve, path):
         assert not await engine.probe()
     assert engine.fault.endswith(reason)
+
+
+async def test_an_engine_is_back_when_it_has_told_its_version_however_slowly(
+    engine: Engine, scripted: ScriptedEngine
+) -> None:
+    await scripted.stop()
+    engine.limits = replace(LIMITS, call_timeout_s=DEADLINE_S)
+    assert not await engine.probe()
+    scripted.stuck = {"version"}
+    await scripted.start()
+    while "/version" not in scripted.asked:
+        assert not await engine.probe()
+    assert not await engine.probe()
+    scripted.stuck.clear()
+    engine.limits = replace(engine.limits, probe_timeout_s=DEADLINE_S)
+    assert await engine.probe()
+    assert scripted.asked.count("/version") == 1
+
+
+async def test_an_agent_without_descriptors_does_not_blame_the_engine(scripted: ScriptedEngine) -> None:
+    engine = Engine(scripted.host)
+    with mock.patch.object(socket, "socket", side_effect=OSError(errno.EMFILE, "Too many open files")):
+        assert await engine.probe()
+
+
+async def test_pings_go_on_after_one_has_got_no_thread(scripted: ScriptedEngine) -> None:
+    engine = Engine(scripted.host, EngineLimits(probe_timeout_s=DEADLINE_S))
+    with mock.patch.object(threading.Thread, "start", side_effect=RuntimeError), pytest.raises(RuntimeError):
+        await engine.probe()
+    assert await asyncio.wait_for(engine.probe(), DEADLINE_S)
 
 
 async def test_a_stream_says_why_the_engine_cannot_be_reached() -> None:
