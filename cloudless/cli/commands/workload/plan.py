@@ -9,7 +9,7 @@ import click
 
 from cloudless.cli.options.defaults import new_defaults_option
 from cloudless.cli.options.global_options import Command, current
-from cloudless.cli.options.manifests import Manifests, manifest_options
+from cloudless.cli.options.manifests import Manifests, manifest_options, warn_of_other_namespace
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.workload_pb2 import PlannedField, PlannedTask, PlannedWorkload, SlotDiagnosis
@@ -37,6 +37,7 @@ def plan(manifests: Manifests, new_defaults: bool) -> None:
     request = PlanWorkloadRequest(read=options.read(), manifest=manifests.text, new_defaults=new_defaults)
     with options.client() as client, manifests.named():
         planned = client.call(PLAN_WORKLOAD, request).workloads
+    warn_of_other_namespace(options.namespace, ((each.namespace, each.name) for each in planned))
     if show_plans(planned):
         raise SystemExit(CHANGES)
 

@@ -11,7 +11,7 @@ from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.defaults import new_defaults_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.logs import build_request, log_options
-from cloudless.cli.options.manifests import Manifests, manifest_options, read_manifests
+from cloudless.cli.options.manifests import Manifests, manifest_options, read_manifests, warn_of_other_namespace
 from cloudless.cli.options.names import NODE, WORKLOAD
 
 if TYPE_CHECKING:
@@ -86,6 +86,7 @@ def apply(
     with options.client() as client:
         with manifests.named():
             results = client.call(APPLY_WORKLOAD, request).results
+        warn_of_other_namespace(options.namespace, ((result.namespace, result.name) for result in results))
         _show_results(list(results), dry_run, with_exposure=dry_run or not wait)
         if not wait or dry_run:
             return
