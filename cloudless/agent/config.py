@@ -15,6 +15,9 @@ from cloudless.core.discovery.addresses import reachable_at
 from cloudless.core.model import NodeInfo, Resources
 from cloudless.settings import DETECT, AgentSettings
 
+MEMORY_PER_START_MB = 512
+"""Docker's helpers take some 35 MB while they start a container, and a machine seldom has more than a tenth free."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AgentLimits:
@@ -73,6 +76,11 @@ class AgentLimits:
     port_lowest: int = 20000
     port_highest: int = 32000
     port_tries_max: int = 200
+
+
+def fit_limits(memory_mb: int) -> AgentLimits:
+    """Return the limits for a machine with so much memory: a small one begins fewer starts at once."""
+    return AgentLimits(starts_max=max(1, min(AgentLimits().starts_max, round(memory_mb / MEMORY_PER_START_MB))))
 
 
 def build_node_info(

@@ -15,10 +15,11 @@ from typing import Any, TypeVar
 
 from loguru import logger
 
+from cloudless.adapters.host.hardware import detect_capacity
 from cloudless.adapters.host.local_address import replace_host_name
 from cloudless.adapters.system import SystemClock
 from cloudless.agent.components import Components
-from cloudless.agent.config import AgentLimits
+from cloudless.agent.config import AgentLimits, fit_limits
 from cloudless.agent.credentials import obtain_credentials
 from cloudless.agent.state.lock import lock_data_dir
 from cloudless.settings import AgentSettings
@@ -28,7 +29,7 @@ A = TypeVar("A")
 
 async def run_agent(settings: AgentSettings, limits: AgentLimits | None = None) -> None:
     """Run until SIGTERM or SIGINT. Raises StartupError; any other error is a bug, and tasks survive that too."""
-    limits = limits or AgentLimits()
+    limits = limits or fit_limits(detect_capacity(settings.data_dir).memory_mb)
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)

@@ -87,7 +87,7 @@ LAYOUTS = (
             _beside("table of 1,000 workloads", "table_1000", swarm=False),
             _beside("table of 5,000", "table_5000", swarm=False),
         )),
-        Table(("MB with 100 containers; these add up", "cloudless", "Swarm"), (
+        Table(("MB with 100 containers, besides containerd and its shims", "cloudless", "Swarm"), (
             ("coordinator", "coordinator_memory"),
             ("etcd", "etcd_memory"),
             ("agent and name server", "agent_memory"),
