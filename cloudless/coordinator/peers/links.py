@@ -90,7 +90,7 @@ class News:
         if (progress := self.progress.tell()) is not None:
             beat.progress.CopyFrom(progress)
         if self.unrecorded is not None:
-            for done in tuple(self.unrecorded.unwritten())[-UNRECORDED_MAX:]:
+            for done in tuple(self.unrecorded.to_tell())[-UNRECORDED_MAX:]:
                 request = to_message(done.request, objects_pb2.RequestRecord)
                 beat.unrecorded.add(request=request, revision=done.revision)
         if self.maps is not None:
@@ -113,7 +113,7 @@ class News:
         """Return whether the others must know something before a client asks them the same, or are waited for."""
         if self.maps is not None and self.maps.is_awaited:
             return True
-        return self.unrecorded is not None and next(self.unrecorded.unwritten(), None) is not None
+        return self.unrecorded is not None and next(self.unrecorded.to_tell(), None) is not None
 
     def lately(self) -> dict[str, Told]:
         """Return what the others said, of those heard from lately."""

@@ -22,6 +22,8 @@ from cloudless.ports import Clock
 WRITE_PERIOD_S = 1.0
 WRITE_TIMEOUT_S = 5.0
 REMEMBERED_MAX = 2_000
+TRY_TOLD_S = 15.0
+"""So long the others are told of a request that was only tried: its client is asking them now."""
 
 
 @dataclass(slots=True)
@@ -29,6 +31,7 @@ class DoneRequest:
     """`revision` is when it was done; 0: it was tried, and the store gave no answer.
 
     `to_write`: this coordinator has to write it down, with `events`. `until_s`: when it is forgotten if it has not.
+    `told_until_s`: until when the others are told of it though there is nothing to write.
     """
 
     request: RequestRecord
@@ -36,6 +39,7 @@ class DoneRequest:
     until_s: float
     to_write: bool = False
     events: tuple[PutRecord, ...] = ()
+    told_until_s: float = 0.0
 
 
 class UnrecordedRequests:
@@ -50,10 +54,13 @@ class UnrecordedRequests:
     def note(self, request: RequestRecord, revision: int, events: tuple[PutRecord, ...] = ()) -> None:
         """Remember a request that this coordinator has done, or with `revision` 0 is about to do."""
         self._hold(request, revision, events, to_write=revision > 0)
+        if not revision:
+            self._held[request.id].told_until_s = self._clock.monotonic_s() + TRY_TOLD_S
 
     def hear(self, request: RequestRecord, revision: int) -> None:
-        """Remember a request that another coordinator has done."""
-        if request.id not in self._held:
+        """Remember a request that another coordinator has done, or with `revision` 0 has tried."""
+        held = self._held.get(request.id)
+        if held is None or (revision and not held.revision):
             self._hold(request, revision, (), to_write=False)
 
     def _hold(self, request: RequestRecord, revision: int, events: tuple[PutRecord, ...], *, to_write: bool) -> None:
@@ -73,8 +80,13 @@ class UnrecordedRequests:
         return repeat_answer(held.request, fingerprint, held.revision)
 
     def unwritten(self) -> Iterator[DoneRequest]:
-        """Yield the requests that this coordinator has done: the others should know of them, too."""
+        """Yield the requests that this coordinator has done, and has to write down."""
         return (held for held in self._held.values() if held.to_write)
+
+    def to_tell(self) -> Iterator[DoneRequest]:
+        """Yield the requests that the others should know of: those unwritten, and those tried here lately."""
+        now_s = self._clock.monotonic_s()
+        return (held for held in self._held.values() if held.to_write or held.told_until_s > now_s)
 
     async def run(self) -> None:
         """Write down what is remembered as soon as the store takes it, and forget what nobody sends again."""

@@ -83,7 +83,7 @@ class UnrecordedRequest(_message.Message):
     REQUEST_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
-    """The store's when it was done."""
+    """The store's when it was done; 0: it was tried, and the store has not answered."""
     @_builtins.property
     def request(self) -> _objects_pb2.RequestRecord: ...
     def __init__(

@@ -6,6 +6,7 @@ import asyncio
 import json
 from itertools import count
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
@@ -17,11 +18,11 @@ from cloudless.coordinator.peers.links import News
 from cloudless.coordinator.peers.progress import ProgressTable
 from cloudless.coordinator.state.apply import commit_changes
 from cloudless.coordinator.state.record_leases import RecordLeases, RollingLease
-from cloudless.coordinator.state.unrecorded import UnrecordedRequests
+from cloudless.coordinator.state.unrecorded import TRY_TOLD_S, UnrecordedRequests
 from cloudless.core import keys
 from cloudless.core.model import RequestRecord
 from cloudless.core.orchestration.emptying import plan_emptying
-from cloudless.errors import Conflict, NoSpace, NotFound
+from cloudless.errors import CommitUncertain, Conflict, NoSpace, NotFound
 from cloudless.ports import Delete, Txn
 from cloudless.rpc.v1 import node_pb2, peer_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
@@ -191,6 +192,42 @@ async def test_what_another_coordinator_has_done_is_not_done_again_here() -> Non
         tell(one, other)
         assert await other.delete("r1") == first
         assert not tuple(other.unrecorded.unwritten()), "one coordinator writes it down"
+
+
+@virtually
+async def test_a_deletion_that_another_coordinator_got_no_answer_to_is_told_as_done() -> None:
+    async with leading() as cluster:
+        one, other = Coordinator(cluster), Coordinator(cluster)
+        await one.apply()
+        cluster.memory.full = True
+        commit = cluster.committer.commit
+
+        async def commit_without_answer(change, **options):
+            await commit(change, **options)
+            raise CommitUncertain("no answer")
+
+        with mock.patch.object(cluster.committer, "commit", commit_without_answer), pytest.raises(CommitUncertain):
+            await one.delete("r1")
+        await eventually(lambda: not other.names())
+        assert one.news("c1").is_urgent()
+        tell(one, other)
+        await other.delete("r1")
+        with pytest.raises(NotFound):
+            await other.delete("r2")
+        assert not other.news("c2").is_urgent(), "what was heard is not passed on"
+        await asyncio.sleep(TRY_TOLD_S + 1)
+        assert not one.news("c1").is_urgent()
+
+
+@virtually
+async def test_a_request_that_was_heard_of_as_tried_counts_as_done_once_it_is() -> None:
+    async with leading() as cluster:
+        held, request = Coordinator(cluster).unrecorded, RequestRecord(id="r1", fingerprint="x", answer="{}")
+        held.hear(request, 0)
+        assert held.find("r1", "x") is None
+        for revision in (7, 0):
+            held.hear(request, revision)
+            assert held.find("r1", "x").revision == 7
 
 
 @virtually
