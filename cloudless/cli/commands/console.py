@@ -7,7 +7,8 @@ import ssl
 
 import click
 
-from cloudless.cli.options.global_options import Command, Options, current
+from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.values import Options
 
 
 @click.command(cls=Command)

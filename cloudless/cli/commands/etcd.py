@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.lazy import LazyGroup
-from cloudless.cli.options.global_options import Command, Options
+from cloudless.cli.options.global_options import Command
+from cloudless.cli.options.values import Options
 from cloudless.errors import BadSettings, EtcdRefused, InvalidSpec, Problem, ToolMissing
 
 if TYPE_CHECKING:

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cloudless.cli.options.global_options import Command, Options, current
+from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.values import Options
 
 if TYPE_CHECKING:
     from cloudless.cli.client.sync_client import Client

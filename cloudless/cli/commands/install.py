@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cloudless.cli.options.confirmation import accepts_yes
-from cloudless.cli.options.global_options import Command, Options, current
+from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.values import Options
 from cloudless.errors import CloudlessError, Conflict, Denied, InvalidSpec, Problem
 
 if TYPE_CHECKING:

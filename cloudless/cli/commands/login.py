@@ -10,8 +10,9 @@ import click
 
 from cloudless.cli.lazy import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes
-from cloudless.cli.options.global_options import Command, Options, current
+from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.names import CONTEXT
+from cloudless.cli.options.values import Options
 from cloudless.errors import BadCredentials
 
 if TYPE_CHECKING:

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cloudless.cli.lazy import LazyGroup
-from cloudless.cli.options.global_options import Command, Options, current
+from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.selectors import parse_selector
+from cloudless.cli.options.values import Options
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.network_pb2 import GetNetworkResponse, SetNetworkRequest, SetNetworkResponse

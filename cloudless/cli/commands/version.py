@@ -5,7 +5,8 @@ from __future__ import annotations
 import click
 
 from cloudless import __version__
-from cloudless.cli.options.global_options import Command, Options, current
+from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.values import Options
 
 
 @click.command(cls=Command)

@@ -15,7 +15,7 @@ from cloudless.cli.dev.identities import credentials_of
 from cloudless.cli.dev.layout import HOST, CoordinatorPlan
 from cloudless.cli.dev.processes import ProcessTable, rss_mb
 from cloudless.cli.operations.cluster_status import show_status
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.values import Options
 from cloudless.cli.output.formats import show_plain, show_table
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.cluster_pb2 import GetStatusRequest

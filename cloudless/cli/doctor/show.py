@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.values import Options
 from cloudless.cli.output.formats import colored, show_plain
 from cloudless.cli.output.terminal import echo_lines
 from cloudless.core.diagnosis import Finding, Severity, is_sick

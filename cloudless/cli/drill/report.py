@@ -15,7 +15,7 @@ from enum import Enum
 from itertools import pairwise
 from typing import Any
 
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.values import Options
 
 WRITES_BEFORE_FAULT_MIN = 20
 

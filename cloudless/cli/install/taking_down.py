@@ -21,7 +21,7 @@ from cloudless.cli.install.joining import open_client
 from cloudless.cli.install.layout import COORDINATOR, Layout, unit_name
 from cloudless.cli.install.settings_file import SettingsFile
 from cloudless.cli.install.systemd import Systemd
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.values import Options
 from cloudless.core.identity.names import IdentityKind
 from cloudless.errors import CloudlessError, Conflict, Denied, NotFound
 from cloudless.rpc.v1.cluster_pb2 import ListMembersRequest

@@ -32,7 +32,7 @@ from cloudless.cli.machines.installing import AGENT, COORDINATOR, Wish, bring_pr
 from cloudless.cli.machines.machine import Machine
 from cloudless.cli.machines.membership import Membership, ask_membership
 from cloudless.cli.machines.survey import LOOK, read_host
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.values import Options
 from cloudless.errors import AlreadyExists, CloudlessError, InvalidSpec, Problem, Unavailable
 from etcd.find import EtcdNotFound, Search, find
 

@@ -13,7 +13,7 @@ from cloudless.cli.identity.login import sign_in
 from cloudless.cli.machines.machine import Machine
 from cloudless.cli.machines.ssh import Answer
 from cloudless.cli.machines.survey import name_node
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.values import Options
 from cloudless.errors import StartupError
 
 USUAL_CONTEXT = "default"

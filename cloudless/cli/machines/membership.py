@@ -11,7 +11,7 @@ from cloudless.cli.client.methods import CREATE_TOKEN, LIST_MEMBERS, LIST_NODES,
 from cloudless.cli.client.paging import pages
 from cloudless.cli.identity.contexts import ContextFile
 from cloudless.cli.identity.coordinators import KnownCoordinators
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.values import Options
 from cloudless.core.discovery.addresses import is_ip, split_address
 from cloudless.errors import CloudlessError, StartupError
 from cloudless.rpc.v1.cluster_pb2 import ListMembersRequest

@@ -24,7 +24,7 @@ from cloudless.cli.client.methods import (
 )
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.options.durations import format_age
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.values import Options
 from cloudless.cli.output.views import now_ms
 from cloudless.core.backup import Manifest, parse_manifest
 from cloudless.core.text.settings import parse_address

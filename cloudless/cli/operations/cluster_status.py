@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from cloudless.cli.options.durations import format_age, format_duration
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.values import Options
 from cloudless.cli.output.formats import show_fields, show_list, show_plain
 from cloudless.cli.output.plain import to_plain
 from cloudless.cli.output.views import COORDINATORS, now_ms

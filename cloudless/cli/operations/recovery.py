@@ -19,7 +19,7 @@ from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.cli.client.methods import GET_BACKUP_SCHEDULE, GET_FORMATION
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.operations.backups import peer_url_of
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.values import Options
 from cloudless.core.backup.survivors import OtherCoordinator, Outlook, Survivor, judge_recovery
 from cloudless.errors import CloudlessError, DataDirInUse, DataDirLocked, InvalidSpec, Problem
 from cloudless.offline.rebuild import find_ready, finish

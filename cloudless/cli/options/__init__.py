@@ -1,4 +1,4 @@
 """What people type: the options that every command takes, durations, selectors, keys of backups.
 
-Uses `identity` and `client`. Start at `global_options`: it says which coordinators are asked, and as whom.
+Uses `identity` and `client`. Start at `values`: it says which coordinators are asked, and as whom.
 """

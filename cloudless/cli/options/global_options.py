@@ -6,150 +6,17 @@ command's overwrite what was given again. Environment variables count only where
 
 from __future__ import annotations
 
-import os
-import time
 from collections.abc import Callable
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from cloudless.cli.options.names import CONTEXT, NAMESPACE
-from cloudless.errors import Unavailable
+from cloudless.cli.options.values import DEFAULT_COORDINATORS, DEFAULT_TIMEOUT_S, Options
 
-if TYPE_CHECKING:
-    from cloudless.cli.client.failover import NobodyAnswers
-    from cloudless.cli.client.sync_client import Client
-    from cloudless.cli.identity.contexts import Context
-    from cloudless.cli.identity.coordinators import KnownCoordinators
-    from cloudless.errors import CloudlessError
-    from cloudless.ports import Credentials
-    from cloudless.rpc.v1.common_pb2 import ReadOptions
-
-DEFAULT_COORDINATORS = ("127.0.0.1:8080", "127.0.0.1:8082", "127.0.0.1:8084")
-DEFAULT_TIMEOUT_S = 10.0
 INVOKED = "cloudless.invoked"
 """Under this key contexts share that of the command that runs."""
 FORMATS = ("table", "wide", "json", "yaml", "name")
-
-
-@dataclass
-class Options:
-    """What the person asked for. `namespace` "" means: `default` for one object, all for a list."""
-
-    coordinators: tuple[str, ...] = DEFAULT_COORDINATORS
-    timeout_s: float = DEFAULT_TIMEOUT_S
-    output: str = "table"
-    consistency: str = ""
-    max_staleness_s: float = 0.0
-    namespace: str = ""
-    color: bool = True
-    context: str = ""
-    coordinators_given: bool = False
-    context_taken: bool = False
-    _recognised: str | None = None
-
-    def client(self) -> Client:
-        """Return a client of the coordinators named; the caller closes it (`with`).
-
-        It learns where the coordinators of the context's cluster are, and says what is wrong when nobody answers.
-        """
-        from cloudless.cli.client.sync_client import Client
-
-        known, credentials = self._known(), self.credentials()
-
-        def explain(silence: NobodyAnswers) -> CloudlessError:
-            from cloudless.cli.client import silence as reasons
-
-            return reasons.explain(silence, credentials)
-
-        addresses = self.addresses()
-        if known is not None and not self.coordinators_given:
-            addresses = (*addresses, *known.directory.spare(addresses))
-        return Client(addresses, self.timeout_s, credentials, known, explain)
-
-    def addresses(self) -> tuple[str, ...]:
-        """Return the addresses of the coordinators to ask: what was given, else what the context knows.
-
-        Raises Unavailable if DNS knows none of them.
-        """
-        from cloudless.cli.client.addresses import find_addresses
-
-        known = None if self.coordinators_given else self._known()
-        if known is None or not known.directory.addresses(()):
-            return find_addresses(self.coordinators, os.environ)
-        try:
-            return known.directory.addresses(find_addresses(self.coordinators, os.environ))
-        except Unavailable:
-            return known.directory.addresses(())
-
-    def _known(self) -> KnownCoordinators | None:
-        context = self.find_context()
-        if context is None:
-            return None
-        from cloudless.cli.identity.contexts import ContextFile
-        from cloudless.cli.identity.coordinators import KnownCoordinators
-
-        return KnownCoordinators(ContextFile(), context)
-
-    def credentials(self) -> Credentials | None:
-        """Return what the person proves to be by, None for plain connections. Raises BadCredentials."""
-        context = self.find_context()
-        if context is None:
-            return None
-        from cloudless.adapters.pki.fresh import find_fresh
-        from cloudless.cli.identity.contexts import ContextFile
-
-        file = ContextFile()
-        if fresh := find_fresh(file.identity_path(context.name), int(time.time() * 1000)):
-            return fresh
-        from cloudless.cli.identity.login import find_credentials
-
-        return find_credentials(file, context, find_known=self.addresses)
-
-    def find_context(self) -> Context | None:
-        """Return the context that was named, else the current one; None if there is none.
-
-        Who gives addresses and names no context means the cluster there: as whom one is signed in to it, else as nobody
-        in particular. Raises NotFound.
-        """
-        from cloudless.cli.identity.contexts import ContextFile
-
-        file = ContextFile()
-        book = file.load()
-        if self.coordinators_given and not self.context:
-            if self._recognised is None and book.contexts:
-                from cloudless.cli.identity.recognition import recognise
-
-                self._recognised = recognise(file, book, self.coordinators) or ""
-            return book.contexts.get(self._recognised or "")
-        name = self.context or book.current
-        return book.get(name) if name else None
-
-    def take_context(self) -> None:
-        """Take from the context what was not given by option or environment variable, once."""
-        if self.context_taken:
-            return
-        self.context_taken = True
-        context = self.find_context()
-        if context is not None:
-            if not self.coordinators_given and context.coordinators:
-                self.coordinators = context.coordinators
-            self.namespace = self.namespace or context.namespace
-
-    def read(self) -> ReadOptions:
-        """Return how fresh answers must be; unset leaves it to the coordinator (linearizable)."""
-        from cloudless.rpc.v1 import common_pb2 as pb
-
-        chosen = {"linearizable": pb.CONSISTENCY_LINEARIZABLE, "stale": pb.CONSISTENCY_STALE}
-        if self.consistency == "bounded":
-            return pb.ReadOptions(consistency=pb.CONSISTENCY_BOUNDED, max_staleness_s=self.max_staleness_s)
-        return pb.ReadOptions(consistency=chosen.get(self.consistency, pb.CONSISTENCY_UNSPECIFIED))
-
-    def target(self, name: str) -> tuple[str, str]:
-        """Return (namespace, name) of one object named `name` or `namespace/name`."""
-        head, slash, tail = name.rpartition("/")
-        return (head, tail) if slash else (self.namespace or "default", name)
 
 
 def current() -> Options:

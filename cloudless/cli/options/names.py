@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
     from cloudless.cli.client.sync_client import Client
-    from cloudless.cli.options.global_options import Options
+    from cloudless.cli.options.values import Options
 
 ASK_S = 1.0
 NEAR_MAX = 3
@@ -85,7 +85,7 @@ GENERATION = Generation()
 
 def list_names(ctx: click.Context, kind: str) -> list[str]:
     """Return the names that commands take for the objects of a kind, nothing if they cannot be had in short time."""
-    from cloudless.cli.options.global_options import Options
+    from cloudless.cli.options.values import Options
 
     options = ctx.ensure_object(Options)
     try:

@@ -15,7 +15,7 @@ from typing import Any, Generic, TypeVar
 
 import click
 
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.values import Options
 from cloudless.cli.output.tables import draw_table
 from cloudless.cli.output.terminal import echo_lines
 

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import click
 
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.values import Options
 from cloudless.cli.output.formats import Column, Listing, show_list
 from cloudless.cli.output.plain import to_plain
 from cloudless.core.model import Resources

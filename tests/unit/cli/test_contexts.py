@@ -24,7 +24,7 @@ from cloudless.cli.client import methods
 from cloudless.cli.identity.contexts import Book, Context, ContextFile, config_dir
 from cloudless.cli.identity.login import find_credentials, sign_in
 from cloudless.cli.main import cli
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.values import Options
 from cloudless.core.identity.names import Identity, IdentityKind
 from cloudless.core.identity.tokens import Token
 from cloudless.core.model import AuthorityPurpose

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cloudless.cli.lazy import LazyGroup
-from cloudless.cli.options.global_options import Command, Options, current
+from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.values import Options
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.cluster_pb2 import GetSchedulerResponse, SetSchedulerResponse

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from cloudless.cli.commands.compose.options import ProjectCommand, chosen, services_argument
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.values import Options
 
 
 @click.command("convert", cls=ProjectCommand)

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cloudless.cli.compose.choice import Choice
-from cloudless.cli.options.global_options import Command, Options
+from cloudless.cli.options.global_options import Command
+from cloudless.cli.options.values import Options
 
 if TYPE_CHECKING:
     from cloudless.cli.client.sync_client import Client

@@ -7,7 +7,8 @@ from pathlib import Path
 import click
 
 from cloudless.cli.options.examples import PREFIX, find_example, list_examples
-from cloudless.cli.options.global_options import Command, Options
+from cloudless.cli.options.global_options import Command
+from cloudless.cli.options.values import Options
 from cloudless.cli.output.terminal import echo_lines
 
 

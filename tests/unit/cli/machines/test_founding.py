@@ -8,7 +8,7 @@ import pytest
 from cloudless.cli.identity.contexts import Book, Context, ContextFile
 from cloudless.cli.machines.founding import choose_person, sign_in_at
 from cloudless.cli.machines.ssh import Answer
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.values import Options
 from cloudless.errors import StartupError
 
 
