@@ -1,3 +1,3 @@
 """cloudless: a small-cluster coordinator whose control plane does not go down."""
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"

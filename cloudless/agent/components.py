@@ -66,6 +66,7 @@ from cloudless.core.tasks.local_task import LocalTask
 from cloudless.core.tasks.node_features import (
     CONFIGS,
     FIELDS_OF_0_3,
+    FIELDS_OF_0_4,
     FILES,
     KEEP_VOLUMES,
     MOVE_VOLUMES,
@@ -238,6 +239,7 @@ class Components:
             MOVE_VOLUMES: await asyncio.to_thread(archive.find_fault),
             NEWER_FIELDS: "",
             FIELDS_OF_0_3: "",
+            FIELDS_OF_0_4: "",
             KEEP_VOLUMES: "",
             CONFIGS: "",
             SERVICE_MAP: "",

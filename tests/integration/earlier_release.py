@@ -22,7 +22,7 @@ import pytest
 from tests.architecture.tree import ROOT
 
 COMMIT = "9464ac8"
-COMMITS = {"0.1.0": COMMIT, "0.2.0": "7461bc02", "0.3.0": "4d06dbc5"}
+COMMITS = {"0.1.0": COMMIT, "0.2.0": "7461bc02", "0.3.0": "994a3f36"}
 """What was released."""
 KEPT = Path(os.environ.get("KEPT_DATA") or ROOT.parent / "shared" / "data") / COMMIT
 _SERVER = Path(__file__).with_name("command_server.py")

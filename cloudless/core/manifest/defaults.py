@@ -36,7 +36,7 @@ from cloudless.core.model import (
     WorkloadRecord,
     WorkloadSpec,
 )
-from cloudless.core.tasks.newer_fields import find_newer_fields, find_task_fields_of_0_3
+from cloudless.core.tasks.newer_fields import find_newer_fields, find_task_fields_of_0_3, find_task_fields_of_0_4
 from cloudless.core.text.fields import to_snake
 from cloudless.core.versions import has_reached
 from cloudless.errors import InvalidSpec, Problem
@@ -114,7 +114,7 @@ def _refuse_early(spec: WorkloadSpec, level: str) -> None:
     """Raise InvalidSpec for fields that the coordinators of the level may not know."""
     problems = [
         Problem(path, f"needs the feature level {needed}: finish the upgrade by `cloudless cluster upgrade --finish`")
-        for needed, find in ((LEVEL, _find_fields_of_0_2), ("0.3", _find_fields_of_0_3))
+        for needed, find in ((LEVEL, _find_fields_of_0_2), ("0.3", _find_fields_of_0_3), ("0.4", _find_fields_of_0_4))
         if not has_reached(level, needed)
         for path in find(spec)
     ]
@@ -152,6 +152,10 @@ def _find_fields_of_0_3(spec: WorkloadSpec) -> list[str]:
     for index, port in enumerate(spec.ports if spec.executor is ExecutorKind.PROCESS else ()):
         asked[f"spec.ports[{index}].protocol"] = port.protocol is PortProtocol.UDP
     return [path for path, is_asked in asked.items() if is_asked]
+
+
+def _find_fields_of_0_4(spec: WorkloadSpec) -> list[str]:
+    return [f"spec.{path}" for path in find_task_fields_of_0_4(spec)]
 
 
 def _gives_gpus(spec: WorkloadSpec, held: WorkloadRecord | None, level: str, *, renew: bool) -> bool:

@@ -13,6 +13,8 @@ class ConfigFile(Evolving):
 
     It has the `content`, or what is stored as the configuration file `config`. `version`, and its id, are not for
     manifests to say: see `core.secrets`.
+
+    `mode`, `uid` and `gid` set the permissions and owner of the file; `uid` and `gid` are numbers or names.
     """
 
     path: str
@@ -20,3 +22,6 @@ class ConfigFile(Evolving):
     config: str = ""
     version: int = 0
     version_id: str = ""
+    mode: int | None = None
+    uid: str = ""
+    gid: str = ""

@@ -44,6 +44,8 @@ class SecretUse(Evolving):
     `driver_option`: its volume gets it, VOLUME.OPTION, and the task does not. `path`: where a container finds it.
 
     `version`, and its id, are not for manifests to say: see `core.secrets`.
+
+    `mode`, `uid` and `gid` set the permissions and owner of the file; `uid` and `gid` are numbers or names.
     """
 
     name: str
@@ -53,3 +55,6 @@ class SecretUse(Evolving):
     version_id: str = ""
     driver_option: str = ""
     path: str = ""
+    mode: int | None = None
+    uid: str = ""
+    gid: str = ""

@@ -1,7 +1,7 @@
 """Which fields of a specification earlier releases do not know.
 
 They are stored only from the feature level on that brought them, and an older agent would start the task without them:
-so it gets none that has one (`node_features.NEWER_FIELDS` and `FIELDS_OF_0_3`). Only what every new workload has by
+so it gets none that has one (`node_features.NEWER_FIELDS` and `FIELDS_OF_*`). Only what every new workload has by
 default is left out there, and the doctor says so (`core.diagnosis.agent_rules`).
 """
 
@@ -77,4 +77,15 @@ def find_container_fields_of_0_3(spec: TaskSpec | WorkloadSpec) -> tuple[str, ..
         *(path for path, is_asked in asked.items() if is_asked),
         *(f"volumes[{index}].propagation" for index, one in enumerate(spec.volumes) if one.propagation),
         *(f"secrets[{index}].path" for index, one in enumerate(spec.secrets) if one.path),
+    )
+
+
+def find_task_fields_of_0_4(spec: TaskSpec | WorkloadSpec) -> tuple[str, ...]:
+    """Return the manifest paths, below `spec`, of the fields that are set and that release 0.4 introduced."""
+    return tuple(
+        f"{section}[{index}].{name}"
+        for section, entries in (("secrets", spec.secrets), ("files", spec.files))
+        for index, entry in enumerate(entries)
+        for name, is_set in (("mode", entry.mode is not None), ("uid", entry.uid), ("gid", entry.gid))
+        if is_set
     )

@@ -13,7 +13,7 @@ from cloudless.core.keys import NAME_PATTERN
 from cloudless.core.model import ExecutorKind, TaskSpec, WorkloadSpec
 from cloudless.core.tasks import network_drives
 from cloudless.core.tasks.gpus import count_given
-from cloudless.core.tasks.newer_fields import find_newer_fields, find_task_fields_of_0_3
+from cloudless.core.tasks.newer_fields import find_newer_fields, find_task_fields_of_0_3, find_task_fields_of_0_4
 from cloudless.core.tasks.shortfalls import BE_REACHED as BE_REACHED
 from cloudless.core.tasks.shortfalls import LIMIT_CPU as LIMIT_CPU
 from cloudless.core.tasks.shortfalls import LIMIT_MEMORY as LIMIT_MEMORY
@@ -32,6 +32,8 @@ NEWER_FIELDS = "fields-of-0.2"
 """Had by every agent since 0.2: one for all fields that an older one would overlook."""
 FIELDS_OF_0_3 = "fields-of-0.3"
 """The same for every agent since 0.3."""
+FIELDS_OF_0_4 = "fields-of-0.4"
+"""The same for every agent since 0.4."""
 START = "start-tasks"
 
 _BETWEEN_LABELS = re.compile(r",|\s+(?=[^\s,=]+\s*=)")
@@ -48,6 +50,7 @@ WORDS: Mapping[str, str] = {
     SERVICE_MAP: "follow the service map until its agent is upgraded",
     NEWER_FIELDS: "read newer fields of the manifest until its agent is upgraded",
     FIELDS_OF_0_3: "read the manifest's fields of 0.3 until its agent is upgraded",
+    FIELDS_OF_0_4: "read the manifest's fields of 0.4 until its agent is upgraded",
     KEEP_VOLUMES: "keep persistent volumes",
     GPUS: "hand over GPUs",
     CONTAINER_GPUS: "hand GPUs over to containers",
@@ -69,6 +72,7 @@ def needed_features(spec: TaskSpec | WorkloadSpec) -> tuple[str, ...]:
         KEEP_VOLUMES: keeps,
         NEWER_FIELDS: find_newer_fields(spec),
         FIELDS_OF_0_3: find_task_fields_of_0_3(spec),
+        FIELDS_OF_0_4: find_task_fields_of_0_4(spec),
     }
     common = (*(name for name, is_asked in asked.items() if is_asked), *network_drives.list_features(spec))
     if spec.executor is not ExecutorKind.PROCESS:

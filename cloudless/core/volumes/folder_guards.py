@@ -17,15 +17,10 @@ from collections.abc import Callable, Iterator, Sequence
 from posixpath import basename
 
 from cloudless.core.artifacts.index import EntryKind, Index
+from cloudless.core.volumes.databases import SERVER_MARKERS
 from cloudless.core.volumes.folder_plan import TOP, find_changed, parent_of
 
 MANY_FILES = 5
-_MARKS = frozenset(
-    "PG_VERSION ibdata1 aria_log_control WiredTiger appendonly.aof.manifest CURRENT node.lock meta.properties "
-    "influxd.bolt queries.active".split()
-)
-"""Files in the directory of PostgreSQL, MySQL, MariaDB, MongoDB, Redis, LevelDB, Elasticsearch, Kafka, InfluxDB and
-Prometheus."""
 _BESIDE_SQLITE = ("-wal", "-shm", "-journal")
 
 
@@ -37,7 +32,7 @@ def find_guarded(applied: Index, begun: Sequence[Index], new: Index, has: Callab
     def is_in_use(path: str) -> bool:
         return path in whole or (path not in partly and has(path))  # else a crash has left half of it
 
-    databases = {parent_of(path) for path in paths if basename(path) in _MARKS and is_in_use(path)}
+    databases = {parent_of(path) for path in paths if basename(path) in SERVER_MARKERS and is_in_use(path)}
     databases.intersection_update(top for path in changed for top in _list_tops(path))
     guarded = _find_deleted_in_bulk(applied, new)
     directories = {one.path for one in (*applied, *new) if one.kind is EntryKind.DIRECTORY}

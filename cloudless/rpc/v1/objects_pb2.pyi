@@ -2057,6 +2057,9 @@ class ConfigFile(_message.Message):
     CONFIG_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     VERSION_ID_FIELD_NUMBER: _builtins.int
+    MODE_FIELD_NUMBER: _builtins.int
+    UID_FIELD_NUMBER: _builtins.int
+    GID_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """Absolute in containers; of a process its name."""
     content: _builtins.str
@@ -2065,6 +2068,12 @@ class ConfigFile(_message.Message):
     version: _builtins.int
     """Of `config`: what the tasks get."""
     version_id: _builtins.str
+    mode: _builtins.int
+    """Permission bits of the file. Unset: the default."""
+    uid: _builtins.str
+    """Owner of the file, as a number or a user name. Empty: the default."""
+    gid: _builtins.str
+    """Group of the file, as a number or a group name. Empty: the default."""
     def __init__(
         self,
         *,
@@ -2073,12 +2082,17 @@ class ConfigFile(_message.Message):
         config: _builtins.str = ...,
         version: _builtins.int = ...,
         version_id: _builtins.str = ...,
+        mode: _builtins.int | None = ...,
+        uid: _builtins.str = ...,
+        gid: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_mode", b"_mode", "mode", b"mode"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "content", b"content", "path", b"path", "version", b"version", "version_id", b"version_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_mode", b"_mode", "config", b"config", "content", b"content", "gid", b"gid", "mode", b"mode", "path", b"path", "uid", b"uid", "version", b"version", "version_id", b"version_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__mode: _TypeAlias = _typing.Literal["mode"]  # noqa: Y015
+    _WhichOneofArgType__mode: _TypeAlias = _typing.Literal["_mode", b"_mode"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__mode) -> _WhichOneofReturnType__mode | None: ...
 
 Global___ConfigFile: _TypeAlias = ConfigFile  # noqa: Y015
 
@@ -2306,6 +2320,9 @@ class SecretUse(_message.Message):
     VERSION_ID_FIELD_NUMBER: _builtins.int
     DRIVER_OPTION_FIELD_NUMBER: _builtins.int
     PATH_FIELD_NUMBER: _builtins.int
+    MODE_FIELD_NUMBER: _builtins.int
+    UID_FIELD_NUMBER: _builtins.int
+    GID_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     version: _builtins.int
     """Which of its versions; no manifest says it."""
@@ -2318,6 +2335,12 @@ class SecretUse(_message.Message):
     """VOLUME.OPTION: it is added to this option of the volume's driver."""
     path: _builtins.str
     """Instead of `file`: where a container finds it."""
+    mode: _builtins.int
+    """Permission bits of the file. Unset: the default."""
+    uid: _builtins.str
+    """Owner of the file, as a number or a user name. Empty: the default."""
+    gid: _builtins.str
+    """Group of the file, as a number or a group name. Empty: the default."""
     def __init__(
         self,
         *,
@@ -2328,12 +2351,17 @@ class SecretUse(_message.Message):
         version_id: _builtins.str = ...,
         driver_option: _builtins.str = ...,
         path: _builtins.str = ...,
+        mode: _builtins.int | None = ...,
+        uid: _builtins.str = ...,
+        gid: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_mode", b"_mode", "mode", b"mode"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["driver_option", b"driver_option", "env", b"env", "file", b"file", "name", b"name", "path", b"path", "version", b"version", "version_id", b"version_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_mode", b"_mode", "driver_option", b"driver_option", "env", b"env", "file", b"file", "gid", b"gid", "mode", b"mode", "name", b"name", "path", b"path", "uid", b"uid", "version", b"version", "version_id", b"version_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__mode: _TypeAlias = _typing.Literal["mode"]  # noqa: Y015
+    _WhichOneofArgType__mode: _TypeAlias = _typing.Literal["_mode", b"_mode"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__mode) -> _WhichOneofReturnType__mode | None: ...
 
 Global___SecretUse: _TypeAlias = SecretUse  # noqa: Y015
 

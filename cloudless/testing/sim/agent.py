@@ -28,7 +28,15 @@ from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import Port, Resources
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.core.tasks.network_drives import MOUNT
-from cloudless.core.tasks.node_features import FIELDS_OF_0_3, KEEP_VOLUMES, MOUNTS, MOVE_VOLUMES, SECRETS, SERVICE_MAP
+from cloudless.core.tasks.node_features import (
+    FIELDS_OF_0_3,
+    FIELDS_OF_0_4,
+    KEEP_VOLUMES,
+    MOUNTS,
+    MOVE_VOLUMES,
+    SECRETS,
+    SERVICE_MAP,
+)
 from cloudless.ports import StartRequest
 from cloudless.rpc.v1 import agent_pb2
 from cloudless.settings import AgentSettings
@@ -44,6 +52,7 @@ from cloudless.testing.sim.volumes import SimVolumes
 
 ABILITIES = {
     FIELDS_OF_0_3: "",
+    FIELDS_OF_0_4: "",
     KEEP_VOLUMES: "",
     MOVE_VOLUMES: "",
     MOUNTS: "",

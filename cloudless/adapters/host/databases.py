@@ -1,0 +1,93 @@
+"""Search a directory tree for database files.
+
+Tasks control the contents of the tree, so the search follows no symlink, opens only regular files and is bounded.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections import deque
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import islice
+from pathlib import Path, PurePosixPath
+
+from cloudless.core.volumes.databases import SERVER_MARKERS, SQLITE, SQLITE_HEADER
+
+DEPTH_MAX = 4
+DIRECTORIES_MAX = 200
+ENTRIES_MAX = 200
+"""The number of entries listed per directory. Marker files are looked up by name, so this limit does not hide them."""
+
+_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+
+
+@dataclass(frozen=True, slots=True)
+class Database:
+    """`path` is relative to the searched directory: the data directory of a server, or the file of SQLite."""
+
+    kind: str
+    path: PurePosixPath
+
+
+def find_databases(top: Path) -> Iterator[Database]:
+    """Yield the databases below `top`, outermost first. Directories that cannot be read are skipped."""
+    pending = deque([PurePosixPath()])
+    for _ in range(DIRECTORIES_MAX):
+        if not pending:
+            return
+        path = pending.popleft()
+        with suppress(OSError):
+            databases, subdirectories = _inspect(top, path)
+            if len(path.parts) < DEPTH_MAX:
+                pending.extend(subdirectories)
+            yield from databases
+
+
+def _inspect(top: Path, path: PurePosixPath) -> tuple[list[Database], list[PurePosixPath]]:
+    """Return the databases in one directory, and the subdirectories to search next."""
+    directory = _open_directory(top, path)
+    try:
+        for marker, kind in SERVER_MARKERS.items():
+            if _is_file(directory, marker):
+                return [Database(kind, path)], []
+        with os.scandir(directory) as listing:
+            entries = sorted(islice(listing, ENTRIES_MAX), key=lambda entry: entry.name)
+        files = [entry.name for entry in entries if entry.is_file(follow_symlinks=False)]
+        databases = [Database(SQLITE, path / name) for name in files if _is_sqlite(directory, name)]
+        return databases, [path / entry.name for entry in entries if entry.is_dir(follow_symlinks=False)]
+    finally:
+        os.close(directory)
+
+
+def _open_directory(top: Path, path: PurePosixPath) -> int:
+    directory = os.open(top, _DIRECTORY & ~os.O_NOFOLLOW)
+    for name in path.parts:
+        parent = directory
+        try:
+            directory = os.open(name, _DIRECTORY, dir_fd=parent)
+        finally:
+            os.close(parent)
+    return directory
+
+
+def _is_file(directory: int, name: str) -> bool:
+    try:
+        return stat.S_ISREG(os.stat(name, dir_fd=directory, follow_symlinks=False).st_mode)
+    except OSError:
+        return False
+
+
+def _is_sqlite(directory: int, name: str) -> bool:
+    try:
+        file = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=directory)
+    except OSError:
+        return False
+    try:
+        return stat.S_ISREG(os.fstat(file).st_mode) and os.read(file, len(SQLITE_HEADER)) == SQLITE_HEADER
+    except OSError:
+        return False
+    finally:
+        os.close(file)

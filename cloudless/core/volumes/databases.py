@@ -1,0 +1,23 @@
+"""The files by which a database's data directory is recognised."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+SERVER_MARKERS: Mapping[str, str] = {
+    "PG_VERSION": "PostgreSQL",
+    "aria_log_control": "MariaDB",  # before ibdata1, which MariaDB also has
+    "ibdata1": "MySQL",
+    "WiredTiger": "MongoDB",
+    "appendonly.aof.manifest": "Redis",
+    "CURRENT": "LevelDB",
+    "node.lock": "Elasticsearch",
+    "meta.properties": "Kafka",
+    "influxd.bolt": "InfluxDB",
+    "queries.active": "Prometheus",
+}
+"""Maps the name of a marker file to the database server whose data directory contains it."""
+
+SQLITE = "SQLite"
+SQLITE_HEADER = b"SQLite format 3\0"
+"""The first bytes of every SQLite database file."""
