@@ -12,6 +12,8 @@ from cloudless.core.model import Volume
 
 NODE_VOLUMES_MAX = 1_000
 """Persistent volumes on one node: its record names them all."""
+IMAGE_VOLUME = "image-volumes"
+"""The volume that stores the paths that a Compose service's image declares and that no mount covers."""
 _CLAIM = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
 
 
