@@ -60,6 +60,9 @@ CANCEL_VOLUME_MOVE: Method[_v.CancelVolumeMoveRequest, _v.CancelVolumeMoveRespon
 )
 IMPORT_VOLUME: Method[_v.ImportVolumeRequest, _v.ImportVolumeResponse] = Method("VolumeService/ImportVolume")
 DELETE_VOLUME: Method[_v.DeleteVolumeRequest, _v.DeleteVolumeResponse] = Method("VolumeService/DeleteVolume")
+INSPECT_VOLUMES: Method[_v.InspectVolumesRequest, _v.InspectVolumesResponse] = Method(
+    "VolumeService/InspectVolumes", attempt_s=8.0
+)
 SET_NAMESPACE: Method[_c.SetNamespaceRequest, _c.SetNamespaceResponse] = Method("ClusterService/SetNamespace")
 SET_AUTOPILOT: Method[_c.SetAutopilotRequest, _c.SetAutopilotResponse] = Method("ClusterService/SetAutopilot")
 # No request id: asked twice it would move leadership twice.

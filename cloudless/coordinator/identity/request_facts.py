@@ -121,6 +121,7 @@ _FACTS: dict[str, Callable[[Any], RequestFacts]] = {
     "CertificateService/RenewCertificate": _list,
     "VolumeService/ListVolumes": _list,
     "VolumeService/GetVolume": _one,
+    "VolumeService/InspectVolumes": _one,
     "VolumeService/AdoptVolume": _one,
     "VolumeService/ReleaseVolume": _one,
     "VolumeService/DeleteVolume": _one,

@@ -129,6 +129,7 @@ _OWN_RULES: dict[str, Rule] = {
     "CertificateService/GetCertificateRoot": _SEE,
     "VolumeService/ListVolumes": _READ,
     "VolumeService/GetVolume": _READ,
+    "VolumeService/InspectVolumes": _READ,
     "VolumeService/AdoptVolume": _WRITE,
     "VolumeService/ReleaseVolume": _WRITE,
     "VolumeService/DeleteVolume": _WRITE,

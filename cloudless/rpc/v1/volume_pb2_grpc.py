@@ -59,6 +59,11 @@ class VolumeServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.DeleteVolumeRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.DeleteVolumeResponse.FromString,
                 _registered_method=True)
+        self.InspectVolumes = channel.unary_unary(
+                '/cloudless.rpc.v1.VolumeService/InspectVolumes',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.InspectVolumesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.InspectVolumesResponse.FromString,
+                _registered_method=True)
         self.MoveVolume = channel.unary_unary(
                 '/cloudless.rpc.v1.VolumeService/MoveVolume',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.MoveVolumeRequest.SerializeToString,
@@ -107,7 +112,14 @@ class VolumeServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def DeleteVolume(self, request, context):
-        """Delete a volume with its data. Refused while a task uses it.
+        """Delete a volume or a copy. Its node retains the data for 24 hours unless `purge` is set. Rejected while a task uses it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def InspectVolumes(self, request, context):
+        """Report the size of volumes, and whether deleting them can be undone. Since 0.4.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -163,6 +175,11 @@ def add_VolumeServiceServicer_to_server(servicer, server):
                     servicer.DeleteVolume,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.DeleteVolumeRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.DeleteVolumeResponse.SerializeToString,
+            ),
+            'InspectVolumes': grpc.unary_unary_rpc_method_handler(
+                    servicer.InspectVolumes,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.InspectVolumesRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.InspectVolumesResponse.SerializeToString,
             ),
             'MoveVolume': grpc.unary_unary_rpc_method_handler(
                     servicer.MoveVolume,
@@ -315,6 +332,33 @@ class VolumeService:
             '/cloudless.rpc.v1.VolumeService/DeleteVolume',
             cloudless_dot_rpc_dot_v1_dot_volume__pb2.DeleteVolumeRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_volume__pb2.DeleteVolumeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def InspectVolumes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.VolumeService/InspectVolumes',
+            cloudless_dot_rpc_dot_v1_dot_volume__pb2.InspectVolumesRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_volume__pb2.InspectVolumesResponse.FromString,
             options,
             channel_credentials,
             insecure,

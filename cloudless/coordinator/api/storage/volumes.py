@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
-from typing import Any, Protocol
+from collections.abc import Callable
+from typing import Any
 
 from cloudless.coordinator.api.access import (
     Access,
@@ -15,7 +15,7 @@ from cloudless.coordinator.api.access import (
     not_found,
     with_puts,
 )
-from cloudless.coordinator.api.storage.transfers import Measured
+from cloudless.coordinator.api.storage.sizes import Measurer, measure_sizes
 from cloudless.coordinator.identity.caller import may_see
 from cloudless.core import keys
 from cloudless.core.orchestration.volumes.move import MoveOrder, cancel_move, find_together, order_move
@@ -32,12 +32,6 @@ from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1 import volume_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
-
-
-class Measurer(Protocol):
-    """What asks agents how large volumes are."""
-
-    async def measure(self, node_id: str, volume_ids: Iterable[str], timeout_s: float) -> Measured: ...
 
 
 class Volumes:
@@ -67,6 +61,18 @@ class Volumes:
             volume=_to_message(known[0]) if known else None,
             copies=[_to_message(one) for one in found if one.state == COPY],
         )
+
+    async def InspectVolumes(self, request: pb.InspectVolumesRequest, context: Any) -> pb.InspectVolumesResponse:
+        view = await self._access.settle(request.read, context)
+        namespace, ids = request.namespace or "default", set(request.ids) - {""}
+        volumes = [volume for volume in list_volumes(view) if volume.namespace == namespace and volume.id in ids]
+        online = [volume for volume in volumes if volume.node_id in view.nodes and view.nodes[volume.node_id].reachable]
+        sizes = await measure_sizes(self._transfers, online, deadline_s(context))
+        details = [
+            pb.VolumeDetails(id=volume.id, node_id=volume.node_id, size_bytes=sizes.get((volume.node_id, volume.id)))
+            for volume in volumes
+        ]
+        return pb.InspectVolumesResponse(header=self._access.header(), volumes=details)
 
     async def AdoptVolume(self, request: pb.AdoptVolumeRequest, context: Any) -> pb.AdoptVolumeResponse:
         def order(view: View, namespace: str, name: str) -> Change | None:

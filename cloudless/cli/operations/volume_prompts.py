@@ -1,0 +1,92 @@
+"""Prompts and result messages for commands that destroy or abandon the data of volumes.
+
+Every prompt names the cluster, the namespace and the size of each volume, so that a user who is in the wrong context
+or directory notices it before confirming.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from cloudless.cli.client.methods import INSPECT_VOLUMES
+from cloudless.cli.client.sync_client import Client
+from cloudless.cli.options.global_options import current
+from cloudless.cli.output.artifact_view import format_size
+from cloudless.cli.output.views import now_ms, qualified
+from cloudless.core.volumes.choices import describe_data
+from cloudless.errors import CloudlessError
+from cloudless.rpc.v1.volume_pb2 import DeleteVolumeResponse, InspectVolumesRequest, PersistentVolume, VolumeDetails
+
+_UNDO = "can be undone for 24 hours with `cloudless volume undelete`, unless the node runs short of space"
+_NO_UNDO = "Undoing a deletion requires a 0.4 agent on the node and `cloudless cluster upgrade --finish`."
+
+
+def build_deletion_prompt(client: Client, volumes: Sequence[PersistentVolume], *, purge: bool = False) -> str:
+    """Return the question to ask before deleting `volumes`. It states whether the deletion can be undone."""
+    details = _inspect(client, volumes)
+    permanent = [volume.name for volume, detail in zip(volumes, details, strict=True) if not detail.undoable]
+    subject = "this volume" if len(volumes) == 1 else f"these {len(volumes)} volumes"
+    if purge:
+        question = f"Permanently delete {subject}?"
+    elif not permanent:
+        question = f"The deletion {_UNDO}.\nDelete {subject}?"
+    elif len(permanent) == len(volumes):
+        question = f"This deletion cannot be undone. {_NO_UNDO}\nPermanently delete {subject}?"
+    else:
+        question = f"Deleting {', '.join(permanent)} is permanent. Deleting the others {_UNDO}.\nDelete {subject}?"
+    return _format_prompt(client, volumes, details, question)
+
+
+def build_prompt(client: Client, volumes: Sequence[PersistentVolume], question: str) -> str:
+    """Return `question`, preceded by the cluster, the namespaces and each of `volumes` with its size."""
+    return _format_prompt(client, volumes, _inspect(client, volumes), question)
+
+
+def describe_cluster(client: Client) -> str:
+    """Return the name of the current context, if there is one, and the address of a coordinator."""
+    context = current().find_context()
+    return f"{context.name} ({client.addresses[0]})" if context is not None else client.addresses[0]
+
+
+def describe_deletion(namespace: str, name: str, response: DeleteVolumeResponse) -> str:
+    """Return the result of a deletion, to be printed after the volume's name."""
+    if response.undoable:
+        return f"deleted; to undo this within 24 hours, run `cloudless volume undelete {qualified(namespace, name)}`"
+    if response.node_ids:
+        return f"deleted permanently; its data are being removed on {', '.join(response.node_ids)}"
+    return "deleted"
+
+
+def _inspect(client: Client, volumes: Sequence[PersistentVolume]) -> list[VolumeDetails]:
+    """Return the details of each volume. Without an answer, the size is unknown and the deletion is permanent."""
+    found: dict[tuple[str, str], VolumeDetails] = {}
+    for namespace in sorted({volume.namespace for volume in volumes if volume.id}):
+        ids = [volume.id for volume in volumes if volume.namespace == namespace and volume.id]
+        with suppress(CloudlessError):  # coordinators older than 0.4 do not implement the method
+            response = client.call(INSPECT_VOLUMES, InspectVolumesRequest(namespace=namespace, ids=ids))
+            found |= {(detail.node_id, detail.id): detail for detail in response.volumes}
+    return [found.get((volume.node_id, volume.id), VolumeDetails()) for volume in volumes]
+
+
+def _format_prompt(
+    client: Client, volumes: Sequence[PersistentVolume], details: Sequence[VolumeDetails], question: str
+) -> str:
+    lines = [f"Cluster:   {describe_cluster(client)}"]
+    for namespace in sorted({volume.namespace for volume in volumes}):
+        lines.append(f"Namespace: {namespace}")
+        lines += [
+            f"  {_describe_volume(volume, detail)}"
+            for volume, detail in zip(volumes, details, strict=True)
+            if volume.namespace == namespace
+        ]
+    return "\n".join([*lines, question])
+
+
+def _describe_volume(volume: PersistentVolume, details: VolumeDetails) -> str:
+    size = format_size(details.size_bytes) if details.HasField("size_bytes") else "size unknown"
+    if volume.drive:
+        return f"{volume.name} (on network drive {volume.drive}): {size}"
+    if volume.state == "RELEASED":
+        return f"{volume.name} (released): no data"
+    return f"{volume.name} ({describe_data(volume, now_ms())}): {size}" if volume.state else f"{volume.name}: {size}"
