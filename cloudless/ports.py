@@ -17,6 +17,7 @@ from typing import NamedTuple, Protocol, runtime_checkable
 from cloudless.core.artifacts.encoding import Blob
 from cloudless.core.artifacts.index import Index
 from cloudless.core.model import Dns, Instance, Probe, TaskSpec
+from cloudless.core.tasks.file_permissions import RequestedPermissions
 from cloudless.core.tasks.gpus import Gpu
 from cloudless.core.tasks.usage import Usage
 from cloudless.errors import NotFound
@@ -256,11 +257,13 @@ class GivenFiles:
     """Files by name that are to be in `directory`, which is in memory, before an attempt starts.
 
     `targets` says where a container finds them, by name; "" is the whole directory. Processes find them where they are.
+    `permissions` has the files for which the manifest sets a mode or an owner, by name.
     """
 
     directory: str
     files: Mapping[str, bytes] = field(repr=False)
     targets: Mapping[str, str] = field(default_factory=dict)
+    permissions: Mapping[str, RequestedPermissions] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -18,7 +18,6 @@ import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterator, Mapping
 from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 from weakref import WeakValueDictionary
 
@@ -32,6 +31,7 @@ from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.execution import DockerExecution
 from cloudless.adapters.docker.faults import Refused, Unanswered, explain_start
 from cloudless.adapters.docker.filling import make_volumes
+from cloudless.adapters.docker.given_files import write_given_files
 from cloudless.adapters.docker.healthcheck import read_healthcheck, require_healthcheck
 from cloudless.adapters.docker.host_paths import HostPaths
 from cloudless.adapters.docker.images import Images, Say
@@ -54,7 +54,6 @@ from cloudless.adapters.docker.request import (
 )
 from cloudless.adapters.docker.stream import ask_stream, json_lines
 from cloudless.adapters.docker.tasklogs import ask_logs, read_frames, read_terminal
-from cloudless.adapters.host.memory_files import write_files
 from cloudless.core.model import Instance, Probe
 from cloudless.core.tasks.usage import Usage
 from cloudless.errors import ImageMissing, NotFound, Temporary
@@ -303,7 +302,7 @@ class DockerExecutor:
             if request.spec.init:
                 await self._abilities.add_init(document)
         await self._end_earlier(request)
-        await self._write_given(request)
+        await write_given_files(self._engine, request, self._agent_id)
         await self._require_unused(request)
         await make_volumes(self._engine, request, self._agent_id)
         await make_mount_points(request, document)
@@ -321,20 +320,6 @@ class DockerExecutor:
         if started is None or not started.begun:
             raise Temporary(f"the container of task {request.task_id} vanished when it had been started")
         return started.instance
-
-    async def _write_given(self, request: StartRequest) -> None:
-        """Put files where the task's container will find them. Raises Temporary.
-
-        Inside, all may read them, unless the task says as which user it runs: the image's own may be a name.
-        """
-        security = request.spec.security_context
-        user, group = security.run_as_user, security.run_as_group
-        mode = 0o444 if user is None else 0o400
-        for given in request.given:
-            try:
-                await asyncio.to_thread(write_files, Path(given.directory), given.files, user, group, mode)
-            except OSError as error:
-                raise Temporary(f"cannot write files to {given.directory}: {error.strerror}") from error
 
     async def _create(self, name: str, document: dict[str, Any]) -> None:
         try:

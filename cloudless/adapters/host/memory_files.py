@@ -20,6 +20,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from cloudless.core.tasks.file_permissions import Permissions
+
+DIRECTORY = "."
 PLACES = (Path("/run"), Path("/dev/shm"))
 KINDS = ("process-secrets", "process-files", "container-secrets", "container-files")
 _IN_MEMORY = frozenset({"tmpfs", "ramfs"})
@@ -55,11 +58,20 @@ def is_in_memory(path: Path) -> bool:
     return next((kinds[above] in _IN_MEMORY for above in (resolved, *resolved.parents) if above in kinds), False)
 
 
-def write_files(directory: Path, files: Mapping[str, bytes], user: int | None, group: int | None, mode: int) -> None:
-    """Put `files` in place of all that is in `directory`. Raises OSError.
+def write_files(
+    directory: Path,
+    files: Mapping[str, bytes],
+    user: int | None,
+    group: int | None,
+    mode: int,
+    overrides: Mapping[str, Permissions] | None = None,
+) -> None:
+    """Replace the contents of `directory` with `files`. Raises OSError.
 
-    They are `user`'s (None: this process's), and nobody writes to them. `mode` is theirs; who may read may list them.
+    The files get `user`, `group` (None: this process's) and `mode`, and whoever can read them can list the directory.
+    `overrides` has other permissions for single files, by name, and for the `DIRECTORY`.
     """
+    overrides = overrides or {}
     make_way(directory.parent)
     remove_files(directory)
     directory.mkdir(mode=0o700)
@@ -67,10 +79,8 @@ def write_files(directory: Path, files: Mapping[str, bytes], user: int | None, g
         handle = os.open(directory / name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
         with os.fdopen(handle, "wb") as file:
             file.write(content)
-            _give(handle, user, group)
-            os.fchmod(handle, mode)
-    _give(directory, user, group)
-    directory.chmod(mode | (mode & 0o444) >> 2)
+            _set_permissions(handle, overrides.get(name, Permissions(mode, user, group)))
+    _set_permissions(directory, overrides.get(DIRECTORY, Permissions(mode | (mode & 0o444) >> 2, user, group)))
 
 
 def remove_files(directory: Path) -> None:
@@ -94,6 +104,8 @@ def make_way(directory: Path) -> None:
             path.chmod(0o700 if path.name.startswith("container-") else 0o711)
 
 
-def _give(target: int | Path, user: int | None, group: int | None) -> None:
+def _set_permissions(target: int | Path, permissions: Permissions) -> None:
+    mode, user, group = permissions
+    os.chmod(target, mode)
     if os.geteuid() == 0 and (user is not None or group is not None):
         os.chown(target, -1 if user is None else user, -1 if group is None else group)

@@ -35,7 +35,6 @@ from weakref import WeakValueDictionary
 from loguru import logger
 
 from cloudless.adapters.host import procfs
-from cloudless.adapters.host.memory_files import write_files
 from cloudless.adapters.process.attempt import Attempt, attempt_numbers, end_leftovers
 from cloudless.adapters.process.cgroups import CONTROLLERS, ControlGroups, look_for_hierarchies
 from cloudless.adapters.process.command import build_argv, build_environment, find_executable, find_work, signal_number
@@ -50,6 +49,7 @@ from cloudless.adapters.process.exec_launches import Launches
 from cloudless.adapters.process.exec_order import build_exec_order
 from cloudless.adapters.process.execution import ProcessExecution, Streams
 from cloudless.adapters.process.faults import explain_start
+from cloudless.adapters.process.given_files import write_given_files
 from cloudless.adapters.process.kept_volumes import find_owner, held_volumes
 from cloudless.adapters.process.pidfds import open_command, open_shim, send, until_readable
 from cloudless.adapters.process.resolver_files import write_resolver_files
@@ -228,8 +228,7 @@ class ProcessExecutor:
             self._end_earlier(attempt)
             with held_volumes(request, security.run_as_user, find_group(security)) as locks:
                 give_directories(security, spec.volumes, task_dir)
-                for given in request.given:
-                    write_files(Path(given.directory), given.files, security.run_as_user, find_group(security), 0o400)
+                write_given_files(request.given, security.run_as_user, find_group(security))
                 groups = {group for gpu in request.gpus for group in gpu.groups}
                 kept = request.volumes | request.sources
                 order["confinement"] = build_confinement(security, spec.volumes, task_dir, kept, groups)

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from cloudless.adapters.host.memory_files import KINDS, find_memory_dir, remove_files
 from cloudless.agent.state.secrets import SecretStore, refs_of
-from cloudless.core.model import ExecutorKind, SecretUse, TaskDesired, Volume
+from cloudless.core.model import ConfigFile, ExecutorKind, SecretUse, TaskDesired, Volume
 from cloudless.core.tasks.environment import (
     FILES_VARIABLE,
     SECRETS_IN_CONTAINERS,
@@ -26,6 +26,7 @@ from cloudless.core.tasks.environment import (
     inside_ports,
     port_variables,
 )
+from cloudless.core.tasks.file_permissions import RequestedPermissions
 from cloudless.core.tasks.network_drives import LOCAL, adds_to
 from cloudless.errors import Permanent
 from cloudless.observability.secrets import keep_secret
@@ -68,7 +69,7 @@ class TaskFiles:
         if secrets:
             directory = self._get_directory("secrets", desired)
             env[SECRETS_VARIABLE] = SECRETS_IN_CONTAINERS if in_container else directory
-            given.append(GivenFiles(directory, secrets, _find_targets(as_files)))
+            given.append(GivenFiles(directory, secrets, _find_targets(as_files), _find_permissions(as_files.items())))
         if spec.files:
             directory = self._get_directory("files", desired)
             if not in_container:
@@ -79,7 +80,7 @@ class TaskFiles:
             contents = (configs.get(file.config, b"") if file.config else file.content.encode() for file in spec.files)
             files = {name: _fill(content, ports, env) for name, content in zip(names, contents, strict=True)}
             targets = {name: file.path for name, file in zip(names, spec.files, strict=True)}
-            given.append(GivenFiles(directory, files, targets))
+            given.append(GivenFiles(directory, files, targets, _find_permissions(zip(names, spec.files, strict=True))))
         volumes = tuple(add_options(volume, spec.secrets, values) for volume in request.spec.volumes)
         with_options = request.spec if volumes == request.spec.volumes else replace(request.spec, volumes=volumes)
         return replace(request, spec=with_options, env={**variables, **env}, given=tuple(given))
@@ -113,6 +114,12 @@ def _find_targets(uses: Mapping[str, SecretUse]) -> dict[str, str]:
     if not any(use.path for use in uses.values()):
         return {"": SECRETS_IN_CONTAINERS}
     return {name: use.path or f"{SECRETS_IN_CONTAINERS}/{name}" for name, use in uses.items()}
+
+
+def _find_permissions(entries: Iterable[tuple[str, SecretUse | ConfigFile]]) -> dict[str, RequestedPermissions]:
+    """Return the permissions that the manifest sets, by the name of the file on the node."""
+    requested = {name: RequestedPermissions(entry.mode, entry.uid, entry.gid) for name, entry in entries}
+    return {name: permissions for name, permissions in requested.items() if permissions.is_set}
 
 
 def add_options(volume: Volume, uses: Iterable[SecretUse], values: Mapping[str, bytes]) -> Volume:

@@ -155,6 +155,9 @@ def _find_privileges(spec: WorkloadSpec | TaskSpec) -> Iterator[str]:
             yield "spec.securityContext.runAsNonRoot: false"
         if security.run_as_group is not None:
             yield f"spec.securityContext.runAsGroup: {security.run_as_group}"
+        for section, entries in (("secrets", spec.secrets), ("files", spec.files)):
+            yield from (f"spec.{section}[].uid: {entry.uid}" for entry in entries if entry.uid)
+            yield from (f"spec.{section}[].gid: {entry.gid}" for entry in entries if entry.gid)
     added = [name for name in security.add_capabilities if name not in ORDINARY_CAPABILITIES[spec.executor]]
     if added:
         yield f"spec.securityContext.capabilities.add: {', '.join(added)}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from cloudless.core.keys import SECRET_PATTERN
+from cloudless.core.manifest.file_permissions import read_permissions
 from cloudless.core.model import ConfigFile
 from cloudless.core.text.fields import Fields, quote
 
@@ -20,7 +21,9 @@ def read_files(fields: Fields) -> tuple[ConfigFile, ...]:
             wanted = 'must be an absolute path like "/etc/app.conf", or for a process a name like "app.conf"'
             item.problems.add(item.at("path"), f"{wanted}, not {quote(path)}")
         config = _read_config(item)
-        file = ConfigFile(path=path, content=item.text("content", length_max=CONTENT_LENGTH_MAX), config=config)
+        content = item.text("content", length_max=CONTENT_LENGTH_MAX)
+        mode, uid, gid = read_permissions(item)
+        file = ConfigFile(path=path, content=content, config=config, mode=mode, uid=uid, gid=gid)
         item.finish()
         if path and any(path == other.path for other in files):
             item.problems.add(item.at("path"), f"{quote(path)} is already used by another file")

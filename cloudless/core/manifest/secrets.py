@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from cloudless.core.keys import SECRET_PATTERN
+from cloudless.core.manifest.file_permissions import read_permissions
 from cloudless.core.manifest.files import PATH_LENGTH_MAX, is_path
 from cloudless.core.model import SecretUse
 from cloudless.core.text.fields import Fields, describe, quote
@@ -30,7 +31,11 @@ def read_secrets(fields: Fields) -> tuple[SecretUse, ...]:
         file = _read_word(item, "file", SECRET_PATTERN, _NAME_WORDS) if item.has("file") else ""
         option = _read_word(item, "driverOption", _OPTION, _OPTION_WORDS) if item.has("driverOption") else ""
         inside = _read_path(item) if item.has("path") else ""
+        permissions = read_permissions(item)
         item.finish()
+        if permissions.is_set and (env or option):
+            problem = "cannot be combined with mode, uid or gid, which apply only to a secret that is a file"
+            item.problems.add(item.at("env" if env else "driverOption"), problem)
         if inside and (env or file or option):
             item.problems.add(
                 item.at("path"), "cannot be combined with file, env or driverOption: name the secret twice"
@@ -40,7 +45,14 @@ def read_secrets(fields: Fields) -> tuple[SecretUse, ...]:
         if option and (env or file):
             item.problems.add(item.at("driverOption"), "cannot be combined with env or file: name the secret twice")
         use = SecretUse(
-            name=name, env=env, file="" if env or option or inside else file or name, driver_option=option, path=inside
+            name=name,
+            env=env,
+            file="" if env or option or inside else file or name,
+            driver_option=option,
+            path=inside,
+            mode=permissions.mode,
+            uid=permissions.uid,
+            gid=permissions.gid,
         )
         if use.env and any(use.env == other.env for other in uses):
             item.problems.add(item.at("env"), f"{quote(use.env)} is already used by another secret")

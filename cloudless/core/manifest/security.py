@@ -8,7 +8,7 @@ from cloudless.core.manifest.security_options import read_security_options
 from cloudless.core.model import CAPABILITIES, RLIMIT_NAMES, RLIMIT_UNLIMITED, Rlimit, SecurityContext
 from cloudless.core.text.fields import Fields, Problems, describe, quote, read_text
 
-_USER_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,31}")
+USER_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,31}")
 ID_MAX = 2**31 - 1
 GROUPS_MAX = 64
 AMOUNT_MAX = 10**18 - 1
@@ -48,7 +48,7 @@ def read_security_context(fields: Fields) -> SecurityContext:
 def _read_owner(fields: Fields, name: str, kind: str) -> tuple[int | None, str]:
     """Return the number or the name of a user or group (`kind`); neither if it is not said."""
     value = fields.take(name)
-    if isinstance(value, str) and _USER_NAME.fullmatch(value):
+    if isinstance(value, str) and USER_NAME.fullmatch(value):
         return None, value
     if isinstance(value, str) and not value.isdigit():
         message = f"must be the name or number of a {kind}, like postgres or 1000, not {quote(value)}"
@@ -64,7 +64,7 @@ def _read_groups(fields: Fields) -> tuple[str, ...]:
         group = read_text(item, path, fields.problems, length_max=32, convert=not isinstance(item, bool))
         if group.isascii() and group.isdecimal() and int(group) <= ID_MAX:
             found.append(str(int(group)))
-        elif _USER_NAME.fullmatch(group):
+        elif USER_NAME.fullmatch(group):
             found.append(group)
         elif not fields.problems.has(path):
             fields.problems.add(path, f"must be the name or number of a group, like video or 44, not {quote(item)}")

@@ -13,6 +13,7 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.core.manifest.defaults import LEVEL, fill_defaults
+from cloudless.core.manifest.file_permissions import write_permissions
 from cloudless.core.manifest.ingress import write_route
 from cloudless.core.manifest.ports import write_ports, write_task_port
 from cloudless.core.manifest.rollout import DEFAULT
@@ -269,7 +270,8 @@ def _share(number: int | None, percent: int) -> int | str | None:
 
 
 def _file(file: ConfigFile) -> dict[str, Any]:
-    return {"path": file.path, "config": file.config} if file.config else {"path": file.path, "content": file.content}
+    source = {"config": file.config} if file.config else {"content": file.content}
+    return {"path": file.path, **source, **write_permissions(file)}
 
 
 def _volume(volume: Volume) -> dict[str, Any]:
@@ -313,7 +315,7 @@ def _secret(use: SecretUse) -> dict[str, Any]:
         written["path"] = use.path
     elif use.file != use.name:
         written["file"] = use.file
-    return written
+    return {**written, **write_permissions(use)}
 
 
 def _after(one: StartAfter) -> dict[str, Any]:

@@ -78,11 +78,12 @@ def needed_features(spec: TaskSpec | WorkloadSpec) -> tuple[str, ...]:
     if spec.executor is not ExecutorKind.PROCESS:
         return tuple(sorted((*common, *((CONTAINER_GPUS,) if count_given(spec) else ()))))
     limits, security = spec.limits, spec.security_context
+    sets_owners = any(entry.uid or entry.gid for entries in (spec.secrets, spec.files) for entry in entries)
     wanted = {
         LIMIT_CPU: limits.cpu_millicores > 0,
         LIMIT_MEMORY: limits.memory_mb > 0,
         LIMIT_PIDS: limits.pids > 0,
-        RUN_AS_USER: security.names_user or security.run_as_group is not None,
+        RUN_AS_USER: security.names_user or security.run_as_group is not None or sets_owners,
         GPUS: count_given(spec) > 0,
         MOUNTS: security.private_tmp or security.read_only_root or bool(spec.volumes),
     }

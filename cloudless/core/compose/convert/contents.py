@@ -8,6 +8,9 @@ from cloudless.core.compose.convert.draft import Draft
 from cloudless.core.compose.convert.ledger import Line
 from cloudless.core.compose.convert.values import Content, Facts, Needs, PathKind
 from cloudless.core.tasks.environment import SECRETS_IN_CONTAINERS
+from cloudless.core.tasks.file_permissions import WORLD_READABLE, find_intended_mode
+
+_PERMISSION_KEYS = ("mode", "uid", "gid")
 
 
 def convert_contents(draft: Draft, facts: Facts, needs: Needs) -> None:
@@ -17,11 +20,11 @@ def convert_contents(draft: Draft, facts: Facts, needs: Needs) -> None:
         target = use["target"].value or use.value["source"]
         path = target if target.startswith("/") else f"{SECRETS_IN_CONTAINERS}/{target}"
         where = {"file": path.rpartition("/")[2]} if dirname(path) == SECRETS_IN_CONTAINERS else {"path": path}
-        _add(draft, "secrets", {"name": name, **where}, use)
+        _add(draft, "secrets", {"name": name, **where}, use, facts)
     for use in draft["configs"]:
         name = _declare(top["configs"][use.value["source"]], facts, needs.configs)
         target = use["target"].value or use.value["source"]
-        _add(draft, "files", {"path": f"/{target.removeprefix('/')}", "config": name}, use)
+        _add(draft, "files", {"path": f"/{target.removeprefix('/')}", "config": name}, use, facts)
 
 
 def pass_over_unused(declarations: Line, used: dict[str, Content]) -> None:
@@ -30,14 +33,43 @@ def pass_over_unused(declarations: Line, used: dict[str, Content]) -> None:
             declared.pass_over("no container has it")
 
 
-def _add(draft: Draft, field: str, item: dict[str, str], use: Line) -> None:
-    draft.add(field, item, use["source"], use["target"])
-    for key in ("uid", "gid"):
-        use[key].differ("is not set: the file can be read by the user that the container runs as")
-    mode = use["mode"]
-    if mode and (mode.value if isinstance(mode.value, int) else int(mode.value, 8)) & 0o111:
-        mode.refuse("is not supported: the file is not executable; mount a script as a volume")
-    mode.differ("is not set: the file is read-only")
+def _add(draft: Draft, field: str, item: dict[str, str], use: Line, facts: Facts) -> None:
+    if not facts.sets_file_permissions:
+        draft.add(field, item, use["source"], use["target"])
+        _note_unsupported_permissions(use)
+        return
+    permissions = _convert_permissions(use)
+    added = draft.add(field, item | permissions, use["source"], use["target"])
+    for key in _PERMISSION_KEYS:
+        use[key].honour(f"becomes spec.{added}.{key}", f"{added}.{key}")
+
+
+def _convert_permissions(use: Line) -> dict[str, str]:
+    """Return the manifest's `mode`, `uid` and `gid`. Compose's default mode is 0444, even for a file with an owner."""
+    owners = {key: use[key].value for key in ("uid", "gid") if use[key].value}
+    if not use["mode"]:
+        return {"mode": f"{WORLD_READABLE:04o}", **owners} if owners else {}
+    mode = _read_mode(use["mode"])
+    # Docker Compose ignores the mode of a file on the host, so working projects contain modes such as `644`.
+    if intended := find_intended_mode(mode):
+        use["mode"].differ(
+            f"is read as {intended:04o}: write it with a leading zero, because {mode} is decimal in YAML"
+        )
+    return {"mode": f"{intended or mode:04o}", **owners}
+
+
+def _note_unsupported_permissions(use: Line) -> None:
+    reason = "is not applied until you run `cloudless cluster upgrade --finish` and `compose up` again"
+    if use["mode"] and _read_mode(use["mode"]) & 0o111:
+        use["mode"].refuse(f"{reason}: the file would not be executable")
+    for key in _PERMISSION_KEYS:
+        use[key].differ(
+            f"{reason}: unless `user` is a number, every user in the container may be able to read the file"
+        )
+
+
+def _read_mode(line: Line) -> int:
+    return line.value if isinstance(line.value, int) else int(line.value, 8)
 
 
 def _name_content(declared: Line) -> str:

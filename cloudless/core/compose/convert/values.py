@@ -26,6 +26,7 @@ class Facts:
     exposes, where that is known.
     `nodes`: by service, the node on which the absolute paths of its mounts are; None without a cluster.
     `publishes`: some node can publish ports. `moved_ports`: published numbers that the user replaces by others.
+    `sets_file_permissions`: the cluster's feature level supports the `mode`, `uid` and `gid` of secrets and configs.
     """
 
     namespace: str = ""
@@ -37,6 +38,7 @@ class Facts:
     image_ports: Mapping[str, tuple[int, ...]] = field(default_factory=dict)
     nodes: Mapping[str, str] | None = None
     publishes: bool = True
+    sets_file_permissions: bool = True
     moved_ports: Mapping[int, int] = field(default_factory=dict)
 
 

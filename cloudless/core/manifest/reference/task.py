@@ -4,6 +4,25 @@ from __future__ import annotations
 
 from cloudless.core.manifest.reference.entry import Entry
 
+
+def _describe_permissions(section: str) -> tuple[Entry, ...]:
+    return (
+        Entry(
+            f"{section}[].mode",
+            "octal mode",
+            'The [permissions](../guides/secrets.md#owner-and-mode) of the file, from `"0000"` to `"0777"`.',
+            "`0440` with `gid`; `0400` with `uid` or `runAsUser`, and for a process; otherwise `0444`",
+        ),
+        Entry(
+            f"{section}[].uid",
+            "name or number",
+            "The owner of the file. A name is looked up in the image, or on the node for a process.",
+            "the task's user",
+        ),
+        Entry(f"{section}[].gid", "name or number", "The group of the file.", "`runAsGroup`"),
+    )
+
+
 WHAT_RUNS = (
     Entry("executor", "`process` or `docker`", "What runs the task. With an `image` the default is `docker`."),
     Entry("image", "text", "The container image. Required by the executor docker."),
@@ -141,6 +160,7 @@ WHAT_RUNS = (
         "[stored](../guides/secrets.md#configuration-files).",
         "none",
     ),
+    *_describe_permissions("files"),
     Entry(
         "secrets",
         "list, at most 64",
@@ -150,6 +170,7 @@ WHAT_RUNS = (
     Entry("secrets[].name", "name of a secret", "It must exist: `cloudless secret set`.", "required"),
     Entry("secrets[].file", "file name", "Name of the file.", "the name"),
     Entry("secrets[].path", "absolute path", "Instead of `file`: where a container finds it.", "none"),
+    *_describe_permissions("secrets"),
     Entry(
         "secrets[].env",
         "name of a variable",

@@ -114,12 +114,15 @@ FULL = WorkloadSpec(
         failure_threshold=4,
     ),
     secrets=(
-        SecretUse(name="db", file="db.txt"),
+        SecretUse(name="db", file="db.txt", mode=0o440, uid="postgres", gid="999"),
         SecretUse(name="api", env="API_KEY"),
         SecretUse(name="nas", driver_option="nas.o"),
         SecretUse(name="key", path="/etc/key.pem"),
     ),
-    files=(ConfigFile(path="/etc/app.conf", content="port = 80\n"), ConfigFile(path="/etc/more.conf", config="more")),
+    files=(
+        ConfigFile(path="/etc/app.conf", content="port = 80\n"),
+        ConfigFile(path="/etc/more.conf", config="more", mode=0, uid="0", gid="adm"),
+    ),
     working_dir="/srv",
     stop_signal="SIGINT",
     log_size_mb=50,

@@ -1,0 +1,57 @@
+"""Read and write the `mode`, `uid` and `gid` of a secret or a file."""
+
+from __future__ import annotations
+
+import re
+
+from cloudless.core.manifest.security import ID_MAX, USER_NAME
+from cloudless.core.model import ConfigFile, SecretUse
+from cloudless.core.tasks.file_permissions import MODE_MAX, RequestedPermissions, find_intended_mode
+from cloudless.core.text.fields import Fields, quote
+
+_OCTAL = re.compile(r"(?:0o)?[0-7]{1,6}")
+_NUMBER = re.compile(r"[0-9]{1,10}")
+_SPECIAL_MODE_MAX = 0o7777
+
+
+def read_permissions(item: Fields) -> RequestedPermissions:
+    return RequestedPermissions(_read_mode(item), _read_id(item, "uid", "user"), _read_id(item, "gid", "group"))
+
+
+def write_permissions(entry: SecretUse | ConfigFile) -> dict[str, int | str]:
+    """Return the manifest fields that are set. The mode is an octal string, which means the same in YAML and JSON."""
+    fields: dict[str, int | str] = {} if entry.mode is None else {"mode": f"{entry.mode:04o}"}
+    owners = {"uid": entry.uid, "gid": entry.gid}
+    return fields | {name: int(owner) if owner.isdecimal() else owner for name, owner in owners.items() if owner}
+
+
+def _read_mode(item: Fields) -> int | None:
+    """Read a string as octal. YAML has already converted a number: `0400` arrives as 256."""
+    value = item.take("mode")
+    if value is None:
+        return None
+    mode = int(value, 8) if isinstance(value, str) and _OCTAL.fullmatch(value) else value
+    if type(mode) is not int or not 0 <= mode <= _SPECIAL_MODE_MAX:
+        problem = f'must be an octal file mode such as "0400", not {quote(value)}'
+    elif isinstance(value, int) and (intended := find_intended_mode(value)):
+        problem = f'the decimal number {value} is mode {value:04o}; write the mode in quotes, such as "{intended:04o}"'
+    elif mode > MODE_MAX:
+        problem = f'{mode:04o} has a set-user-ID, set-group-ID or sticky bit; use a mode from "0000" to "0777"'
+    else:
+        return mode
+    item.problems.add(item.at("mode"), problem)
+    return None
+
+
+def _read_id(item: Fields, name: str, kind: str) -> str:
+    value = item.take(name)
+    if value is None:
+        return ""
+    if isinstance(value, str) and USER_NAME.fullmatch(value):
+        return value
+    number = int(value) if isinstance(value, str) and _NUMBER.fullmatch(value) else value
+    if type(number) is int and 0 <= number <= ID_MAX:
+        return str(number)
+    problem = f"must be the name or number of a {kind}, such as postgres or 999, not {quote(value)}"
+    item.problems.add(item.at(name), problem)
+    return ""

@@ -1,0 +1,67 @@
+"""The owner and mode of the secrets and files of a process."""
+
+import grp
+import os
+import pwd
+import stat
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from cloudless.adapters.process.given_files import write_given_files
+from cloudless.agent.state.secrets import SecretStore
+from cloudless.agent.tasks.files import TaskFiles
+from cloudless.core.model import ConfigFile
+from cloudless.errors import Permanent
+from cloudless.ports import StartRequest
+from tests.unit.agent.test_probes import build_task
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can change the owner of a file")
+
+
+@pytest.fixture
+async def write(tmp_path):
+    """Write the files `key`, with the given permissions, and `plain`. Return their directory."""
+    task_files = TaskFiles(SecretStore(tmp_path / "secrets"), tmp_path)
+
+    def write(user=None, **permissions):
+        task = build_task(files=(ConfigFile(path="key", **permissions), ConfigFile(path="plain")))
+        request = task_files.add_to(StartRequest(task_id=task.id, attempt=1, spec=task.spec), task)
+        write_given_files(request.given, user, user)
+        return Path(request.given[0].directory)
+
+    yield write
+    await task_files.sweep(lambda task_id: False)
+
+
+def describe(path):
+    status = path.stat()
+    return stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid
+
+
+def test_a_mode_alone_does_not_open_the_directory_to_other_accounts(write):
+    directory = write(mode=0o444)
+    assert [describe(path)[0] for path in (directory, directory / "key", directory / "plain")] == [0o500, 0o444, 0o400]
+
+
+@needs_root
+def test_names_are_resolved_on_the_node_and_the_owner_can_reach_the_file(write):
+    user, group = pwd.getpwnam("daemon"), grp.getgrnam("daemon")
+    directory = write(4711, uid="daemon", gid="daemon")
+    assert describe(directory / "key") == (0o440, user.pw_uid, group.gr_gid)
+    assert describe(directory / "plain") == (0o400, 4711, 4711)
+    assert describe(directory) == (0o511, 4711, 4711)
+    assert describe(write(4711, uid="0") / "key") == (0o400, 0, 4711)
+
+
+@needs_root
+@pytest.mark.parametrize(("field", "kind"), [("uid", "user"), ("gid", "group")])
+def test_an_unknown_name_fails_the_task(write, field, kind):
+    with pytest.raises(Permanent, match=f"this node has no {kind} no-such-name"):
+        write(**{field: "no-such-name"})
+
+
+def test_an_agent_that_is_not_root_does_not_ignore_an_owner(write):
+    with mock.patch("os.geteuid", return_value=1000), pytest.raises(Permanent, match="does not run as root"):
+        write(uid="5")
