@@ -8,7 +8,6 @@ apiVersion: cloudless/v1
 kind: Workload
 metadata:
   name: hello
-  namespace: default
   labels:
     app: hello
 spec:

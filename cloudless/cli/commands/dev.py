@@ -12,6 +12,7 @@ from cloudless.cli.lazy import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.manifests import read_manifests
+from cloudless.cli.options.values import Options
 
 if TYPE_CHECKING:
     from cloudless.cli.dev.processes import ProcessTable
@@ -53,12 +54,18 @@ def up(state_dir: Path, port_offset: int, manifest: str | None, detach: bool, ti
     from cloudless.cli.dev.layout import build_layout
     from cloudless.cli.dev.processes import ProcessTable
     from cloudless.cli.dev.up import Start
+    from cloudless.cli.operations.manifest_namespace import apply_namespace
 
-    start = Start(read_manifests((manifest,)).text if manifest else "", timeout)
+    start = Start(apply_namespace(read_manifests((manifest,)), _own_options()).text if manifest else "", timeout)
     state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
     if insecure:
         click.echo(click.style("WARNING: no TLS: whoever can reach these ports has full access", fg="red"), err=True)
     _bring_up(ProcessTable(build_layout(state_dir, port_offset, tls=not insecure)), start, detach)
+
+
+def _own_options() -> Options:
+    """Return the options without the current context's values: that context may belong to another cluster."""
+    return click.get_current_context().ensure_object(Options)
 
 
 def _bring_up(table: ProcessTable, start: Any, detach: bool) -> None:

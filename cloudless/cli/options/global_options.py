@@ -10,9 +10,10 @@ from collections.abc import Callable
 from typing import Any
 
 import click
+from click.core import ParameterSource
 
 from cloudless.cli.options.names import CONTEXT, NAMESPACE
-from cloudless.cli.options.values import DEFAULT_COORDINATORS, DEFAULT_TIMEOUT_S, Options
+from cloudless.cli.options.values import DEFAULT_COORDINATORS, DEFAULT_TIMEOUT_S, NamespaceSource, Options
 
 INVOKED = "cloudless.invoked"
 """Under this key contexts share that of the command that runs."""
@@ -32,6 +33,19 @@ def _set(field: str) -> Callable[[click.Context, click.Parameter, Any], None]:
             setattr(ctx.ensure_object(Options), field, value)
 
     return callback
+
+
+def _set_namespace(ctx: click.Context, _: click.Parameter, value: str | None) -> None:
+    if value is None:
+        return
+    options = ctx.ensure_object(Options)
+    options.namespace = value
+    if not value:
+        options.namespace_source = NamespaceSource.CONTEXT
+    elif ctx.get_parameter_source("namespace") is ParameterSource.ENVIRONMENT:
+        options.namespace_source = NamespaceSource.VARIABLE
+    else:
+        options.namespace_source = NamespaceSource.OPTION
 
 
 def _set_coordinators(ctx: click.Context, parameter: click.Parameter, value: tuple[str, ...]) -> None:
@@ -125,12 +139,13 @@ def build_options(*, on_program: bool) -> list[click.Parameter]:
             ["--namespace", "-n"],
             type=NAMESPACE,
             expose_value=False,
-            callback=_set("namespace"),
+            callback=_set_namespace,
             metavar="NAME",
             hidden=hidden,
             envvar="CLOUDLESS_NAMESPACE" if on_program else None,
             show_envvar=True,
-            help="Namespace. Default: `default` for one object, all for lists",
+            help="Namespace, also for manifests that name none. Default: the context's, else `default` for one "
+            "object and all for lists",
         ),
         click.Option(
             ["--no-color"],

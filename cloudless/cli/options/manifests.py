@@ -9,7 +9,7 @@ from __future__ import annotations
 import functools
 import re
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -34,6 +34,8 @@ class Manifests:
 
     text: str
     places: tuple[str, ...] = ()
+    defaulted_names: tuple[str, ...] = ()
+    """The workloads whose missing namespace was filled in."""
 
     @contextmanager
     def named(self) -> Iterator[None]:
@@ -52,14 +54,6 @@ class Manifests:
             return self.places[number - 1] if 0 < number <= len(self.places) else match[0]
 
         return _DOCUMENT.sub(place, text)
-
-
-def warn_of_other_namespace(wanted: str, workloads: Iterable[tuple[str, str]]) -> None:
-    """Say which of `workloads` (namespace, name) are in `default` although another namespace is `wanted`."""
-    names = [name for namespace, name in workloads if namespace == "default"]
-    if names and wanted not in ("", "default"):
-        cure = f"only the manifest chooses it: write `namespace: {wanted}` under `metadata`"
-        click.echo(f"warning: the namespace of {', '.join(names)} is default, not {wanted}; {cure}", err=True)
 
 
 def manifest_options(command: Callable[..., Any]) -> Callable[..., Any]:

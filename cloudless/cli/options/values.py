@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 import time
 from dataclasses import dataclass
+from enum import Enum
 from typing import TYPE_CHECKING
 
-from cloudless.errors import Unavailable
+from cloudless.errors import InvalidSpec, Problem, Unavailable
 
 if TYPE_CHECKING:
     from cloudless.cli.client.failover import NobodyAnswers
@@ -22,6 +23,14 @@ DEFAULT_COORDINATORS = ("127.0.0.1:8080", "127.0.0.1:8082", "127.0.0.1:8084")
 DEFAULT_TIMEOUT_S = 10.0
 
 
+class NamespaceSource(Enum):
+    """Where the selected namespace comes from. The values are used in messages."""
+
+    OPTION = "--namespace"
+    VARIABLE = "CLOUDLESS_NAMESPACE"
+    CONTEXT = "the context"
+
+
 @dataclass
 class Options:
     """What the person asked for. `namespace` "" means: `default` for one object, all for a list."""
@@ -32,11 +41,17 @@ class Options:
     consistency: str = ""
     max_staleness_s: float = 0.0
     namespace: str = ""
+    namespace_source: NamespaceSource = NamespaceSource.CONTEXT
     color: bool = True
     context: str = ""
     coordinators_given: bool = False
     context_taken: bool = False
     _recognised: str | None = None
+
+    @property
+    def namespace_option(self) -> str:
+        """The namespace given with `-n`; empty if it comes from the variable or the context."""
+        return self.namespace if self.namespace_source is NamespaceSource.OPTION else ""
 
     def client(self) -> Client:
         """Return a client of the coordinators named; the caller closes it (`with`).
@@ -136,6 +151,12 @@ class Options:
         return pb.ReadOptions(consistency=chosen.get(self.consistency, pb.CONSISTENCY_UNSPECIFIED))
 
     def target(self, name: str) -> tuple[str, str]:
-        """Return (namespace, name) of one object named `name` or `namespace/name`."""
+        """Return (namespace, name) of one object named `name` or `namespace/name`.
+
+        `namespace/name` overrides the variable and the context. Raises InvalidSpec if it contradicts `-n`.
+        """
         head, slash, tail = name.rpartition("/")
+        if slash and self.namespace_option not in ("", head):
+            problem = Problem(name, f"is in namespace {head}, but --namespace selects {self.namespace}")
+            raise InvalidSpec([problem], hint=f"omit --namespace, or write only {tail}")
         return (head, tail) if slash else (self.namespace or "default", name)

@@ -80,17 +80,6 @@ def test_a_kind_without_a_name_does_not_mean_all(coordinator):
     assert (coordinator.requests[0].node_id, coordinator.requests[0].namespace) == ("node/", "namespace/")
 
 
-@pytest.mark.parametrize("verb", ["apply", "plan"])
-def test_a_namespace_that_a_manifest_does_not_follow_is_warned_of(coordinator, verb):
-    found = [{"namespace": "default", "name": "web"}, {"namespace": "shop", "name": "api"}]
-    coordinator.answer(methods.APPLY_WORKLOAD, workload_pb2.ApplyWorkloadResponse(results=found))
-    coordinator.answer(methods.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse(workloads=found))
-    said = run("workload", verb, "-n", "shop", "-f", "-", stdin="kind: Workload").stderr
-    assert said.startswith("warning: the namespace of web is default, not shop;")
-    for words in ((), ("-n", "default")):
-        assert run("workload", verb, *words, "-f", "-", stdin="kind: Workload").stderr == ""
-
-
 def test_identities_are_taken_back_too(coordinator):
     coordinator.answer(methods.REVOKE_IDENTITY, identity_pb2.RevokeIdentityResponse())
     assert run("identity", "revoke", "identity/agent/a1", "identity/agent/a2").exit_code == 0

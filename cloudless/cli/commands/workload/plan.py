@@ -9,7 +9,7 @@ import click
 
 from cloudless.cli.options.defaults import new_defaults_option
 from cloudless.cli.options.global_options import Command, current
-from cloudless.cli.options.manifests import Manifests, manifest_options, warn_of_other_namespace
+from cloudless.cli.options.manifests import Manifests, manifest_options
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.workload_pb2 import PlannedField, PlannedTask, PlannedWorkload, SlotDiagnosis
@@ -31,13 +31,15 @@ def plan(manifests: Manifests, new_defaults: bool) -> None:
     later choose other, equally good nodes. Exits with 0 if nothing would change, with 1 if something would.
     """
     from cloudless.cli.client.methods import PLAN_WORKLOAD
+    from cloudless.cli.operations.manifest_namespace import apply_namespace, reject_duplicates_of_default
     from cloudless.rpc.v1.workload_pb2 import PlanWorkloadRequest
 
     options = current()
+    manifests = apply_namespace(manifests, options)
     request = PlanWorkloadRequest(read=options.read(), manifest=manifests.text, new_defaults=new_defaults)
     with options.client() as client, manifests.named():
+        reject_duplicates_of_default(client, manifests, options)
         planned = client.call(PLAN_WORKLOAD, request).workloads
-    warn_of_other_namespace(options.namespace, ((each.namespace, each.name) for each in planned))
     if show_plans(planned):
         raise SystemExit(CHANGES)
 

@@ -11,7 +11,7 @@ from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.defaults import new_defaults_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.logs import build_request, log_options
-from cloudless.cli.options.manifests import Manifests, manifest_options, read_manifests, warn_of_other_namespace
+from cloudless.cli.options.manifests import Manifests, manifest_options, read_manifests
 from cloudless.cli.options.names import NODE, WORKLOAD
 
 if TYPE_CHECKING:
@@ -69,8 +69,12 @@ def apply(
     wait_timeout: float,
     new_defaults: bool,
 ) -> None:
-    """Create or update the workloads in one or several manifests, all or none."""
+    """Create or update the workloads in one or several manifests, all or none.
+
+    A manifest without metadata.namespace is applied to the namespace of -n, CLOUDLESS_NAMESPACE or the context.
+    """
     from cloudless.cli.client.methods import APPLY_WORKLOAD
+    from cloudless.cli.operations.manifest_namespace import apply_namespace, reject_duplicates_of_default
     from cloudless.cli.operations.rollouts import wait_rolled_out
     from cloudless.cli.operations.several import several
     from cloudless.cli.operations.waiting import wait_exposed
@@ -80,13 +84,14 @@ def apply(
     from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
 
     options = current()
+    manifests = apply_namespace(manifests, options)
     request = ApplyWorkloadRequest(
         options=_write(request_id, if_revision), manifest=manifests.text, dry_run=dry_run, new_defaults=new_defaults
     )
     with options.client() as client:
+        reject_duplicates_of_default(client, manifests, options)
         with manifests.named():
             results = client.call(APPLY_WORKLOAD, request).results
-        warn_of_other_namespace(options.namespace, ((result.namespace, result.name) for result in results))
         _show_results(list(results), dry_run, with_exposure=dry_run or not wait)
         if not wait or dry_run:
             return
@@ -280,8 +285,9 @@ def delete(
 
 def _name_workloads(filenames: tuple[str, ...]) -> list[str]:
     from cloudless.cli.operations.manifest_names import list_workload_names
+    from cloudless.cli.operations.manifest_namespace import apply_namespace
 
-    manifests = read_manifests(filenames)
+    manifests = apply_namespace(read_manifests(filenames), current())
     with manifests.named():
         return list_workload_names(manifests.text)
 

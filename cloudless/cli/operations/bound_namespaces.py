@@ -1,0 +1,19 @@
+"""The namespaces that the caller's identity is bound to."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from cloudless.cli.client.methods import WHO_AM_I
+from cloudless.rpc.v1.identity_pb2 import WhoAmIRequest
+
+if TYPE_CHECKING:
+    from cloudless.cli.client.sync_client import Client
+
+
+def list_bound_namespaces(client: Client) -> tuple[str, ...]:
+    """Return the only namespaces that the caller may access, or nothing if the caller may access all.
+
+    Call this instead of trying a request that may be denied: every denial is recorded as an audit event.
+    """
+    return tuple(client.call(WHO_AM_I, WhoAmIRequest()).namespaces)

@@ -1,0 +1,115 @@
+"""Apply the selected namespace (`-n`, CLOUDLESS_NAMESPACE or the context's) to manifests, before anything is sent."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from cloudless.cli.options.values import NamespaceSource, Options
+from cloudless.core.keys import NAME_PATTERN
+from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
+
+if TYPE_CHECKING:
+    from cloudless.cli.client.sync_client import Client
+    from cloudless.cli.options.manifests import Manifests
+
+_DEFAULT = "default"
+
+
+def apply_namespace(manifests: Manifests, options: Options) -> Manifests:
+    """Return the manifests with the selected namespace in every document that has none.
+
+    Raises InvalidSpec if a document names a different namespace than `-n` or the variable. A document may override
+    the context's namespace. Syntax errors are reported here, so their line numbers refer to the unedited text.
+    """
+    namespace, source = options.namespace, options.namespace_source
+    if not namespace or (namespace == _DEFAULT and source is NamespaceSource.CONTEXT):
+        return manifests
+    # Imported late: without a namespace, the command line does not need to load the YAML parser.
+    from cloudless.adapters.yaml_documents import load_documents
+    from cloudless.cli.operations.namespace_insertion import insert_namespace
+
+    if not NAME_PATTERN.fullmatch(namespace):
+        message = f"{namespace!r} is not a valid namespace: use 1 to 63 lower-case letters, digits, '-' or '.'"
+        raise InvalidSpec([Problem(source.value, message)])
+    documents = load_documents(manifests.text)
+    metadata = _find_metadata(documents)
+    if source is not NamespaceSource.CONTEXT:
+        with manifests.named():
+            _reject_conflicts(metadata, options, numbered=len(documents) > 1)
+    missing = [number for number, fields in metadata.items() if fields.get("namespace") is None]
+    if not missing or namespace == _DEFAULT:
+        return manifests
+    return replace(
+        manifests,
+        text=insert_namespace(manifests.text, documents, missing, namespace),
+        defaulted_names=tuple(str(metadata[number].get("name")) for number in missing),
+    )
+
+
+def reject_duplicates_of_default(client: Client, manifests: Manifests, options: Options) -> None:
+    """Raise Conflict if the context or the variable would create a second copy of a workload that is in `default`.
+
+    Releases before 0.4 applied such a manifest to `default`, so the user probably wants to update that workload.
+    """
+    if options.namespace_source is NamespaceSource.OPTION:
+        return
+    namespace = options.namespace
+    valid_names = filter(NAME_PATTERN.fullmatch, manifests.defaulted_names)
+    new_names = [name for name in valid_names if not _exists(client, namespace, name)]
+    if not new_names or not _may_read_default(client):
+        return
+    if names := [name for name in new_names if _exists(client, _DEFAULT, name)]:
+        subject = f"workload {names[0]} exists" if len(names) == 1 else f"workloads {', '.join(names)} exist"
+        raise Conflict(
+            f"{subject} in namespace default, but {options.namespace_source.value} selects namespace {namespace} and "
+            "the manifest names none; nothing was changed",
+            hint=f"to update the existing workload, add `-n default`; to create a separate workload with its own "
+            f"volumes, add `-n {namespace}`",
+        )
+
+
+def _find_metadata(documents: list[object]) -> dict[int, dict[Any, Any]]:
+    """Return `metadata` by document number. Documents without it are skipped: the coordinator rejects them."""
+    return {
+        number: metadata
+        for number, document in enumerate(documents, 1)
+        if isinstance(document, dict) and isinstance(metadata := document.get("metadata"), dict) and metadata
+    }
+
+
+def _reject_conflicts(metadata: dict[int, dict[Any, Any]], options: Options, *, numbered: bool) -> None:
+    source = options.namespace_source
+    problems = [
+        Problem(
+            f"document {number}: metadata.namespace" if numbered else "metadata.namespace",
+            f"is {written}, but {source.value} selects {options.namespace}",
+        )
+        for number, fields in metadata.items()
+        if isinstance(written := fields.get("namespace"), str) and written != options.namespace
+    ]
+    if problems:
+        undo = "omit" if source is NamespaceSource.OPTION else "unset"
+        hint = (
+            f"nothing was changed; {undo} {source.value} to use the manifest's namespace, or remove "
+            f"metadata.namespace to use {options.namespace}"
+        )
+        raise InvalidSpec(problems, hint=hint)
+
+
+def _exists(client: Client, namespace: str, name: str) -> bool:
+    from cloudless.cli.client.methods import GET_WORKLOAD
+    from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
+
+    try:
+        client.call(GET_WORKLOAD, GetWorkloadRequest(namespace=namespace, name=name))
+    except NotFound:
+        return False
+    return True
+
+
+def _may_read_default(client: Client) -> bool:
+    from cloudless.cli.operations.bound_namespaces import list_bound_namespaces
+
+    bound = list_bound_namespaces(client)
+    return not bound or _DEFAULT in bound
