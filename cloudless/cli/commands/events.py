@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 def events(follow: bool, subject: str, limit: int) -> None:
     """List events, newest last."""
     from cloudless.cli.output.formats import show_list
+    from cloudless.cli.output.pipes import require_reader
     from cloudless.cli.output.views import EVENTS
 
     options = current()
@@ -39,6 +40,7 @@ def events(follow: bool, subject: str, limit: int) -> None:
             return show_list(options, EVENTS, listed.events)
         for event in _endless(client, options, subject, limit, listed):
             _print_line(options, event)
+            require_reader()
 
 
 def _complete(options: Options, subject: str) -> str:

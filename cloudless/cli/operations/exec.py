@@ -22,6 +22,7 @@ from typing import Any
 from cloudless.cli.client.methods import EXEC_TASK, LIST_TASKS
 from cloudless.cli.client.paging import pages
 from cloudless.cli.client.sync_client import Client
+from cloudless.cli.output.pipes import OutputClosedError
 from cloudless.errors import NotFound, Unavailable
 from cloudless.rpc.v1.exec_pb2 import ExecStart, ExecTaskRequest, TerminalSize
 from cloudless.rpc.v1.workload_pb2 import ListTasksRequest
@@ -91,6 +92,8 @@ def run_command(client: Client, task_id: str, command: Sequence[str], *, stdin: 
 
     try:
         return _follow(client.duplex(EXEC_TASK, open_requests), opened, stdin=stdin, terminal=terminal)
+    except OutputClosedError:
+        return 128 + signal.SIGPIPE  # the remote command is stopped, as a local command would be
     finally:
         for requests in opened:
             requests.end()

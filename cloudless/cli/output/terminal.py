@@ -14,6 +14,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, TextIO
 
+from cloudless.cli.output.pipes import BinaryOutput
+
 _REDRAW = "\r\x1b[K"
 """How a line of progress takes the place of the one before."""
 _USAGE = "Usage: "
@@ -24,10 +26,18 @@ _COLOUR = re.compile(r"(\x1b\[[0-9;:]*m)")
 
 
 class GuardedStream:
-    """Standard output or error, whose `write` lets text through, and nothing else. Bytes go to `buffer` as they are."""
+    """Standard output or error, whose `write` lets text through, and nothing else. Bytes go to `buffer` as they are.
+
+    If the reader of the pipe has exited, text is discarded and `is_broken` is set.
+    """
 
     def __init__(self, stream: TextIO) -> None:
         self.unguarded = stream
+        self.is_broken = False
+
+    @property
+    def buffer(self) -> BinaryOutput:
+        return BinaryOutput(self.unguarded.buffer)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.unguarded, name)
@@ -44,14 +54,28 @@ class GuardedStream:
         if not text.replace("\n", "").isprintable():
             begun = _REDRAW if text.startswith(_REDRAW) else ""
             text = begun + _tame(text.removeprefix(begun))
-        return self.unguarded.write(text)
+        return self.write_raw(text)
+
+    def write_raw(self, text: str) -> int:
+        """Write text without escaping it."""
+        try:
+            return self.unguarded.write(text)
+        except BrokenPipeError:
+            self.is_broken = True
+            return len(text)
+
+    def flush(self) -> None:
+        try:
+            self.unguarded.flush()
+        except BrokenPipeError:
+            self.is_broken = True
 
 
 def echo_lines(text: str) -> None:
     """Print a text of several lines, such as JSON: in it, whatever others chose is in one line by its form."""
     stream: Any = sys.stdout
     if isinstance(stream, GuardedStream):  # a program reads what is meant, a terminal what is harmless
-        write = stream.write_lines if stream.isatty() else stream.unguarded.write
+        write = stream.write_lines if stream.isatty() else stream.write_raw
     else:
         write = stream.write
     write(text.rstrip("\n") + "\n")

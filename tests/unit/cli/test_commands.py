@@ -15,13 +15,13 @@ import pytest
 import yaml
 from click.testing import CliRunner, Result
 
-from cloudless.cli import main as program
+from cloudless.cli import program
 from cloudless.cli.client import methods
 from cloudless.cli.install.layout import Layout
 from cloudless.cli.install.systemd import ServiceState, Systemd
-from cloudless.cli.main import _COMMANDS, cli
 from cloudless.cli.operations.logs import LINE_BYTES_MAX, LineBuffer
 from cloudless.cli.output.views import count_pending, format_taint
+from cloudless.cli.program import _COMMANDS, cli
 from cloudless.core.diagnosis.facts import HostFacts, PortFacts
 from cloudless.errors import AlreadyExists, CloudlessError, Denied, InvalidSpec, NoSpace, NotFound, Problem, Unavailable
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, node_pb2, objects_pb2, workload_pb2
@@ -84,7 +84,7 @@ def test_every_command_explains_itself(path: list[str]) -> None:
 def test_what_libraries_note_for_servers_is_nothing_to_a_person_at_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("LOGURU_LEVEL", raising=False)
     monkeypatch.setattr(cli, "main", lambda **_: None)
-    program.main()
+    program.run()
     assert os.environ.pop("LOGURU_LEVEL") == "WARNING"
 
 

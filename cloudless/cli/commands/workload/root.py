@@ -355,6 +355,7 @@ def endpoints(name: str, near: str, watch: bool) -> None:
     from cloudless.cli.client.endpoints import follow_endpoints
     from cloudless.cli.client.methods import LIST_ENDPOINTS
     from cloudless.cli.output.formats import show_list
+    from cloudless.cli.output.pipes import require_reader
     from cloudless.cli.output.views import ENDPOINTS, print_step
     from cloudless.rpc.v1.names_pb2 import ListEndpointsRequest, WatchEndpointsRequest
 
@@ -365,6 +366,7 @@ def endpoints(name: str, near: str, watch: bool) -> None:
             request = WatchEndpointsRequest(namespace=namespace, workload=name, near_node_id=near)
             for step in follow_endpoints(client, request):
                 print_step(options.output, step)
+                require_reader()
             return
         listed = client.call(
             LIST_ENDPOINTS,

@@ -1,0 +1,55 @@
+"""Handle a pipe whose reader has exited, as in `cloudless … | head`.
+
+Text is discarded, so the command still completes its changes and returns its real exit code. Commands that only
+stream output stop with OutputClosedError.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterable
+from typing import Any, BinaryIO, TextIO
+
+
+class OutputClosedError(Exception):
+    """The reader of a stream has exited."""
+
+
+class BinaryOutput:
+    """The `buffer` of a standard stream. Raises OutputClosedError, which cannot be confused with a broken socket."""
+
+    def __init__(self, buffer: BinaryIO) -> None:
+        self._buffer = buffer
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._buffer, name)
+
+    def write(self, data: bytes) -> int:
+        try:
+            return self._buffer.write(data)
+        except BrokenPipeError as error:
+            raise OutputClosedError from error
+
+    def writelines(self, lines: Iterable[bytes]) -> None:
+        self.write(b"".join(lines))
+
+    def flush(self) -> None:
+        try:
+            self._buffer.flush()
+        except BrokenPipeError as error:
+            raise OutputClosedError from error
+
+
+def require_reader() -> None:
+    """Raise OutputClosedError if text on standard output was discarded. Call it in every loop that prints forever."""
+    if getattr(sys.stdout, "is_broken", False):
+        raise OutputClosedError
+
+
+def flush_or_discard(stream: TextIO) -> None:
+    """Flush `stream`, or discard what cannot be written: Python would report it on exit and return 120."""
+    try:
+        stream.flush()
+    except OSError:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
