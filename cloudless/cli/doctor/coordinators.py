@@ -21,6 +21,7 @@ from cloudless.cli.client.silence import explain
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.doctor.certificates import gather_certificates
 from cloudless.cli.doctor.network import list_workload_ports, read_networks
+from cloudless.cli.doctor.port_conflicts import find_port_conflicts
 from cloudless.cli.operations.digests import compare_digests
 from cloudless.core.diagnosis import ClusterFacts, CoordinatorFacts, DiskFacts, MemberFacts, StoreFacts
 from cloudless.core.tasks.shortfalls import find_shortfall
@@ -58,7 +59,8 @@ def gather_cluster(
     asked = dict.fromkeys(addresses)
     answers = at_once(lambda address: ask_coordinator(address, ask_s, credentials), asked)
     facts = {address: replace(one, listed=named) for address, (one, _) in answers.items()}
-    learned = _learned(facts, [status for _, status in answers.values() if status])
+    statuses = [status for _, status in answers.values() if status]
+    learned = _learned(facts, statuses)
     facts |= {
         address: replace(one, id=one.id or learned[address])
         for address, (one, _) in at_once(lambda address: ask_coordinator(address, ask_s, credentials), learned).items()
@@ -69,7 +71,7 @@ def gather_cluster(
     nodes = _list_nodes(coordinators, ask_s, credentials)
     serving = [one.address for one in coordinators if one.health]
     short = ((node.id, find_shortfall(node.info.unable)) for node in nodes)
-    return ClusterFacts(
+    cluster = ClusterFacts(
         coordinators=_with_health(_with_reach(coordinators), ask_s, credentials),
         elections=-1 if events is None else _count_elections(events, coordinators),
         elections_within_s=EVENTS_WITHIN_S,
@@ -81,6 +83,7 @@ def gather_cluster(
         networks=read_networks(nodes, ClusterFacts(coordinators=coordinators).feature_level),
         workload_ports=list_workload_ports(serving, ask_s, credentials),
     )
+    return replace(cluster, port_conflicts=find_port_conflicts(cluster, statuses, nodes, ask_s, credentials))
 
 
 def at_once(call: Callable[[T], V], arguments: Iterable[T]) -> dict[T, V]:

@@ -24,7 +24,12 @@ from cloudless.core.diagnosis.finding import Finding, Severity
 from cloudless.core.diagnosis.host_rules import judge_host, judge_newcomer
 from cloudless.core.diagnosis.kinds import find
 from cloudless.core.diagnosis.member_rules import judge_each, judge_members, judge_versions
-from cloudless.core.diagnosis.network_rules import judge_firewall, judge_node_networks, judge_open_ports
+from cloudless.core.diagnosis.network_rules import (
+    check_port_conflicts,
+    judge_firewall,
+    judge_node_networks,
+    judge_open_ports,
+)
 from cloudless.core.diagnosis.space_rules import judge_disks, judge_store_space
 
 OPEN_FILES_MIN = 4_096
@@ -47,6 +52,7 @@ _CLUSTER_RULES: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     judge_agents,
     judge_node_networks,
     judge_open_ports,
+    check_port_conflicts,
     judge_namesakes,
     judge_clocks,
 )

@@ -156,6 +156,17 @@ class WorkloadPortFacts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class PortConflictFacts:
+    """A task whose `hostPort` is a port that cloudless needs on the task's node. `workload` is namespace/name."""
+
+    task_id: str
+    workload: str
+    node_id: str
+    number: int
+    purpose: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterFacts:
     """All coordinators that were asked, and how often a leader was elected lately (-1: not known), except in the place
     of one that has left the cluster.
@@ -175,6 +186,7 @@ class ClusterFacts:
     nodes_away: tuple[tuple[str, str], ...] = ()
     networks: tuple[NodeNetworkFacts, ...] = ()
     workload_ports: tuple[WorkloadPortFacts, ...] = ()
+    port_conflicts: tuple[PortConflictFacts, ...] = ()
 
     @property
     def answering(self) -> tuple[CoordinatorFacts, ...]:

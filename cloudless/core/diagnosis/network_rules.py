@@ -24,6 +24,13 @@ def judge_open_ports(cluster: ClusterFacts) -> Iterator[Finding]:
         yield find(code, "", *ports[:EVIDENCE_MAX], count=len(ports))
 
 
+def check_port_conflicts(cluster: ClusterFacts) -> Iterator[Finding]:
+    """Report each task that has, or waits for, a port that cloudless needs."""
+    for conflict in cluster.port_conflicts[:EVIDENCE_MAX]:
+        names = {"task": conflict.task_id, "workload": conflict.workload, "purpose": conflict.purpose}
+        yield find("host-port-conflict", conflict.node_id, number=conflict.number, **names)
+
+
 def judge_node_networks(cluster: ClusterFacts) -> Iterator[Finding]:
     """What agents say of their rules, name servers, proxies and firewalls. Nodes that say the same are told once."""
     found: defaultdict[tuple[str, str], list[str]] = defaultdict(list)

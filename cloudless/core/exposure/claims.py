@@ -5,6 +5,7 @@
     a host, with the wildcard that covers it    belongs to one namespace
     a host and path                             has one workload, and a host one `tls`
     a published port                            has one workload, and is nobody's hostPort
+    a hostPort                                  is not needed by cloudless on the workload's nodes (`host_ports`)
     the ports 80 and 443 of TCP                 are published, or the cluster has routes
     an alias                                    is no other name or alias of the namespace
 
@@ -15,13 +16,14 @@ Only new claims are judged: what a workload has never keeps it from being change
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from enum import Enum
 from itertools import chain, islice
 from typing import NamedTuple
 
 from cloudless.core import keys
+from cloudless.core.exposure.host_ports import Changes, changes_host_ports, require_free_host_ports
 from cloudless.core.exposure.reserved_ports import PROXY_PORTS, map_reserved_ports
 from cloudless.core.membership.records import revision_of
 from cloudless.core.model import ClaimsMark, WorkloadRecord, WorkloadSpec
@@ -35,8 +37,6 @@ from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict
 
 TOLD_MAX = 5
-Changed = Sequence[tuple[WorkloadRecord | None, WorkloadRecord]]
-"""Workloads before and after."""
 
 
 class Field(Enum):
@@ -66,17 +66,21 @@ _ROUTE_INSTEAD = "give the workload a route (spec.ingress) instead, publish anot
 _UNPUBLISH = "let that workload publish another number, or give it a route instead; one apply can change both"
 
 
-def claiming(view: View, change: Change, workloads: Changed, may_see: Callable[[str], bool]) -> Change:
+def claiming(view: View, change: Change, workloads: Changes, may_see: Callable[[str], bool]) -> Change:
     """Return the change so that nobody makes the same claims meanwhile. Raises Conflict for those that others have.
 
     Their holder is named if the caller `may_see` its namespace.
     """
-    new = list(_list_new(workloads)) if has_reached(feature_level_of(view), LEVEL) else []
-    if not new:
+    has_claims = has_reached(feature_level_of(view), LEVEL)
+    new = list(_list_new(workloads)) if has_claims else []
+    moves_ports = changes_host_ports(workloads)
+    if moves_ports or any(claim.field is Field.ROUTE for claim, _ in new):
+        require_free_host_ports(view, workloads, lambda holder: _name_holder(holder, may_see))
+    if not new and not (has_claims and moves_ports):
         return change
     seen = Precondition(keys.CLAIMS, revision_of(view, keys.CLAIMS))
     # Most workloads bring only their names. These write no mark, and so do not wait for each other.
-    if all(claim.field is Field.NAME for claim, _ in new):
+    if not moves_ports and all(claim.field is Field.NAME for claim, _ in new):
         aliased = [one.record for one in view.aliased.values()] if seen.mod_revision else []
         _require_free(view, new, _map_holders(view, aliased, workloads), may_see)
         return replace(change, preconditions=(*change.preconditions, seen))
@@ -102,7 +106,7 @@ def list_claims(spec: WorkloadSpec) -> Iterator[Claim]:
         yield from (Claim(Field.ROUTE, host, route.prefixes, route.tls.value) for host in route.hosts)
 
 
-def _list_new(workloads: Changed) -> Iterator[tuple[Claim, WorkloadRecord]]:
+def _list_new(workloads: Changes) -> Iterator[tuple[Claim, WorkloadRecord]]:
     for before, after in workloads:
         if before is None:
             yield Claim(Field.NAME, after.name), after
@@ -119,7 +123,7 @@ def _list_held(view: View, record: WorkloadRecord) -> Iterator[Claim]:
             yield from (claim for claim in list_claims(kept.spec) if claim.field is Field.HOST_PORT)
 
 
-def _map_holders(view: View, stored: list[WorkloadRecord], workloads: Changed) -> _Holders:
+def _map_holders(view: View, stored: list[WorkloadRecord], workloads: Changes) -> _Holders:
     """Return by subject who has it after the change, so that one apply can hand it from one workload to another."""
     records = {(one.namespace, one.name): one for one in (*stored, *(after for _, after in workloads))}
     holders: _Holders = {}

@@ -1,4 +1,4 @@
-"""The ports that cloudless itself listens on, which no workload may publish."""
+"""The ports that cloudless itself listens on, which no workload may publish. For `hostPort`, see `host_ports`."""
 
 from __future__ import annotations
 

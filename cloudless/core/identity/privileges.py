@@ -8,7 +8,8 @@
 
 Privileges are what leads out of a task to its node, or to the tasks of others. For containers that is Kubernetes'
 *baseline*, except for ports of nodes: `hostPort` and `publish` are no privileges, since neither takes a port from a
-program that has it. A process shares its node's users and network, so that there every user is one but its own.
+running program or from cloudless (`core.exposure.claims`).
+A process shares its node's users and network, so that there every user is one but its own.
 
 Who may not ask for privileges may neither change what runs with them nor run commands beside it; scaling it, or
 deleting it, is nobody's harm. Workloads that 0.1 stored keep those they have, whoever changes them.

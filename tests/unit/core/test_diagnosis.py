@@ -26,7 +26,7 @@ from cloudless.core.diagnosis import (
     diagnose,
     is_sick,
 )
-from cloudless.core.diagnosis.facts import CertificateFacts, NodeNetworkFacts, WorkloadPortFacts
+from cloudless.core.diagnosis.facts import CertificateFacts, NodeNetworkFacts, PortConflictFacts, WorkloadPortFacts
 from cloudless.core.model import NodeNetwork
 
 GIB = 1 << 30
@@ -122,6 +122,14 @@ PLANTED: dict[str, Callable[[], Facts]] = {
     "plain-mode": lambda: network(plain=True, kernel_fault="not root"),
     "plain-mode-local": lambda: network(plain=True, kernel_fault="loopback", on_loopback=True),
     "ports-left-open": lambda: network(level=""),
+    "host-port-conflict": lambda: Facts(
+        cluster=replace(
+            cluster().cluster,
+            port_conflicts=(
+                PortConflictFacts(task_id="t1", workload="a/web", node_id="n1", number=8080, purpose="the API port"),
+            ),
+        )
+    ),
     "ports-fixed": lambda: network(host_port=5432),
     "ports-published": lambda: network(published=5432),
     "no-coordinator": lambda: Facts(cluster=ClusterFacts(coordinators=(replace(silent(1), id=""),))),

@@ -15,7 +15,8 @@ PORTS = (
     Entry(
         "ports[].hostPort",
         "0 to 65535",
-        "Fixed port on the task's node, open to anybody; 0: the agent chooses a free one.",
+        "Fixed port on the task's node, open to anybody; 0: the agent chooses a free one. "
+        "It cannot be a [port that cloudless needs](../guides/ports.md#fixed-host-ports) there.",
         "0",
     ),
     Entry(

@@ -40,6 +40,7 @@ RIVALS = {
     "hostPort": (PUBLISHED, write("b", "shop", port={"hostPort": 5432})),
     "http": (SITE, write("b", "shop", port={"publish": 80})),
     "https": (SITE, write("b", port={"publish": 443})),
+    "proxy": (SITE, write("b", "shop", port={"hostPort": 443})),
     "alias": (ALIASED, write("b", aliases=["pg"])),
     "name": (ALIASED, write("pg")),
 }
