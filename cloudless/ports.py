@@ -452,6 +452,10 @@ class Executor(Protocol):
         """
         ...
 
+    async def find_image_command(self, spec: TaskSpec) -> tuple[str, ...]:
+        """Return the entrypoint and default command of the image, or () if it is not here. Raises ExecutorError."""
+        ...
+
     async def find_healthcheck(self, task_id: str, attempt: int) -> Probe | None:
         """Return how the attempt's image says that it is checked, if it does. Raises NotFound or ExecutorError."""
         ...

@@ -23,7 +23,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 
 from cloudless.adapters.system import SystemClock
-from cloudless.core.model import Instance, Probe
+from cloudless.core.model import Instance, Probe, TaskSpec
 from cloudless.core.tasks.environment import TASK_ID_VARIABLE
 from cloudless.core.tasks.usage import Usage
 from cloudless.errors import ExecutorError, NotFound, Permanent, Temporary
@@ -161,6 +161,9 @@ class FakeExecutor:
                 return
             else:
                 await found.grown.wait()
+
+    async def find_image_command(self, spec: TaskSpec) -> tuple[str, ...]:
+        return ()
 
     async def find_healthcheck(self, task_id: str, attempt: int) -> Probe | None:
         return None

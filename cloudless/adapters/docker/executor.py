@@ -34,7 +34,7 @@ from cloudless.adapters.docker.filling import make_volumes
 from cloudless.adapters.docker.given_files import write_given_files
 from cloudless.adapters.docker.healthcheck import read_healthcheck, require_healthcheck
 from cloudless.adapters.docker.host_paths import HostPaths
-from cloudless.adapters.docker.images import Images, Say
+from cloudless.adapters.docker.images import Images, Say, inspect_image
 from cloudless.adapters.docker.instance import Container, read_container, read_row, row_name, row_names
 from cloudless.adapters.docker.measuring import measure
 from cloudless.adapters.docker.mount_points import make_mount_points
@@ -54,7 +54,7 @@ from cloudless.adapters.docker.request import (
 )
 from cloudless.adapters.docker.stream import ask_stream, json_lines
 from cloudless.adapters.docker.tasklogs import ask_logs, read_frames, read_terminal
-from cloudless.core.model import Instance, Probe
+from cloudless.core.model import Instance, Probe, TaskSpec
 from cloudless.core.tasks.usage import Usage
 from cloudless.errors import ImageMissing, NotFound, Temporary
 from cloudless.observability import tracing
@@ -229,6 +229,12 @@ class DockerExecutor:
                 return
         if number == 0:
             raise no_output(task_id, query)
+
+    async def find_image_command(self, spec: TaskSpec) -> tuple[str, ...]:
+        """Return the entrypoint and default command of the image, or () if it is not here. Raises ExecutorError."""
+        image = tag_of(self._agent_id, spec.image_digest) if spec.image_digest else spec.image
+        config = (await inspect_image(self._engine, image) or {}).get("Config") or {}
+        return (*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ()))
 
     async def find_healthcheck(self, task_id: str, attempt: int) -> Probe | None:
         """Return the HEALTHCHECK that the attempt's container has of its image. Raises NotFound or ExecutorError."""

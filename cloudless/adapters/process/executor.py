@@ -56,7 +56,7 @@ from cloudless.adapters.process.resolver_files import write_resolver_files
 from cloudless.adapters.process.shim_code import BOOT, shim_code
 from cloudless.adapters.process.tasklogs import LogReader
 from cloudless.adapters.process.users import find_user, may_run
-from cloudless.core.model import Instance, KillMode, Probe, SecurityContext
+from cloudless.core.model import Instance, KillMode, Probe, SecurityContext, TaskSpec
 from cloudless.core.tasks.usage import UNKNOWN, Usage
 from cloudless.errors import NotFound, Permanent, Temporary
 from cloudless.ports import ExecRequest, LogChunk, LogQuery, StartRequest, no_output
@@ -178,6 +178,10 @@ class ProcessExecutor:
                 return
         if number == 0:
             raise no_output(task_id, query)
+
+    async def find_image_command(self, spec: TaskSpec) -> tuple[str, ...]:
+        """Return (): a process has no image."""
+        return ()
 
     async def find_healthcheck(self, task_id: str, attempt: int) -> Probe | None:
         """Return None: a process has no image."""

@@ -9,7 +9,7 @@ from contextlib import suppress
 from loguru import logger
 
 from cloudless.agent.config import AgentLimits
-from cloudless.core.model import Instance
+from cloudless.core.model import Instance, TaskDesired
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.errors import ExecutorAway, ExecutorError, NotFound, Permanent
 from cloudless.ports import Executor
@@ -43,6 +43,11 @@ class Executors:
         """Return what the task waits for, "" if its executor is not awaited."""
         name = task.desired.spec.executor.value
         return f"this node has no {name} executor yet" if name in self.awaited else ""
+
+    async def find_image_command(self, desired: TaskDesired) -> tuple[str, ...]:
+        """Return the entrypoint and default command of a task's image, or () if unknown. Raises ExecutorError."""
+        executor = self._found.get(desired.spec.executor.value)
+        return await executor.find_image_command(desired.spec) if executor is not None else ()
 
     async def adopt(self, awaited: Collection[str]) -> list[Instance]:
         """Return what all of them know of an earlier life; from now on `awaited` are to come. Raises ExecutorError."""

@@ -25,6 +25,7 @@ from cloudless.agent.tasks.ports import ResolvePorts, resolve_ports
 from cloudless.agent.tasks.start_limiter import StartLimiter
 from cloudless.agent.tasks.start_request import build_request
 from cloudless.agent.tasks.volume_use import LENT, VolumeUse
+from cloudless.agent.tasks.writer_guard import WriterGuard
 from cloudless.core.model import Port, TaskState
 from cloudless.core.tasks.local_task import LocalTask, Started, StartFailed, StartFault
 from cloudless.errors import ExecutorAway, ExecutorError, Permanent, PortTaken, Temporary
@@ -54,7 +55,9 @@ class Starter:
         resolve: ResolvePorts = resolve_ports,
         mounts: TaskMounts | None = None,
         tell: Callable[[str, int, str], None] = lambda task_id, attempt, words: None,
+        writers: WriterGuard | None = None,
     ) -> None:
+        self._writers = writers
         self._tell = tell
         self._mounts = mounts
         self._resolve = resolve
@@ -101,6 +104,8 @@ class Starter:
             with tracing.child("prepare"):
                 await executor.prepare(replace(request, login=login))
             await self._obtain_folders(task, attempt)
+            if self._writers is not None:
+                await self._writers.admit(task, partial(self._require_wanted, task, attempt))
             async with self._starts[executor.name].hold():
                 await self._check(task, attempt)
                 await self._open_volumes(task)

@@ -21,3 +21,16 @@ SERVER_MARKERS: Mapping[str, str] = {
 SQLITE = "SQLite"
 SQLITE_HEADER = b"SQLite format 3\0"
 """The first bytes of every SQLite database file."""
+
+SERVER_EXECUTABLES: Mapping[str, tuple[str, ...]] = {
+    "PostgreSQL": ("postgres", "postmaster"),
+    "MariaDB": ("mariadbd", "mariadbd-safe", "mysqld", "mysqld_safe"),
+    "MySQL": ("mysqld", "mysqld_safe", "mariadbd", "mariadbd-safe"),
+    "MongoDB": ("mongod",),
+    "Redis": ("redis-server", "valkey-server", "keydb-server"),
+    "Elasticsearch": ("elasticsearch", "eswrapper", "opensearch"),
+    "Kafka": ("kafka-server-start", "kafka-server-start.sh"),
+    "InfluxDB": ("influxd",),
+    "Prometheus": ("prometheus",),
+}
+"""Maps a database server to the executables that start it. LevelDB is a library and has none."""

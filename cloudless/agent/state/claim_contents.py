@@ -1,0 +1,51 @@
+"""Inspect a claim's directory on this node for databases."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from cloudless.adapters.host.beneath import open_beneath
+from cloudless.agent.state.volumes import CLAIM_DATA, volume_path
+from cloudless.errors import Permanent
+
+
+@dataclass(frozen=True, slots=True)
+class Contents:
+    """`databases` are the kinds of database in a directory, such as "PostgreSQL". A missing directory is empty."""
+
+    is_empty: bool = False
+    databases: tuple[str, ...] = ()
+
+
+InspectClaim = Callable[[str, str], Awaitable[Contents]]
+"""Takes the id of a claim's volume and a path within it."""
+
+
+async def skip_inspection(volume_id: str, sub_path: str) -> Contents:
+    """Report no databases. This is the default for agents without a disk, as in the simulation."""
+    return Contents()
+
+
+async def inspect_claim(data_dir: Path, volume_id: str, sub_path: str) -> Contents:
+    """Return the contents of `sub_path` in a claim. A path that cannot be read contains no databases."""
+    return await asyncio.to_thread(_inspect, volume_path(data_dir, volume_id) / CLAIM_DATA, sub_path)
+
+
+def _inspect(top: Path, sub_path: str) -> Contents:
+    from cloudless.adapters.host.databases import find_databases
+
+    try:
+        with open_beneath(top, sub_path) as found:
+            # Use the open handle, because a task could replace the path with a symlink.
+            directory = Path(f"/proc/self/fd/{found.handle}")
+            with os.scandir(directory) as entries:
+                is_empty = next(entries, None) is None
+            return Contents(is_empty, tuple(dict.fromkeys(database.kind for database in find_databases(directory))))
+    except FileNotFoundError:
+        return Contents(is_empty=True)
+    except (OSError, Permanent):
+        return Contents()

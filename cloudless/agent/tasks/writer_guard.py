@@ -1,0 +1,212 @@
+"""Keep a second instance of a database server from starting on a claim.
+
+The lock files of most servers do not work across containers. A task is therefore blocked if a claim that it writes to
+contains a server's data directory, another instance of that server uses it (`core.volumes.programs`), and the task's
+mount is not `shared: true`. The task starts by itself when the other instance has ended. Sidecars, SQLite and tasks
+that have already run are never blocked; they get a warning in their status message.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from weakref import WeakValueDictionary
+
+from cloudless.agent.state.claim_contents import Contents, InspectClaim
+from cloudless.agent.tasks.claim_writers import ClaimWriters, Writer
+from cloudless.core.model import TaskDesired, TaskState
+from cloudless.core.tasks.local_task import LocalTask
+from cloudless.core.volumes.databases import SQLITE
+from cloudless.core.volumes.programs import Program, identify_program, is_same_server
+from cloudless.core.volumes.writers import Holder, Overlap, describe_block, list_writable_claims
+from cloudless.errors import ExecutorAway, ExecutorError
+from cloudless.ports import Clock
+
+SERVER_STARTUP_S = 30.0
+"""How long a recognised server may run before it has created its marker file on a new volume."""
+PROGRAM_STARTUP_S = 5.0
+"""The same for any other program. Further replicas wait for it, but for at most SERVER_STARTUP_S."""
+STARTUP_POLL_S = 0.5
+INSPECTION_AGE_MAX_S = 600.0
+"""The longest time for which an inspection is cached. Admissions always inspect the volume again."""
+_WARNING = "warning: volume "
+
+
+class WriterGuard:
+    """Admits the node's `tasks` to their claims. `set_note` sets the note in the status message of an attempt."""
+
+    def __init__(
+        self,
+        tasks: Mapping[str, LocalTask],
+        clock: Clock,
+        inspect: InspectClaim,
+        find_image_command: Callable[[TaskDesired], Awaitable[tuple[str, ...]]],
+        set_note: Callable[[str, int, str], None],
+    ) -> None:
+        self._tasks = tasks
+        self._clock = clock
+        self._inspect = inspect
+        self._find_image_command = find_image_command
+        self._set_note = set_note
+        self._writers = ClaimWriters(tasks, clock)
+        self._blocked: set[str] = set()
+        self._programs: dict[str, Program] = {}
+        self._inspections: dict[tuple[str, str], tuple[float, Contents]] = {}
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    def recover(self) -> None:
+        """Restore the admissions from the tasks in the journal."""
+        self._writers.recover()
+
+    async def admit(self, task: LocalTask, require_wanted: Callable[[], None]) -> None:
+        """Return when the task may write to its claims. Raises ExecutorAway if it is blocked, and ExecutorError.
+
+        On a new volume, the task waits until the first instance has had the time to create its database.
+        """
+        desired, since_s = task.desired, self._clock.monotonic_s()
+        if not list_writable_claims(desired.spec.volumes):
+            return
+        while True:
+            async with self._locks.setdefault(desired.namespace, asyncio.Lock()):
+                require_wanted()
+                self._writers.refresh()
+                if self._writers.confirm(task.id):
+                    return
+                note = "" if self._replaces_coexisting_writer(desired) else await self._check(task, since_s)
+                if not note:
+                    self._blocked.discard(task.id)
+                    self._writers.add(desired, found_empty=await self._has_empty_claim(desired))
+                    return
+            self._set_note(task.id, task.attempt, note)
+            await asyncio.sleep(STARTUP_POLL_S)
+
+    async def find_hindrance(self, task: LocalTask) -> str:
+        """Return why a task that `admit` has blocked is still blocked, or "" if it should try again."""
+        if task.id in self._blocked:
+            self._writers.refresh()
+            with suppress(ExecutorError):
+                reason = await self._find_block(task, INSPECTION_AGE_MAX_S)
+                # If the holder has changed, a new attempt replaces the outdated message.
+                return reason if task.state is not TaskState.BACKOFF or reason == task.message else ""
+        return ""
+
+    async def update_warnings(self) -> None:
+        """Set or clear the warning of each running task that shares a database, and prune the caches."""
+        now_s, writers = self._clock.monotonic_s(), self._writers.refresh()
+        known = self._tasks.keys() | {writer.desired.id for writer in writers} if self._programs else set()
+        self._programs = {task_id: program for task_id, program in self._programs.items() if task_id in known}
+        self._blocked.intersection_update(self._tasks)
+        self._inspections = {
+            key: cached for key, cached in self._inspections.items() if now_s - cached[0] < INSPECTION_AGE_MAX_S
+        }
+        for writer in writers:
+            warning = await self._find_warning(writer)
+            task = self._find_running(writer)
+            if task is not None and task.note != warning and (not task.note or task.note.startswith(_WARNING)):
+                self._set_note(task.id, task.attempt, warning)
+
+    async def _check(self, task: LocalTask, since_s: float) -> str:
+        """Return which starting instance the task has to wait for, or "". Raises ExecutorAway if it is blocked."""
+        # In this order, an instance that finishes its startup between the two checks has created its marker file.
+        note = await self._find_starting_instance(task.desired, since_s)
+        if reason := await self._find_block(task, 0.0):
+            self._blocked.add(task.id)
+            self._writers.release_slot(task.desired)
+            raise ExecutorAway(reason)
+        return note
+
+    async def _find_block(self, task: LocalTask, age_max_s: float) -> str:
+        desired = task.desired
+        rivals = self._writers.list_rivals(desired, was_blocked=task.id in self._blocked or task.repeated > 0)
+        for overlap in dict.fromkeys((overlap.mount.name, overlap.path) for _, overlap in rivals):
+            writers = [(writer, found) for writer, found in rivals if (found.mount.name, found.path) == overlap]
+            contents = await self._read(desired, writers[0][1], age_max_s)
+            for kind in (kind for kind in contents.databases if kind != SQLITE):
+                if holder := await self._find_instance(desired, [writer for writer, _ in writers], kind):
+                    return describe_block(Holder(writers[0][1].mount.claim, holder.workload, holder.slot), kind)
+        return ""
+
+    async def _find_instance(self, desired: TaskDesired, writers: list[Writer], kind: str) -> TaskDesired | None:
+        """Return the writer of which the task would be a second instance."""
+        program = await self._identify(desired)
+        others = [(writer.desired, await self._identify(writer.desired)) for writer in writers]
+        # If a writer is recognised as the server, the other writers are sidecars, which may have several replicas.
+        candidates = [pair for pair in others if kind in pair[1].servers] or others
+        return next((other for other, its_program in candidates if is_same_server(program, its_program, kind)), None)
+
+    async def _find_starting_instance(self, desired: TaskDesired, since_s: float) -> str:
+        starting = []
+        for writer, overlap in self._writers.list_rivals(desired, was_blocked=False):
+            program, other = await self._identify(desired), await self._identify(writer.desired)
+            servers = program.servers | other.servers
+            if writer.ended_s is None and any(is_same_server(program, other, kind) for kind in servers or {""}):
+                if not self._is_starting(writer, since_s, is_server=bool(servers)):
+                    return ""
+                starting.append(f"waits for task {writer.desired.id} to initialise volume {overlap.mount.claim}")
+        return starting[0] if starting else ""
+
+    def _is_starting(self, writer: Writer, since_s: float, *, is_server: bool) -> bool:
+        """Return whether a writer may still be about to create a database."""
+        now_s, task = self._clock.monotonic_s(), self._find_running(writer)
+        if not is_server and (not writer.found_empty or now_s - since_s >= SERVER_STARTUP_S):
+            return False
+        if task is None:
+            return True
+        if task.desired.spec.readiness_probe is not None and task.ready:
+            return False
+        return now_s - task.begun_s < (SERVER_STARTUP_S if is_server else PROGRAM_STARTUP_S)
+
+    def _replaces_coexisting_writer(self, desired: TaskDesired) -> bool:
+        """Return whether the task is an update of a replica that already ran beside another writer."""
+        return any(
+            writer.coexists
+            and writer.desired.workload_uid == desired.workload_uid
+            and writer.desired.task_generation < desired.task_generation
+            and writer.desired.spec.volumes == desired.spec.volumes
+            and identify_program(writer.desired.spec).command == identify_program(desired.spec).command
+            and identify_program(writer.desired.spec).repository == identify_program(desired.spec).repository
+            for writer in self._writers.list_predecessors(desired)
+        )
+
+    async def _find_warning(self, writer: Writer) -> str:
+        """Return the warning for a running writer. Of two writers, only the newer task gets it."""
+        desired, warning = writer.desired, ""
+        for rival, overlap in self._writers.list_rivals(desired, was_blocked=False):
+            task, other = self._find_running(writer), self._find_running(rival)
+            if task is None or other is None:
+                continue
+            # Back off: a volume is inspected often only shortly after a start, when a database is likely to appear.
+            age_max_s = (self._clock.monotonic_s() - max(task.begun_s, other.begun_s)) / 2
+            databases = (await self._read(desired, overlap, age_max_s)).databases
+            writer.coexists |= any(kind != SQLITE for kind in databases)
+            if databases and (desired.created_at_ms, desired.id) > (other.desired.created_at_ms, other.id):
+                warning = warning or (
+                    f"{_WARNING}{overlap.mount.claim} contains {databases[0]} data, and task {other.id} writes to it "
+                    "too. Mount it read-only, or set `shared: true` on the mount if this is safe"
+                )
+        return warning
+
+    def _find_running(self, writer: Writer) -> LocalTask | None:
+        task = self._tasks.get(writer.desired.id)
+        return task if task is not None and task.state is TaskState.RUNNING else None
+
+    async def _has_empty_claim(self, desired: TaskDesired) -> bool:
+        for mount in list_writable_claims(desired.spec.volumes):
+            if (await self._inspect(desired.volume_ids.get(mount.name, ""), mount.sub_path)).is_empty:
+                return True
+        return False
+
+    async def _read(self, desired: TaskDesired, overlap: Overlap, age_max_s: float) -> Contents:
+        key, now_s = (desired.volume_ids[overlap.mount.name], overlap.path), self._clock.monotonic_s()
+        cached = self._inspections.get(key)
+        if cached is None or now_s - cached[0] >= age_max_s:
+            cached = now_s, await self._inspect(*key)
+            self._inspections[key] = cached
+        return cached[1]
+
+    async def _identify(self, desired: TaskDesired) -> Program:
+        if desired.id not in self._programs:
+            program = identify_program(desired.spec, await self._find_image_command(desired))
+            self._programs[desired.id] = program
+        return self._programs[desired.id]

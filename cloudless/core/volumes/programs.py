@@ -1,0 +1,107 @@
+"""Distinguish a second instance of a database server from a sidecar, by the programs that two tasks run.
+
+Two tasks are instances of one server if they start an executable of that server, or if they run the same program: the
+same image repository, with any tag, and the same command, with any options. Every other task is a sidecar.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import dropwhile, takewhile
+
+from cloudless.core.model import TaskSpec
+from cloudless.core.volumes.databases import SERVER_EXECUTABLES
+
+_SHELLS = frozenset({"sh", "bash", "ash", "dash", "zsh"})
+_INTERPRETER = re.compile(r"(?:python|java|node|ruby|perl|php)[\d.]*")
+_WRAPPERS = frozenset({"exec", "env", "nice", "nohup", "tini", "dumb-init", "busybox", "then", "else", "do"})
+_USER_SWITCHES = frozenset({"gosu", "su-exec", "chpst", "setuidgid", "s6-setuidgid"})
+"""Wrappers whose first argument is a user name, which is often the name of the server."""
+_SEPARATORS = re.compile(r"[;&|\n()]+")
+_INFORMATIONAL = frozenset({"--version", "-V", "--help"})
+
+
+@dataclass(frozen=True, slots=True)
+class Program:
+    """What a task runs.
+
+    `repository` is the image name without registry, path and tag, and empty for a process. `command` is the command
+    without options, and empty if the task runs the image's default command. `servers` are the servers that it starts.
+    """
+
+    repository: str
+    image_digest: str
+    command: tuple[str, ...]
+    servers: frozenset[str]
+
+
+def identify_program(spec: TaskSpec, image_command: Sequence[str] = ()) -> Program:
+    """Return the program of a task. `image_command` is the image's entrypoint followed by its default command."""
+    words = tuple(filter(None, (*spec.command, *spec.args)))
+    is_default = not spec.command and (not words or words[0].startswith("-"))
+    return Program(
+        repository=spec.image.partition("@")[0].rpartition("/")[2].partition(":")[0],
+        image_digest=spec.image_digest,
+        command=() if is_default else _strip_options(words),
+        servers=find_started_servers((*image_command, *words) if is_default else words),
+    )
+
+
+def is_same_server(first: Program, second: Program, kind: str) -> bool:
+    """Return whether both programs would act as the server of a data directory of the database `kind`."""
+    if kind in first.servers and kind in second.servers:
+        return True
+    if first.repository != second.repository and not first.image_digest == second.image_digest != "":
+        return False
+    if kind in first.servers | second.servers:
+        # An image's default command may be a script that starts the server.
+        other = second if kind in first.servers else first
+        return not other.command
+    return first.command == second.command
+
+
+def find_started_servers(words: Sequence[str]) -> frozenset[str]:
+    """Return the database servers that a command line starts, directly or through a shell script."""
+    executables = set(_list_executables(words))
+    return frozenset(kind for kind, names in SERVER_EXECUTABLES.items() if not executables.isdisjoint(names))
+
+
+def _list_executables(words: Sequence[str]) -> Iterator[str]:
+    command = _strip_wrappers(words)
+    if not command:
+        return
+    name, *arguments = command
+    if name in _SHELLS:
+        script = " ".join(dropwhile(_is_option, arguments))
+        lines = (_strip_wrappers(line.split()) for line in _SEPARATORS.split(re.sub("[\"']", "", script)))
+        yield from (line[0] for line in lines if line and _INFORMATIONAL.isdisjoint(line))
+    elif _INFORMATIONAL.isdisjoint(arguments):
+        yield name
+
+
+def _strip_wrappers(words: Sequence[str]) -> tuple[str, ...]:
+    """Return the command from its actual executable on, with the executable's directory removed."""
+    remaining = iter(words)
+    for word in remaining:
+        name = word.rpartition("/")[2]
+        if name in _USER_SWITCHES:
+            next(dropwhile(_is_option, remaining), "")
+        elif not (name in _WRAPPERS or "entrypoint" in name or _is_option(word) or "=" in word):
+            return (name, *remaining)
+    return ()
+
+
+def _strip_options(words: Sequence[str]) -> tuple[str, ...]:
+    """Return the executable with its subcommands. The arguments of a shell or an interpreter name the program."""
+    name, *arguments = _strip_wrappers(words) or tuple(words[:1]) or ("",)
+    if name in _SHELLS:
+        return (name, *arguments)
+    if _INTERPRETER.fullmatch(name):
+        arguments = list(dropwhile(_is_option, arguments))
+    return (name, *takewhile(lambda word: not _is_option(word), arguments))
+
+
+def _is_option(word: str) -> bool:
+    return word.startswith("-")
