@@ -8,7 +8,8 @@
     a device                                        left out
     set-user-id, set-group-id, attributes           taken off a file
 
-Owners, modes, times, links and holes are kept. Nobody else can reach the directory meanwhile.
+Owners, modes, times, links and holes are kept. Long runs of zeros also become holes, because BusyBox tar and Docker do
+not record holes. Nobody else can reach the directory meanwhile.
 """
 
 from __future__ import annotations
@@ -28,6 +29,8 @@ from cloudless.adapters.host.trees import limit_mode
 from cloudless.errors import InvalidSpec, Problem
 
 CHUNK_BYTES = 1 << 20
+HOLE_BYTES = 64 << 10
+"""A file is written in blocks of this size. A block of zeros is skipped."""
 HEADER_BYTES_MAX = 64 << 10
 DEPTH_MAX = 200
 DIRECTORY_MODE = 0o755
@@ -178,10 +181,14 @@ def _write(member: tarfile.TarInfo, read: Callable[[int], bytes], path: Path) ->
             file.seek(offset)
             left = size
             while left > 0:
-                chunk = read(min(left, CHUNK_BYTES))
+                chunk = read(min(left, HOLE_BYTES))
                 if not chunk:
                     raise tarfile.ReadError("it is cut off")
-                left -= file.write(chunk)
+                if chunk == bytes(len(chunk)):
+                    file.seek(len(chunk), os.SEEK_CUR)
+                else:
+                    file.write(chunk)
+                left -= len(chunk)
         file.truncate(member.size)
 
 

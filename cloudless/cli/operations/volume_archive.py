@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import bz2
+import errno
 import gzip
 import io
 import lzma
+import os
+import stat
 import subprocess
 import sys
 import zlib
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 from cloudless.errors import InvalidSpec, Problem
 
@@ -23,7 +26,9 @@ def read_archive(source: str) -> Iterator[bytes]:
     """Yield the archive of a directory, a file, or standard input ("-"). Raises InvalidSpec if it is not all."""
     try:
         if source == "-":
-            yield from _read(cast("io.BufferedReader", sys.stdin.buffer))
+            # This runs in a daemon thread. Python aborts at exit if such a thread holds the lock of `sys.stdin.buffer`.
+            with open(sys.stdin.fileno(), "rb", closefd=False) as file:
+                yield from _read(file)
         elif Path(source).is_dir():
             yield from _pack(source)
         else:
@@ -41,10 +46,39 @@ def _read(file: io.BufferedReader) -> Iterator[bytes]:
 
 def _pack(directory: str) -> Iterator[bytes]:
     """What tar has to say, such as that a file has changed as it was read, goes to the person."""
-    with subprocess.Popen(["tar", "-c", "-f", "-", "."], cwd=directory, stdout=subprocess.PIPE) as tar:
+    sparse = ["--sparse"] if _is_gnu_tar() and not _has_data_without_blocks(directory) else []
+    with subprocess.Popen(["tar", "-c", *sparse, "-f", "-", "."], cwd=directory, stdout=subprocess.PIPE) as tar:
         output = tar.stdout
         assert output is not None
         yield from iter(lambda: output.read(CHUNK_BYTES), b"")
     if tar.returncode:
         why = f"tar could not read all of {directory}: stop what writes there, and run as a user who may read it"
         raise InvalidSpec([Problem("--file", why)])
+
+
+def _is_gnu_tar() -> bool:
+    """BSD tar detects holes without an option. BusyBox tar cannot; the node then restores them from runs of zeros."""
+    version = subprocess.run(["tar", "--version"], stdin=subprocess.DEVNULL, capture_output=True, check=False)
+    return b"GNU tar" in version.stdout
+
+
+def _has_data_without_blocks(directory: str) -> bool:
+    """Return whether `tar --sparse` could lose data: it stores a file without blocks as a hole, and does not read it.
+
+    Some FUSE file systems report no blocks for any file, and Btrfs can do so for a file that was just written.
+    """
+    for parent, _, names in os.walk(directory):
+        for path in (os.path.join(parent, name) for name in names):
+            status = os.lstat(path)
+            if stat.S_ISREG(status.st_mode) and status.st_size and not status.st_blocks and _may_have_data(path):
+                return True
+    return False
+
+
+def _may_have_data(path: str) -> bool:
+    try:
+        with open(path, "rb", buffering=0) as file:
+            os.lseek(file.fileno(), 0, os.SEEK_DATA)
+    except OSError as error:
+        return error.errno != errno.ENXIO
+    return True

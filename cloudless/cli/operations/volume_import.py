@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterable, Iterator
 
 from cloudless.cli.client.methods import IMPORT_VOLUME
 from cloudless.cli.client.sync_client import Client
+from cloudless.cli.operations.archive_counter import ArchiveCounter
+from cloudless.core.amounts import size
 from cloudless.core.text.quantities import format_mb
 from cloudless.errors import Unavailable
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -40,6 +42,8 @@ def import_volume(
     try:
         for answer in client.duplex(IMPORT_VOLUME, sender.open):
             if answer.done:
+                if sender.contents is not None:  # a repeated request does not read the archive
+                    _report_contents(claim, sender.contents, say)
                 return answer.node_id
             say(f"volume {claim} goes to node {answer.node_id}")
             sender.go_on()
@@ -52,6 +56,13 @@ def import_volume(
         sender.give_up()
 
 
+def _report_contents(claim: str, contents: ArchiveCounter, say: Callable[[str], None]) -> None:
+    noun = "file" if contents.files == 1 else "files"
+    say(f"volume {claim}: imported {contents.files} {noun}, {size(contents.size_bytes)}")
+    if not contents.files:
+        say(f"warning: volume {claim} has no files. If you expected data, delete the volume and check the source.")
+
+
 class _Sender:
     """The requests of an import. The archive can be read only once, so only for the coordinator that has agreed."""
 
@@ -62,6 +73,7 @@ class _Sender:
         self._decided = threading.Event()
         self._agreed: threading.Event | None = None
         self.failure: Exception | None = None
+        self.contents: ArchiveCounter | None = None
 
     def open(self) -> Iterator[ImportVolumeRequest]:
         self.give_up()
@@ -81,9 +93,11 @@ class _Sender:
         if self._agreed is not decided:
             return
         checksum, sent, said_s = hashlib.sha256(), 0, time.monotonic()
+        self.contents = ArchiveCounter()
         try:
             for chunk in _in_parts(self._archive):
                 checksum.update(chunk)
+                self.contents.feed(chunk)
                 sent += len(chunk)
                 yield ImportVolumeRequest(data=chunk)
                 if time.monotonic() - said_s > SAY_EVERY_S:
