@@ -118,11 +118,12 @@ def judge(answer: GetRolloutResponse, goal: Goal) -> tuple[bool, str]:
 
 
 def refuse_blocked(answer: GetRolloutResponse) -> None:
-    """Raise RolloutFailed if new tasks wait for a workload that has failed for good."""
-    if answer.blocked_by:
+    """Raise RolloutFailed if new tasks wait for a workload that has failed, or are a second database server."""
+    if answer.blocked_by or answer.second_server:
         record = answer.workload.record
         name = f"{record.namespace}/{record.name}"
-        raise RolloutFailed(f"{name}: {'; '.join(answer.hindrances)}", hint=f"`cloudless workload explain {name}`")
+        reason = answer.second_server or "; ".join(answer.hindrances)
+        raise RolloutFailed(f"{name}: {reason}", hint=f"`cloudless workload explain {name}`")
 
 
 def _crashed(answer: GetRolloutResponse, goal: Goal) -> RolloutFailed:

@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from cloudless.coordinator.api.change_warnings import find_spec_warnings
 from cloudless.coordinator.identity.caller import may_see, only_looks
 from cloudless.core.exposure.changes import diff_defaults, tell_interruptions
 from cloudless.core.manifest import WorkloadManifest, diff_fields, diff_values, hide_env
-from cloudless.core.manifest.warnings import find_warnings
 from cloudless.core.model import TaskDesired, WorkloadRecord
 from cloudless.core.orchestration import SpecChange, preview_workloads
 from cloudless.core.scheduling import Diagnosis
 from cloudless.core.state import View, Workload
+from cloudless.core.volumes.writer_warnings import find_writer_warnings
 from cloudless.rpc.v1 import workload_pb2 as pb
 
 ELSEWHERE = "another namespace"
@@ -36,6 +37,9 @@ class Wanted:
 def plan_manifests(view: View, wanted: Sequence[Wanted], now_ms: int) -> list[pb.PlannedWorkload]:
     """Return what would be done first for each, as the leader would decide it from this view."""
     previews = preview_workloads(view, [each.change for each in wanted], now_ms)
+    writers = find_writer_warnings(
+        view, [(each.held.record if each.held else None, each.change.record) for each in wanted]
+    )
     return [
         pb.PlannedWorkload(
             namespace=each.manifest.namespace,
@@ -47,18 +51,18 @@ def plan_manifests(view: View, wanted: Sequence[Wanted], now_ms: int) -> list[pb
             unplaced=to_diagnoses(preview.plan.unplaced),
             waiting=preview.plan.waiting,
             kept_defaults=_to_fields(each.kept_defaults),
-            warnings=_find_warnings(each),
+            warnings=(*writers.get((each.manifest.namespace, each.manifest.name), ()), *_find_warnings(view, each)),
         )
         for each, preview in zip(wanted, previews, strict=True)
     ]
 
 
-def _find_warnings(wanted: Wanted) -> tuple[str, ...]:
+def _find_warnings(view: View, wanted: Wanted) -> tuple[str, ...]:
     after = wanted.change.record
     if wanted.held is None:
-        return find_warnings(after.spec)
+        return find_spec_warnings(view, None, after.spec, ())
     before = wanted.held.record
-    of_spec = find_warnings(after.spec, diff_fields(before.spec, after.spec), before.spec.volumes)
+    of_spec = find_spec_warnings(view, before, after.spec, diff_fields(before.spec, after.spec))
     return (*of_spec, *tell_interruptions(before, after))
 
 

@@ -64,6 +64,7 @@ class Rollouts:
             crashing=explained.crashing,
             rollback_in_s=explained.rollback_in_s,
             blocked_by=explained.blocked_by,
+            second_server=explained.second_server,
         )
         if noted is not None and noted.record.rollout == record.rollout_generation:
             answer.rollout.CopyFrom(codec.to_message(noted.record, objects_pb2.RolloutRecord))

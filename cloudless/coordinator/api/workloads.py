@@ -18,6 +18,7 @@ from cloudless.coordinator.api.access import (
     read_selector,
     with_puts,
 )
+from cloudless.coordinator.api.change_warnings import find_scale_warnings, find_spec_warnings
 from cloudless.coordinator.api.network.claim_turns import ClaimTurns
 from cloudless.coordinator.api.network.exposure import Exposures
 from cloudless.coordinator.api.planning import Wanted, plan_manifests, to_diagnoses
@@ -44,7 +45,6 @@ from cloudless.core.manifest import (
     to_manifest,
 )
 from cloudless.core.manifest.defaults import complete_spec, recorded_level
-from cloudless.core.manifest.warnings import find_warnings
 from cloudless.core.model import WorkloadMode, WorkloadRecord
 from cloudless.core.orchestration import SpecChange, change_spec, count_planned, explain_workload
 from cloudless.core.orchestration.emptying import remove_now
@@ -55,6 +55,7 @@ from cloudless.core.secrets import relying, settle_secrets, tell_outdated
 from cloudless.core.state import View, Workload
 from cloudless.core.state.view import feature_level_of
 from cloudless.core.volumes.claims import is_of_workload, list_known
+from cloudless.core.volumes.writer_warnings import find_writer_warnings
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
 from cloudless.rpc.packed import Packed
 from cloudless.rpc.v1 import workload_pb2 as pb
@@ -99,6 +100,7 @@ class Workloads:
             header=self._access.header(),
             workload=self._messages.of(workload),
             manifest=write_manifest(workload.record) if request.with_manifest else "",
+            warnings=find_scale_warnings(view, workload.record, request.planned_replicas),
             exposure=self._exposures(view).find(workload.record) if request.with_exposure else None,
         )
 
@@ -185,12 +187,12 @@ class Workloads:
         view = self._access.view
         exposures = self._exposures(view)
         applied = [(one.namespace, one.name) for one in manifests]
+        writers = find_writer_warnings(view, list(changes.values()))
         for result, one, ref in zip(results, manifests, applied, strict=True):
             held = view.workloads[ref].record if ref in view.workloads else None
             before, after = changes.get(ref, (held, held))
-            result.warnings.extend(
-                find_warnings(one.spec, result.changed_fields, before.spec.volumes if before else ())
-            )
+            result.warnings.extend(writers.get(ref, ()))
+            result.warnings.extend(find_spec_warnings(view, before, one.spec, result.changed_fields))
             result.warnings.extend(tell_missing(view, one.namespace, one.spec.after, applied))
             result.warnings.extend(() if dry_run and result.action != "unchanged" else tell_outdated(view, *ref))
             result.warnings.extend(tell_interruptions(before, after) if after else ())
@@ -285,7 +287,10 @@ class Workloads:
         if not 0 <= request.replicas <= REPLICAS_MAX:
             raise InvalidSpec([Problem("replicas", f"must be a whole number from 0 to {REPLICAS_MAX}")])
 
+        warnings: list[str] = []
+
         def change_spec(record: WorkloadRecord) -> WorkloadRecord | None:
+            warnings[:] = find_scale_warnings(self._access.view, record, request.replicas)
             if record.spec.mode is WorkloadMode.PER_NODE:
                 what = f"workload {record.name} runs one task on each suitable node: its replicas cannot be changed"
                 raise Conflict(what, hint="use placement.nodeSelector to choose the nodes")
@@ -297,7 +302,9 @@ class Workloads:
         what = f"scaled to {request.replicas}"
         revision = await self._update(request, context, "WorkloadScaled", what, change_spec)
         workload = find_workload(self._access.view, request.namespace, request.name)
-        return pb.ScaleWorkloadResponse(header=self._access.header(revision), workload=self._messages.of(workload))
+        return pb.ScaleWorkloadResponse(
+            header=self._access.header(revision), workload=self._messages.of(workload), warnings=warnings
+        )
 
     async def DeleteWorkload(self, request: pb.DeleteWorkloadRequest, context: Any) -> pb.DeleteWorkloadResponse:
         def mark_deleted(record: WorkloadRecord) -> WorkloadRecord | None:

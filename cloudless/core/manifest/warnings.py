@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 
 from cloudless.core.model import ExecutorKind, Volume, WorkloadMode, WorkloadSpec
 from cloudless.core.tasks.network_drives import writes_alone
@@ -14,14 +14,20 @@ _REPLACES_NO_TASK = frozenset(
 
 
 def find_warnings(
-    spec: WorkloadSpec, changed_fields: Collection[str] = (), before: Collection[Volume] = ()
+    spec: WorkloadSpec,
+    changed_fields: Collection[str] = (),
+    before: Collection[Volume] = (),
+    list_names: Callable[[Volume], Iterable[str]] = lambda volume: (volume.claim or volume.name,),
 ) -> tuple[str, ...]:
     """Return what is to be told of a valid specification, each naming its fields and the cure.
 
     `changed_fields` are those that differ from what runs, as `text.diff_fields` names them; `before` its volumes.
+    `list_names` returns the names under which `cloudless volume list` shows a persistent volume of `before`.
     """
     replaces = any(path.partition(".")[0] not in _REPLACES_NO_TASK for path in changed_fields)
-    emptied = _find_emptied(spec.volumes, before) if replaces else ()
+    emptied = (
+        (*_find_emptied(spec.volumes, before), *_find_dropped(spec.volumes, before, list_names)) if replaces else ()
+    )
     of_spec = (_find_overlap(spec), _find_clear_secrets(spec), _find_drives(spec), _find_strangers(spec))
     return (*emptied, *(warning for found in of_spec for warning in found))
 
@@ -42,14 +48,16 @@ def _find_emptied(after: Collection[Volume], before: Collection[Volume]) -> Iter
     held = {volume.name: volume for volume in before if _goes(volume)}
     both = [(volume, held[volume.name]) for volume in after if volume.name in held and _goes(volume)]
     lost = [volume.name for volume, old in both if not old.persistent]
-    left = [volume.name for volume, old in both if old.persistent and not _is_same(volume, old)]
-    left += sorted(volume.name for volume in before if volume.persistent and volume.name not in {v.name for v in after})
-    claims = {volume.claim for volume in after if volume.claim}
-    left = [name for name in left if name not in held or held[name].claim not in claims]
     if lost:
         yield f"spec.volumes: data in {', '.join(lost)} are lost with the old tasks; to keep them set persistent: true"
-    if left:
-        names = ", ".join(left)
+
+
+def _find_dropped(
+    after: Collection[Volume], before: Collection[Volume], list_names: Callable[[Volume], Iterable[str]]
+) -> Iterator[str]:
+    """Warn about the persistent volumes that the new tasks no longer mount."""
+    dropped = (old for old in before if old.persistent and not any(_is_same(volume, old) for volume in after))
+    if names := ", ".join(dict.fromkeys(name for old in dropped for name in list_names(old))):
         yield f"spec.volumes: new tasks begin without the data in {names}, which stay: see cloudless volume list"
 
 
@@ -72,7 +80,10 @@ def _goes(volume: Volume) -> bool:
 
 
 def _is_same(after: Volume, before: Volume) -> bool:
-    return (after.persistent, after.shared, after.claim) == (before.persistent, before.shared, before.claim)
+    """Return whether a mount refers to the same data as the persistent volume `before`."""
+    if before.claim or after.claim:
+        return after.claim == before.claim
+    return after.persistent and (after.name, after.shared) == (before.name, before.shared)
 
 
 def _find_clear_secrets(spec: WorkloadSpec) -> tuple[str, ...]:

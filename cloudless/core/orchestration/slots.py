@@ -12,6 +12,7 @@ from collections.abc import Iterable, Sequence
 
 from cloudless.core.model import TaskState
 from cloudless.core.orchestration.census import Census, Occupant, Slot
+from cloudless.core.volumes.writers import parse_block
 
 
 def choose_slots(census: Census, replicas: int) -> tuple[tuple[Slot, ...], tuple[Slot, ...]]:
@@ -49,9 +50,15 @@ def by_merit(occupant: Occupant) -> tuple[bool, bool, bool, bool, bool, int, str
     return *wellness, occupant.outdated, task.desired_create_revision, task.id
 
 
-def _keep_first(slot: Slot) -> tuple[int, int, int]:
+def _keep_first(slot: Slot) -> tuple[int, bool, int, int]:
     newest = max((occupant.task.desired_create_revision for occupant in slot.occupants), default=0)
-    return -_worth(slot), newest, slot.number
+    return -_worth(slot), _is_second_server(slot), newest, slot.number
+
+
+def _is_second_server(slot: Slot) -> bool:
+    """Return whether the slot's task is blocked. It is removed before the first server, even if that is restarting."""
+    reports = (occupant.task.observed for occupant in slot.occupants)
+    return any(report is not None and parse_block(report.message) is not None for report in reports)
 
 
 def _worth(slot: Slot) -> int:

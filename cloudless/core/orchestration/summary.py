@@ -20,6 +20,7 @@ from cloudless.core.orchestration.per_node import count_wanted
 from cloudless.core.orchestration.replicas import plan_workload
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.rollout import find_rollback_in_s
+from cloudless.core.orchestration.second_server import find_second_server
 from cloudless.core.orchestration.start_order.conditions import find_failed
 from cloudless.core.orchestration.unhealthy_reasons import (
     tell_crashing,
@@ -104,6 +105,7 @@ class Explanation:
     not pass by itself. `available`: replicas with a task of the newest template that does its work, or has succeeded.
     `crashing` tells of one that only fails, "" if none does. `rollback_in_s`: see `find_rollback_in_s`.
     `blocked_by`: a workload that has to come first and has failed for good, "" if none has.
+    `second_server`: why a task does not start as a second database server, "" if no task is blocked.
     """
 
     summary: WorkloadSummary
@@ -116,6 +118,7 @@ class Explanation:
     crashing: str
     rollback_in_s: int | None
     blocked_by: str
+    second_server: str
 
 
 def task_state_word(view: View, task: Task) -> str:
@@ -204,6 +207,7 @@ def explain_workload(
         crashing=tell_crashing(census),
         rollback_in_s=find_rollback_in_s(view, _get_workload(view, namespace, name).record, now_ms),
         blocked_by=failed.workload if failed is not None else "",
+        second_server=find_second_server(view, _get_workload(view, namespace, name), census),
     )
 
 

@@ -356,11 +356,14 @@ class GetWorkloadRequest(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     WITH_MANIFEST_FIELD_NUMBER: _builtins.int
+    PLANNED_REPLICAS_FIELD_NUMBER: _builtins.int
     WITH_EXPOSURE_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     with_manifest: _builtins.bool
     """Also answer with the workload as a manifest; writing that costs more than all the rest."""
+    planned_replicas: _builtins.int
+    """Also return the warnings about scaling the workload to this number of replicas. Nothing is changed."""
     with_exposure: _builtins.bool
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
@@ -371,11 +374,12 @@ class GetWorkloadRequest(_message.Message):
         namespace: _builtins.str = ...,
         name: _builtins.str = ...,
         with_manifest: _builtins.bool = ...,
+        planned_replicas: _builtins.int = ...,
         with_exposure: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "read", b"read", "with_exposure", b"with_exposure", "with_manifest", b"with_manifest"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "planned_replicas", b"planned_replicas", "read", b"read", "with_exposure", b"with_exposure", "with_manifest", b"with_manifest"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -388,6 +392,7 @@ class GetWorkloadResponse(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     WORKLOAD_FIELD_NUMBER: _builtins.int
     MANIFEST_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     EXPOSURE_FIELD_NUMBER: _builtins.int
     manifest: _builtins.str
     """The workload as a manifest, as YAML, if asked for."""
@@ -395,6 +400,10 @@ class GetWorkloadResponse(_message.Message):
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
     def workload(self) -> Global___Workload: ...
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The warnings about scaling to `planned_replicas`."""
+
     @_builtins.property
     def exposure(self) -> _network_pb2.Exposure:
         """Of a workload with ports or routes, if asked for."""
@@ -405,11 +414,12 @@ class GetWorkloadResponse(_message.Message):
         header: _common_pb2.ResponseHeader | None = ...,
         workload: Global___Workload | None = ...,
         manifest: _builtins.str = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
         exposure: _network_pb2.Exposure | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["exposure", b"exposure", "header", b"header", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["exposure", b"exposure", "header", b"header", "manifest", b"manifest", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["exposure", b"exposure", "header", b"header", "manifest", b"manifest", "warnings", b"warnings", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -450,19 +460,25 @@ class ScaleWorkloadResponse(_message.Message):
 
     HEADER_FIELD_NUMBER: _builtins.int
     WORKLOAD_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
     def workload(self) -> Global___Workload: ...
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """As in ApplyResult. To get them before scaling, use `planned_replicas` of GetWorkload."""
+
     def __init__(
         self,
         *,
         header: _common_pb2.ResponseHeader | None = ...,
         workload: Global___Workload | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "warnings", b"warnings", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -888,6 +904,7 @@ class GetRolloutResponse(_message.Message):
     CRASHING_FIELD_NUMBER: _builtins.int
     ROLLBACK_IN_S_FIELD_NUMBER: _builtins.int
     BLOCKED_BY_FIELD_NUMBER: _builtins.int
+    SECOND_SERVER_FIELD_NUMBER: _builtins.int
     available: _builtins.int
     """How many replicas have a task of the newest template that has been ready for minReady, or has succeeded."""
     crashing: _builtins.str
@@ -898,6 +915,8 @@ class GetRolloutResponse(_message.Message):
     """In how many seconds the leader restores the earlier template, unless the rollout comes further. Absent: it does not."""
     blocked_by: _builtins.str
     """A workload of the namespace that has to come first (`after`) and has failed for good. Empty: none has."""
+    second_server: _builtins.str
+    """Why a task does not start as a second database server on a claim. Empty if no task is blocked."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -926,10 +945,11 @@ class GetRolloutResponse(_message.Message):
         crashing: _builtins.str = ...,
         rollback_in_s: _builtins.int | None = ...,
         blocked_by: _builtins.str = ...,
+        second_server: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_rollback_in_s", b"_rollback_in_s", "available", b"available", "header", b"header", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_rollback_in_s", b"_rollback_in_s", "available", b"available", "blocked_by", b"blocked_by", "crashing", b"crashing", "header", b"header", "hindrances", b"hindrances", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_rollback_in_s", b"_rollback_in_s", "available", b"available", "blocked_by", b"blocked_by", "crashing", b"crashing", "header", b"header", "hindrances", b"hindrances", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "second_server", b"second_server", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__available: _TypeAlias = _typing.Literal["available"]  # noqa: Y015
     _WhichOneofArgType__available: _TypeAlias = _typing.Literal["_available", b"_available"]  # noqa: Y015

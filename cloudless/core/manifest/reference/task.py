@@ -73,7 +73,8 @@ WHAT_RUNS = (
         "volumes[].shared",
         "true or false",
         "One persistent volume for all tasks, which then run on one node. Otherwise each slot has its own, and "
-        "one task at a time. With `networkDrive` tasks on several nodes may write to it.",
+        "one task at a time. With `networkDrive` tasks on several nodes may write to it. With `claim` it allows a "
+        "second database server on the claim, and turns off the warning about several writers.",
         "false",
     ),
     Entry(

@@ -1,0 +1,52 @@
+"""Print the warnings about a change before the change is written.
+
+A rejected preview is ignored: the write reports the same error, or succeeds as the retry of a completed request.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from contextlib import suppress
+
+import click
+
+from cloudless.cli.client.methods import APPLY_WORKLOAD, GET_WORKLOAD
+from cloudless.cli.client.sync_client import Client
+from cloudless.core.text.qualified import qualified
+from cloudless.errors import UserError
+from cloudless.rpc.v1.workload_pb2 import ApplyResult, ApplyWorkloadRequest, GetWorkloadRequest
+
+Printed = tuple[str, str, str]
+"""The namespace and name of a workload, and a warning about it."""
+
+
+def warn_before_apply(client: Client, request: ApplyWorkloadRequest) -> set[Printed]:
+    """Print and return the warnings of a dry run of `request`."""
+    preview = ApplyWorkloadRequest()
+    preview.CopyFrom(request)
+    preview.dry_run = True
+    preview.options.request_id = ""
+    warnings: list[Printed] = []
+    with suppress(UserError):
+        results = client.call(APPLY_WORKLOAD, preview).results
+        warnings = [(result.namespace, result.name, warning) for result in results for warning in result.warnings]
+    for warning in warnings:
+        _print(*warning)
+    return set(warnings)
+
+
+def drop_printed(result: ApplyResult, printed: Collection[Printed]) -> list[str]:
+    """Return the warnings of a result that `warn_before_apply` has not printed."""
+    return [warning for warning in result.warnings if (result.namespace, result.name, warning) not in printed]
+
+
+def warn_before_scale(client: Client, namespace: str, name: str, replicas: int) -> None:
+    """Print the warnings about scaling a workload to `replicas`. Coordinators before 0.4 return none."""
+    with suppress(UserError):
+        request = GetWorkloadRequest(namespace=namespace, name=name, planned_replicas=replicas)
+        for warning in client.call(GET_WORKLOAD, request).warnings:
+            _print(namespace, name, warning)
+
+
+def _print(namespace: str, name: str, warning: str) -> None:
+    click.echo(f"warning: workload/{qualified(namespace, name)}: {warning}", err=True)

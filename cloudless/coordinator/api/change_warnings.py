@@ -1,0 +1,38 @@
+"""The warnings about a change of a workload that depend on the cluster's volumes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from cloudless.core.manifest.warnings import find_warnings
+from cloudless.core.model import Volume, WorkloadRecord, WorkloadSpec
+from cloudless.core.state import View
+from cloudless.core.volumes.claims import list_known
+from cloudless.core.volumes.names import name_volume, parse_name
+from cloudless.core.volumes.writer_warnings import find_writer_warnings
+
+
+def find_spec_warnings(
+    view: View, before: WorkloadRecord | None, spec: WorkloadSpec, changed_fields: Collection[str]
+) -> tuple[str, ...]:
+    """Return the warnings about applying `spec`. They name volumes as `cloudless volume list` does."""
+    if before is None:
+        return find_warnings(spec)
+    return find_warnings(spec, changed_fields, before.spec.volumes, lambda volume: _list_names(view, before, volume))
+
+
+def find_scale_warnings(view: View, record: WorkloadRecord, replicas: int) -> list[str]:
+    """Return the warnings about scaling a workload to `replicas`."""
+    if replicas <= record.spec.replicas:
+        return []
+    scaled = replace(record, spec=replace(record.spec, replicas=replicas))
+    return find_writer_warnings(view, [(record, scaled)]).get((record.namespace, record.name), [])
+
+
+def _list_names(view: View, record: WorkloadRecord, volume: Volume) -> list[str]:
+    """Return the volume of each slot that has one, or else the name that the volume of slot 0 would have."""
+    existing = [known.record.name for known in list_known(view, record.namespace)]
+    slots = {parsed.slot or 0 for name in existing if (parsed := parse_name(name)) is not None} | {0}
+    names = list(dict.fromkeys(name_volume(record.name, volume, slot) for slot in sorted(slots)))
+    return [name for name in names if name in existing] or names[:1]

@@ -1,0 +1,35 @@
+"""Find a task that its agent blocks as a second database server, and that cannot start until the user acts."""
+
+from __future__ import annotations
+
+from cloudless.core.model import TaskState
+from cloudless.core.orchestration.census import Census, tasks_of
+from cloudless.core.orchestration.slots import choose_slots
+from cloudless.core.state.view import View, Workload
+from cloudless.core.volumes.writers import Holder, list_writable_claims, parse_block
+
+
+def find_second_server(view: View, workload: Workload, census: Census) -> str:
+    """Return the agent's message for such a task, or "".
+
+    A block that ends by itself does not count: the task is about to be replaced or removed, or the first server is.
+    """
+    record = workload.record
+    kept, _ = choose_slots(census, record.spec.replicas)
+    for occupant in (occupant for slot in kept for occupant in slot.occupants if not occupant.outdated):
+        observed = occupant.task.observed
+        if observed is not None and observed.state is TaskState.BACKOFF:
+            holder = parse_block(observed.message)
+            if holder is not None and _stays(view, record.namespace, holder):
+                return observed.message
+    return ""
+
+
+def _stays(view: View, namespace: str, holder: Holder) -> bool:
+    workload = view.workloads.get((namespace, holder.workload))
+    if workload is None or workload.record.deleted_at_ms or not workload.record.spec.replicas:
+        return False
+    spec = workload.record.spec
+    tasks = (task for task in tasks_of(view, namespace, holder.workload) if task.desired.slot == holder.slot)
+    mounts_claim = any(mount.claim == holder.claim for mount in list_writable_claims(spec.volumes))
+    return mounts_claim and any(task.active for task in tasks)

@@ -1,0 +1,96 @@
+"""Plan, apply and scale warn before a claim gets another writer, and name a dropped volume as `volume list` does."""
+
+import json
+
+import pytest
+
+from cloudless.core import keys
+from cloudless.core.model import VolumeRecord
+from cloudless.rpc.v1 import workload_pb2 as pb
+from cloudless.testing.virtual_time import virtually
+from tests.unit.coordinator.api.test_privileges import CONTEXT, serving
+
+DATA = {"name": "data", "mountPath": "/data", "persistent": True}
+
+
+def write(name, replicas=1, namespace="default", volumes=None, **mount):
+    volumes = [DATA | {"claim": "pgdata"} | mount] if volumes is None else volumes
+    spec = {"command": ["run"], "replicas": replicas, "volumes": volumes}
+    metadata = {"name": name, "namespace": namespace}
+    return json.dumps({"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": metadata, "spec": spec})
+
+
+async def apply(made, *documents):
+    """Return the warnings of an apply, after checking that the plan and the dry run gave the same warnings."""
+    manifest = "\n---\n".join(documents)
+    answers = [
+        (await made.workloads.PlanWorkload(pb.PlanWorkloadRequest(manifest=manifest), CONTEXT)).workloads,
+        (await made.workloads.ApplyWorkload(pb.ApplyWorkloadRequest(manifest=manifest, dry_run=True), CONTEXT)).results,
+        (await made.workloads.ApplyWorkload(pb.ApplyWorkloadRequest(manifest=manifest), CONTEXT)).results,
+    ]
+    planned, previewed, applied = ([text for result in answer for text in result.warnings] for answer in answers)
+    assert planned == previewed == applied
+    return applied
+
+
+def writers_in(warnings):
+    return [text.partition("volume pgdata will have more than one writer (")[2].partition(")")[0] for text in warnings]
+
+
+@pytest.mark.parametrize(
+    ("existing", "documents", "writers"),
+    [
+        ([], [write("pg")], []),
+        ([], [write("pg", 2)], ["2 replicas of pg"]),
+        ([], [write("pg"), write("backup")], ["backup, pg"]),
+        ([write("pg")], [write("pg", 2)], ["2 replicas of pg"]),
+        ([write("pg")], [write("renamed")], ["renamed, pg"]),
+        ([write("pg")], [write("renamed"), write("pg")], ["renamed, pg"]),
+        ([write("pg")], [write("renamed"), write("pg", mountPath="/moved")], ["renamed, pg"]),
+        ([write("pg")], [write("renamed"), write("pg", 0)], []),
+        ([write("pg", 0)], [write("renamed")], []),
+        ([write("pg", 0), write("other")], [write("pg")], ["pg, other"]),
+        ([write("pg")], [write("pg", 2, shared=True)], []),
+        ([write("pg")], [write("backup", readOnly=True)], []),
+        ([write("pg"), write("backup", readOnly=True)], [write("backup")], ["backup, pg"]),
+        ([write("pg", subPath="a")], [write("other", subPath="ab")], []),
+        ([write("pg", subPath="a")], [write("other", subPath="a/b")], ["other, pg"]),
+        ([write("pg", subPath="a")], [write("other")], ["other, pg"]),
+        ([write("pg")], [write("other", namespace="staging")], []),
+        ([write("pg")], [write("other", claim="another")], []),
+        ([write("pg", 2)], [write("pg", 2, mountPath="/moved")], []),
+        ([write("pg", 3)], [write("pg", 2)], []),
+        ([write("pg", volumes=[DATA])], [write("pg", 2, volumes=[DATA])], []),
+    ],
+)
+@virtually
+async def test_a_change_warns_about_each_additional_writer(existing, documents, writers):
+    async with serving("0.3") as made:
+        for document in existing:
+            await apply(made, document)
+        assert writers_in(await apply(made, *documents)) == writers
+
+
+@virtually
+async def test_the_warning_about_scaling_is_available_before_the_write():
+    async with serving("0.3") as made:
+        await apply(made, write("pg"))
+        preview = await made.workloads.GetWorkload(pb.GetWorkloadRequest(name="pg", planned_replicas=2), CONTEXT)
+        assert (writers_in(preview.warnings), preview.workload.record.spec.replicas) == (["2 replicas of pg"], 1)
+        for replicas, writers in ((2, ["2 replicas of pg"]), (2, []), (1, [])):
+            scaled = await made.workloads.ScaleWorkload(pb.ScaleWorkloadRequest(name="pg", replicas=replicas), CONTEXT)
+            assert writers_in(scaled.warnings) == writers
+
+
+@pytest.mark.parametrize(
+    ("mount", "names"),
+    [({"claim": "pg"}, "pg"), ({"shared": True}, "db.pg-10b4ab"), ({}, "db.pg-10b4ab.0, db.pg-10b4ab.2")],
+)
+@virtually
+async def test_a_dropped_volume_has_the_name_that_volume_list_shows(mount, names):
+    async with serving("0.3") as made:
+        await apply(made, write("db", volumes=[DATA | {"name": "pg-10b4ab"} | mount]))
+        for name in (*names.split(", "), "other.data.1"):
+            await made.cluster.put(keys.volume("default", name), VolumeRecord(namespace="default", name=name, id="v"))
+        (warning,) = await apply(made, write("db", volumes=[]))
+        assert f"without the data in {names}, which" in warning
