@@ -68,7 +68,7 @@ def write_files(
 ) -> None:
     """Replace the contents of `directory` with `files`. Raises OSError.
 
-    The files get `user`, `group` (None: this process's) and `mode`, and whoever can read them can list the directory.
+    The files get `user`, `group` (None: this process's) and `mode`, and their readers can list the directory.
     `overrides` has other permissions for single files, by name, and for the `DIRECTORY`.
     """
     overrides = overrides or {}

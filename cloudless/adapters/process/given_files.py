@@ -1,6 +1,6 @@
 """Write the secrets and configuration files of a process, with their owners and modes.
 
-By default they belong to the task's user and have mode 0400. Names are those of the node's users and groups.
+By default they belong to the task's user and have mode 0400. User and group names are looked up on the node.
 """
 
 from __future__ import annotations

@@ -8,9 +8,9 @@ import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator
 
+from cloudless.adapters.host.archive_counter import ArchiveCounter
 from cloudless.cli.client.methods import IMPORT_VOLUME
 from cloudless.cli.client.sync_client import Client
-from cloudless.cli.operations.archive_counter import ArchiveCounter
 from cloudless.core.amounts import size
 from cloudless.core.text.quantities import format_mb
 from cloudless.errors import Unavailable

@@ -28,7 +28,7 @@ Changes = Sequence[tuple[WorkloadRecord | None, WorkloadRecord]]
 """Workloads before and after a change."""
 
 _NO_NODE = ""
-"""Stands for the future nodes of a workload whose placement matches no node yet."""
+"""Represents the future nodes of a workload whose placement matches no node yet."""
 _ELSEWHERE = "use spec.placement to keep the workload on nodes that do not need the port"
 _ROUTE_HINT = (
     "give that workload a route or another hostPort (one apply can change both workloads), or run the proxy on other "

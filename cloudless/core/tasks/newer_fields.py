@@ -7,7 +7,7 @@ default is left out there, and the doctor says so (`core.diagnosis.agent_rules`)
 
 from __future__ import annotations
 
-from cloudless.core.model import ContainerSettings, ExecutorKind, TaskSpec, WorkloadSpec
+from cloudless.core.model import ConfigFile, ContainerSettings, ExecutorKind, SecretUse, TaskSpec, WorkloadSpec
 
 _NONE = ContainerSettings()
 _SIGNALS_OF_0_2 = frozenset(
@@ -82,9 +82,10 @@ def find_container_fields_of_0_3(spec: TaskSpec | WorkloadSpec) -> tuple[str, ..
 
 def find_task_fields_of_0_4(spec: TaskSpec | WorkloadSpec) -> tuple[str, ...]:
     """Return the manifest paths, below `spec`, of the fields that are set and that release 0.4 introduced."""
+    sections: dict[str, tuple[SecretUse | ConfigFile, ...]] = {"secrets": spec.secrets, "files": spec.files}
     return tuple(
         f"{section}[{index}].{name}"
-        for section, entries in (("secrets", spec.secrets), ("files", spec.files))
+        for section, entries in sections.items()
         for index, entry in enumerate(entries)
         for name, is_set in (("mode", entry.mode is not None), ("uid", entry.uid), ("gid", entry.gid))
         if is_set
