@@ -193,7 +193,21 @@ def test_a_person_bound_to_a_namespace_is_root_there_only_if_an_admin_allows_it(
     assert cluster.run("namespace", "set", "team-a", "--privileged").returncode == 0
     assert [each["settings"]["privileged"] for each in bob.json("namespace", "list", "-n", "team-a")] == [True]
     assert bob.run("workload", "apply", "-f", str(manifest)).returncode == 0
+    described = bob.json("node", "describe", "agent-1")
+    assert (described["node"]["id"], described["events"]) == ("agent-1", [])
+    assert {task["desired"]["namespace"] for task in described["tasks"]} <= {"team-a"}
     assert bob.run("workload", "delete", "root", "-n", "team-a").returncode == 0
+
+
+def test_applying_to_another_namespace_leaves_the_original_workload_unchanged(cluster: Cli, tmp_path: Path) -> None:
+    manifest = tmp_path / "staged.yaml"
+    text = "apiVersion: cloudless/v1\nkind: Workload\nmetadata:\n  name: staged\nspec: {command: [%s], replicas: 0}\n"
+    for command, option in (("production", []), ("staging", ["-n", "staging"])):
+        manifest.write_text(text % command, encoding="utf-8")
+        assert cluster.json("workload", "apply", "-f", str(manifest), *option)[0]["action"] == "created"
+    for name, command in (("default/staged", "production"), ("staging/staged", "staging")):
+        assert cluster.json("workload", "get", name)["record"]["spec"]["command"] == [command]
+        assert cluster.run("workload", "delete", name, "--wait").returncode == 0
 
 
 def test_a_person_without_identity_is_not_answered(cluster: Cli, tmp_path: Path) -> None:

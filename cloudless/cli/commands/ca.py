@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import no_names
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 
@@ -59,6 +60,7 @@ def rotate(purposes: tuple[str, ...], hurry: bool, leaf_lifetime: int | None, ye
         click.confirm(
             "Nodes that have not renewed their certificate since the new CA was created will be locked out. Continue?",
             abort=True,
+            err=True,
         )
     wanted = [AuthorityPurpose.Value(f"AUTHORITY_PURPOSE_{name.upper().replace('-', '_')}") for name in purposes]
     request = RotateCaRequest(purposes=wanted, hurry=hurry, leaf_lifetime_s=leaf_lifetime or 0)
@@ -67,6 +69,7 @@ def rotate(purposes: tuple[str, ...], hurry: bool, leaf_lifetime: int | None, ye
 
 
 @ca.command("key", cls=Command)
+@no_names
 def key() -> None:
     """Show the id of the cluster key, the progress of its rotation, and which coordinators still lack the new key."""
     from cloudless.cli.client.methods import GET_CLUSTER_KEY
@@ -90,6 +93,7 @@ def key() -> None:
 @click.option(
     "--request-id", default="", metavar="ID", help="Request id. Retrying with the same id has no second effect."
 )
+@no_names
 def rotate_key(no_wait: bool, wait_timeout: float, request_id: str) -> None:
     """Replace the cluster key, which encrypts the CAs' private keys, without downtime.
 
@@ -99,10 +103,12 @@ def rotate_key(no_wait: bool, wait_timeout: float, request_id: str) -> None:
     does all of this.
     """
     from cloudless.cli.operations.cluster_key import describe, rotate_cluster_key
+    from cloudless.cli.output.formats import show_result
+    from cloudless.cli.output.plain import to_plain
 
     with current().client() as client:
         answer = rotate_cluster_key(client, 0.0 if no_wait else wait_timeout, request_id)
-    click.echo(f"cluster key: {describe(answer)}")
+    show_result(current(), f"cluster key: {describe(answer)}", to_plain(answer))
 
 
 def _show(authorities: Iterable[Authority]) -> None:

@@ -8,6 +8,7 @@ from functools import partial
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import no_names
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.hidden_value import read_value
@@ -125,6 +126,7 @@ def renew(hosts: tuple[str, ...]) -> None:
 
 
 @certificate.command("root", cls=Command)
+@no_names
 def root() -> None:
     """Print the root of the internal authority, for browsers and programs to trust."""
     from cloudless.cli.client.methods import GET_CERTIFICATE_ROOT

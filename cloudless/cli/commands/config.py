@@ -7,6 +7,7 @@ from base64 import b64encode
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import no_names
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.hidden_value import read_value
@@ -67,6 +68,7 @@ def list_configs() -> None:
 @config.command("get", cls=Command)
 @click.argument("name", type=CONFIG)
 @click.option("--version", default=0, metavar="N", help="An earlier version instead of the newest.")
+@no_names
 def get(name: str, version: int) -> None:
     """Print the content of file NAME. With -o json or yaml: with what is known of it, as base64."""
     from cloudless.cli.client.methods import GET_CONFIG

@@ -7,6 +7,7 @@ import ssl
 
 import click
 
+from cloudless.cli.options.applicability import text_only
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.values import Options
 
@@ -27,6 +28,7 @@ from cloudless.cli.options.values import Options
     metavar="HOST:PORT",
     help="HTTP address of a coordinator, if the advertised ones cannot be reached from here.",
 )
+@text_only
 def console(listen: str, browser: bool, http_addresses: tuple[str, ...]) -> None:
     """Open the web console in a browser, with your own permissions.
 

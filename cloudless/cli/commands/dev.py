@@ -9,10 +9,10 @@ import click
 
 from cloudless.cli.dev.layout import DEFAULT_STATE_DIR
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import cluster_wide, no_names, text_only
 from cloudless.cli.options.confirmation import accepts_yes
-from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.global_options import Command, current, given_options
 from cloudless.cli.options.manifests import read_manifests
-from cloudless.cli.options.values import Options
 
 if TYPE_CHECKING:
     from cloudless.cli.dev.processes import ProcessTable
@@ -49,6 +49,7 @@ def dev() -> None:
 @click.option("--detach", "-d", is_flag=True, help="Return once the cluster is ready; `dev down` stops it.")
 @click.option("--timeout", default=90.0, show_default=True, metavar="SECONDS", help="Time limit for starting.")
 @click.option("--insecure", is_flag=True, help="Disable TLS and identities: everyone on this machine has full access.")
+@text_only
 def up(state_dir: Path, port_offset: int, manifest: str | None, detach: bool, timeout: float, insecure: bool) -> None:
     """Start the cluster. Stays in the foreground (Ctrl-C stops everything) unless --detach is given."""
     from cloudless.cli.dev.layout import build_layout
@@ -56,16 +57,11 @@ def up(state_dir: Path, port_offset: int, manifest: str | None, detach: bool, ti
     from cloudless.cli.dev.up import Start
     from cloudless.cli.operations.manifest_namespace import apply_namespace
 
-    start = Start(apply_namespace(read_manifests((manifest,)), _own_options()).text if manifest else "", timeout)
+    start = Start(apply_namespace(read_manifests((manifest,)), given_options()).text if manifest else "", timeout)
     state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
     if insecure:
         click.echo(click.style("WARNING: no TLS: whoever can reach these ports has full access", fg="red"), err=True)
     _bring_up(ProcessTable(build_layout(state_dir, port_offset, tls=not insecure)), start, detach)
-
-
-def _own_options() -> Options:
-    """Return the options without the current context's values: that context may belong to another cluster."""
-    return click.get_current_context().ensure_object(Options)
 
 
 def _bring_up(table: ProcessTable, start: Any, detach: bool) -> None:
@@ -112,6 +108,7 @@ def _end(table: ProcessTable, progress: Progress) -> None:
 
 @dev.command("status", cls=Command)
 @_state_dir
+@no_names
 def status(state_dir: Path) -> None:
     """Show the processes (pid, memory, ports) and the cluster status."""
     from cloudless.cli.dev.processes import ProcessTable
@@ -123,11 +120,17 @@ def status(state_dir: Path) -> None:
 @dev.command("start", cls=Command)
 @click.argument("name")
 @_state_dir
+@no_names
 def start(name: str, state_dir: Path) -> None:
     """Start process NAME (such as coordinator-2) again, with the same settings."""
+    from cloudless.cli.output.formats import show_result
+
     table = _open(state_dir, name)
     who = table.start(name)
-    click.echo(f"{name} started (pid {who.pid}), log {table.layout.log_file(name)}")
+    log = str(table.layout.log_file(name))
+    show_result(
+        given_options(), f"{name} started (pid {who.pid}), log {log}", {"name": name, "pid": who.pid, "log": log}
+    )
 
 
 @dev.command("kill", cls=Command)
@@ -138,11 +141,13 @@ def start(name: str, state_dir: Path) -> None:
 @click.option("--etcd", is_flag=True, help="Also signal the coordinator's etcd, as if the whole host died.")
 @click.option("--only-etcd", is_flag=True, help="Signal only the coordinator's etcd.")
 @_state_dir
+@no_names
 def kill(name: str, signal_name: str, etcd: bool, only_etcd: bool, state_dir: Path) -> None:
     """Send a signal to process NAME (such as coordinator-2)."""
     import signal
 
     from cloudless.cli.dev.processes import send
+    from cloudless.cli.output.formats import show_result
     from cloudless.errors import NotFound
 
     try:
@@ -156,7 +161,8 @@ def kill(name: str, signal_name: str, etcd: bool, only_etcd: bool, state_dir: Pa
     for target, who in targets.items():
         if who is None or not send(who, number):
             raise NotFound(f"{target} does not run", hint=f"`{table.layout.command('status')}` shows what does")
-        click.echo(f"{target} (pid {who.pid}) got {number.name}")
+        document = {"name": target, "pid": who.pid, "signal": number.name}
+        show_result(given_options(), f"{target} (pid {who.pid}) got {number.name}", document)
 
 
 def _open(state_dir: Path, name: str) -> ProcessTable:
@@ -173,12 +179,15 @@ def _open(state_dir: Path, name: str) -> ProcessTable:
 @_state_dir
 @click.option("--purge", is_flag=True, help="Also delete data and logs.")
 @accepts_yes
+@cluster_wide
+@no_names
 def down(state_dir: Path, purge: bool) -> None:
     """Stop the cluster and every process it started. Safe to repeat."""
     from cloudless.cli.dev import down as taking
     from cloudless.cli.dev.identities import forget_context
     from cloudless.cli.dev.layout import build_layout
     from cloudless.cli.dev.processes import ProcessTable
+    from cloudless.cli.output.formats import show_result
     from cloudless.cli.output.progress import Progress
     from cloudless.errors import NotFound
 
@@ -191,7 +200,8 @@ def down(state_dir: Path, purge: bool) -> None:
     if purge:
         forget_context(table.layout)
         taking.purge(table.layout.state_dir)
-    click.echo(f"nothing runs from {state_dir}" + (" (data deleted)" if purge else ""))
+    text = f"nothing runs from {state_dir}" + (" (data deleted)" if purge else "")
+    show_result(given_options(), text, {"stateDir": str(state_dir), "purged": purge})
 
 
 @dev.command("drill", cls=Command)
@@ -219,6 +229,7 @@ def down(state_dir: Path, purge: bool) -> None:
 @click.option(
     "--settle", default=60.0, show_default=True, metavar="SECONDS", help="Time limit for the recovery in each round."
 )
+@no_names
 def drill(
     state_dir: Path, rounds: int, kinds: tuple[str, ...], json_file: Path | None, workload: str, settle: float
 ) -> None:
@@ -241,7 +252,7 @@ def drill(
     settings = DrillSettings(
         rounds=rounds,
         kinds=tuple(DrillFault(k) for k in wanted) or tuple(DrillFault),
-        workload=workload,
+        workload="/".join(given_options().target(workload)) if given_options().namespace else workload,
         settle_s=settle,
     )
     report = run_drill(ProcessTable.open(state_dir), settings)

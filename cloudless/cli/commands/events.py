@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
@@ -16,6 +17,9 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1.event_pb2 import ListEventsResponse
     from cloudless.rpc.v1.objects_pb2 import EventRecord
 
+_LIMIT_MAX = 1000
+_COMPLETED_KINDS = ("workload", "volume", "secret", "config", "folder")
+
 
 @click.command(cls=Command)
 @click.option("--follow", "-f", "--watch", is_flag=True, help="Keep printing new events until interrupted.")
@@ -25,28 +29,40 @@ if TYPE_CHECKING:
     metavar="KIND/NAME",
     help="Only events about this object, such as node/agent-1 or workload/web.",
 )
-@click.option("--limit", default=50, show_default=True, help="Number of past events to show.")
+@click.option(
+    "--limit", type=click.IntRange(min=0), default=50, show_default=True, help="Number of past events to show."
+)
 def events(follow: bool, subject: str, limit: int) -> None:
-    """List events, newest last."""
+    """List events, newest last.
+
+    With --namespace, only the events of that namespace's objects are listed, except those of tasks that are no longer
+    stored. CLOUDLESS_NAMESPACE and the context's namespace do not filter events.
+    """
+    from cloudless.cli.operations.namespace_events import NamespaceFilter
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.pipes import require_reader
     from cloudless.cli.output.views import EVENTS
 
     options = current()
     subject = _complete(options, subject)
+    namespace = "" if subject else options.namespace_option
     with options.client() as client:
-        listed = _list(client, options, subject, limit)
+        listed = _list(client, options, subject, max(limit, _LIMIT_MAX) if namespace else limit)
+        scope = NamespaceFilter(client, namespace, options.read()) if namespace else None
+        past = [event for event in listed.events if scope is None or scope.matches(event)]
+        past = past[-limit:] if limit else []
         if not follow:
-            return show_list(options, EVENTS, listed.events)
-        for event in _endless(client, options, subject, limit, listed):
+            return show_list(options, EVENTS, past)
+        new = _follow(client, options, subject, listed)
+        for event in itertools.chain(past, filter(scope.matches_new, new) if scope else new):
             _print_line(options, event)
             require_reader()
 
 
 def _complete(options: Options, subject: str) -> str:
-    """Return the subject as events have it: of workloads it includes the namespace, which people leave out."""
+    """Return the subject in its stored form, which includes the namespace of a namespaced object."""
     kind, slash, name = subject.partition("/")
-    return f"{kind}/{'/'.join(options.target(name))}" if slash and kind == "workload" else subject
+    return f"{kind}/{'/'.join(options.target(name))}" if slash and kind in _COMPLETED_KINDS else subject
 
 
 def _list(client: Client, options: Options, subject: str, limit: int) -> ListEventsResponse:
@@ -56,16 +72,12 @@ def _list(client: Client, options: Options, subject: str, limit: int) -> ListEve
     return client.call(LIST_EVENTS, ListEventsRequest(read=options.read(), subject=subject, limit=limit))
 
 
-def _endless(
-    client: Client, options: Options, subject: str, limit: int, listed: ListEventsResponse
-) -> Iterator[EventRecord]:
-    """Yield the listed events, then each new one once; when history is gone, list afresh and go on from there."""
+def _follow(client: Client, options: Options, subject: str, listed: ListEventsResponse) -> Iterator[EventRecord]:
+    """Yield each event after those listed, once. If the history was compacted, list again and continue from there."""
     from cloudless.cli.client.watch import follow
     from cloudless.errors import HistoryGone
 
-    seen: set[str] = set()
     while True:
-        yield from (event for event in listed.events if event.id not in seen)
         seen = {event.id for event in listed.events}
         try:
             for answer in follow(client, listed.header.revision + 1, ("event",)):
@@ -76,7 +88,8 @@ def _endless(
                     seen.add(event.id)
                     yield event
         except HistoryGone:
-            listed = _list(client, options, subject, max(limit, 1000))
+            listed = _list(client, options, subject, _LIMIT_MAX)
+            yield from (event for event in listed.events if event.id not in seen)
 
 
 def _print_line(options: Options, event: EventRecord) -> None:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import cluster_wide, rejects_namespace
 from cloudless.cli.options.global_options import Command, current
 
 if TYPE_CHECKING:
@@ -23,6 +25,7 @@ def identity() -> None:
 
 @identity.command("list", cls=Command)
 @click.option("--kind", type=click.Choice(KINDS), help="Only identities of this kind.")
+@rejects_namespace("identities belong to the whole cluster. Omit the option.")
 def list_identities(kind: str | None) -> None:
     """List identities, their roles and the tokens they joined with."""
     from cloudless.cli.client.methods import LIST_IDENTITIES
@@ -49,6 +52,7 @@ def list_identities(kind: str | None) -> None:
     "--force", is_flag=True, help="With --rotate: remove the member even if connections between coordinators are down."
 )
 @click.option("--yes", "-y", is_flag=True, help="With --rotate: do not ask for confirmation.")
+@cluster_wide
 def revoke(kind: str, names: tuple[str, ...], reason: str, rotate: bool, force: bool, yes: bool) -> None:
     """Revoke identities at once, whatever certificates they hold. Tokens that they created stop working.
 
@@ -68,6 +72,7 @@ def revoke(kind: str, names: tuple[str, ...], reason: str, rotate: bool, force: 
         click.confirm(
             f"Permanently remove {', '.join(names)} from the cluster, and replace the cluster key and all CAs?",
             abort=True,
+            err=True,
         )
     with _client_of_others(names) if kind == "coordinator" else current().client() as client:
         with several() as attempt:
@@ -127,16 +132,17 @@ def _replace_secrets(client: Client, names: tuple[str, ...], force: bool) -> Non
     from cloudless.rpc.v1.cluster_pb2 import RemoveMemberRequest
     from cloudless.rpc.v1.identity_pb2 import RotateCaRequest
 
+    report = partial(click.echo, err=current().output not in ("table", "wide"))
     for name in names:
         try:
             client.call(REMOVE_MEMBER, RemoveMemberRequest(coordinator_id=name, force=force))
-            click.echo(f"coordinator/{name} removed")
+            report(f"coordinator/{name} removed")
         except NotFound:
-            click.echo(f"coordinator/{name} has no member")
-    click.echo(f"cluster key: {describe(rotate_cluster_key(client, KEY_TIMEOUT_S))}")
+            report(f"coordinator/{name} has no member")
+    report(f"cluster key: {describe(rotate_cluster_key(client, KEY_TIMEOUT_S))}")
     try:
         client.call(ROTATE_CA, RotateCaRequest())
-        click.echo("CAs: new ones are being distributed")
+        report("CAs: new ones are being distributed")
     except Conflict as error:
-        click.echo(f"CAs: {error.message}")
-    click.echo(_NEXT_STEPS)
+        report(f"CAs: {error.message}")
+    report(_NEXT_STEPS)

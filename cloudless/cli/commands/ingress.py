@@ -5,6 +5,7 @@ from __future__ import annotations
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import no_names
 from cloudless.cli.options.global_options import Command, current
 
 FOUND_PROBLEM = 1
@@ -34,6 +35,7 @@ def list_routes() -> None:
 @ingress.command("explain", cls=Command)
 @click.argument("url", metavar="HOST|URL")
 @click.option("--no-probe", is_flag=True, help="Ask only the cluster: look up no name and try no port from here.")
+@no_names
 def explain(url: str, no_probe: bool) -> None:
     """Check the way of a request: DNS and ports from this machine, then proxies, certificate and tasks.
 

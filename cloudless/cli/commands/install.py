@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from cloudless.cli.options.applicability import cluster_wide, rejects_cluster, text_only
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.values import Options
@@ -51,6 +52,8 @@ def _with_common_options(command: Any) -> Any:
 @click.command("install")
 @_with_common_options
 @click.option("--with-agent", is_flag=True, help="Install an agent on this host too, which runs tasks.")
+@rejects_cluster("use --join to name the coordinators of an existing cluster.")
+@text_only
 def install_coordinator(
     join: tuple[str, ...],
     token: str | None,
@@ -83,6 +86,8 @@ def install_coordinator(
 
 @click.command("install")
 @_with_common_options
+@rejects_cluster("use --join to name the coordinators of an existing cluster.")
+@text_only
 def install_agent(join: tuple[str, ...], token: str | None, name: str, address: str, settings: tuple[str, ...]) -> None:
     """Install an agent as a service of this host, start it, and wait until its node is ready.
 
@@ -104,6 +109,8 @@ def install_agent(join: tuple[str, ...], token: str | None, name: str, address: 
 @click.option("--wait-timeout", default=300.0, show_default=True, metavar="SECONDS", help="Time limit for draining.")
 @accepts_yes
 @click.pass_context
+@cluster_wide
+@text_only
 def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> None:
     """Drain this host's node, then stop and remove its agent's service.
 
@@ -137,6 +144,8 @@ def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> Non
 )
 @accepts_yes
 @click.pass_context
+@cluster_wide
+@text_only
 def uninstall_coordinator(ctx: click.Context, force: bool) -> None:
     """Let this host's coordinator leave the cluster, then stop and remove its service. Its data and settings stay.
 

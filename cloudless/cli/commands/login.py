@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import is_given, no_names, rejects_namespace
 from cloudless.cli.options.confirmation import accepts_yes
-from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.global_options import Command, current, given_options
 from cloudless.cli.options.names import CONTEXT
 from cloudless.cli.options.values import Options
 from cloudless.errors import BadCredentials
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
     metavar="DIR",
     help="On a coordinator's host: `identity` in its data directory. Makes you an admin without a token.",
 )
+@no_names
 def login(
     token: str | None,
     name: str | None,
@@ -61,10 +63,13 @@ def login(
     """
     from cloudless.cli.identity.contexts import Context, ContextFile, check_name
     from cloudless.cli.identity.login import own_name, sign_in
+    from cloudless.cli.output.formats import show_result
 
     options = click.get_current_context().ensure_object(Options)  # not what the current context says: this makes one
+    if coordinator_dir is not None and is_given("token"):
+        raise click.UsageError("--token cannot be combined with --coordinator-identity, which needs no token")
     context = Context(
-        name=check_name(context_name),
+        name=check_name(_choose_name(context_name, options)),
         coordinators=options.coordinators,
         join_addresses=_read_doors(join_addresses),
         namespace=options.namespace,
@@ -78,9 +83,19 @@ def login(
     file = ContextFile()
     former = file.load().current
     made = sign_in(file, context, text, person, named=bool(name))
-    click.echo(f"signed in to cluster {made.cluster_id} as {made.person} (context {made.name})")
+    document = {"clusterId": made.cluster_id, "person": made.person, "context": made.name}
+    show_result(options, f"signed in to cluster {made.cluster_id} as {made.person} (context {made.name})", document)
     if former and former != made.name:
         click.echo(f"commands go there now; `cloudless context use {former}` goes back", err=True)
+
+
+def _choose_name(as_name: str, options: Options) -> str:
+    """Return the name of the new context: --context is a synonym of --as."""
+    if not is_given("context"):
+        return as_name
+    if is_given("context_name") and as_name != options.context:
+        raise click.UsageError(f"--as is {as_name}, but --context is {options.context}: give only one of them")
+    return options.context
 
 
 def _ask_token() -> str:
@@ -125,14 +140,16 @@ def logout(context_name: str | None) -> None:
     The identity stays valid. To revoke it: `cloudless identity revoke person NAME`.
     """
     from cloudless.cli.identity.contexts import ContextFile
+    from cloudless.cli.output.formats import show_done
 
     file = ContextFile()
     name = context_name or _chosen(file.load())
     file.forget(name)
-    click.echo(f"context/{name} forgotten")
+    show_done(given_options(), "context", name, "forgotten")
 
 
 @click.command(cls=Command)
+@no_names
 def whoami() -> None:
     """Show your identity in the cluster and your permissions."""
     from cloudless.cli.client.methods import WHO_AM_I
@@ -201,13 +218,15 @@ def list_contexts() -> None:
 
 @context.command("use", cls=Command)
 @click.argument("name", type=CONTEXT)
+@rejects_namespace("a context's namespace is set by `cloudless login -n NAME`. Set CLOUDLESS_NAMESPACE to override it.")
 def use(name: str) -> None:
     """Make NAME the current context."""
     from cloudless.cli.identity.contexts import ContextFile
+    from cloudless.cli.output.formats import show_done
 
     file = ContextFile()
     file.save(file.load().use(name))
-    click.echo(f"context/{name} is the current one")
+    show_done(given_options(), "context", name, "is the current one")
 
 
 @context.command("delete", cls=Command)
@@ -216,13 +235,20 @@ def use(name: str) -> None:
 def delete(name: str) -> None:
     """Remove NAME and its key from this machine, like `logout`."""
     from cloudless.cli.identity.contexts import ContextFile
+    from cloudless.cli.output.formats import show_done
 
     ContextFile().forget(name)
-    click.echo(f"context/{name} forgotten")
+    show_done(given_options(), "context", name, "forgotten")
 
 
 def _chosen(book: Book) -> str:
-    name = click.get_current_context().ensure_object(Options).context or book.current
+    options = given_options()
+    if is_given("coordinator") and not options.context:
+        recognized = options.find_context()
+        if recognized is None:
+            raise click.UsageError("no context belongs to the cluster at --coordinator: see `cloudless context list`")
+        return recognized.name
+    name = options.context or book.current
     if not name:
         raise click.UsageError("there is no current context: give a name")
     return name

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import cluster_wide, no_names
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.selectors import parse_selector
 from cloudless.cli.options.values import Options
@@ -25,6 +26,7 @@ def network() -> None:
 
 
 @network.command("get", cls=Command)
+@no_names
 def get() -> None:
     """Show the network settings of the cluster."""
     from cloudless.cli.client.methods import GET_NETWORK
@@ -59,6 +61,8 @@ def get() -> None:
 @click.option(
     "--request-id", default="", metavar="ID", help="Request id. Retrying with the same id has no second effect."
 )
+@cluster_wide
+@no_names
 def set_(yes: bool, if_revision: int, request_id: str, **given: Any) -> None:
     """Change settings. Options that are not given keep their value; a list replaces the one there is."""
     from cloudless.cli.client.methods import GET_NETWORK, SET_NETWORK

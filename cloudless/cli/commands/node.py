@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import cluster_wide
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.names import NODE
 
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
     from cloudless.cli.client.sync_client import Client
     from cloudless.cli.operations.several import Attempt
     from cloudless.rpc.v1.node_pb2 import Node, UpdateNodeResponse
+    from cloudless.rpc.v1.workload_pb2 import Task
 
 NAMED_MAX = 5
 
@@ -114,31 +116,47 @@ def top(node_ids: tuple[str, ...]) -> None:
 @node.command("describe", cls=Command)
 @click.argument("node_id", type=NODE)
 def describe(node_id: str) -> None:
-    """Show details of NODE_ID: capacity, reservations, labels, tasks, recent events."""
-    from cloudless.cli.client.methods import LIST_EVENTS, LIST_TASKS
+    """Show details of NODE_ID: capacity, reservations, labels, tasks, recent events.
+
+    With --namespace, only the tasks of that namespace are listed. An identity that is bound to namespaces sees only
+    their tasks, and no events.
+    """
+    from cloudless.cli.client.methods import LIST_EVENTS
+    from cloudless.cli.operations.bound_namespaces import list_bound_namespaces
     from cloudless.cli.output.formats import show_list, show_plain
     from cloudless.cli.output.plain import to_plain
-    from cloudless.cli.output.views import EVENTS, TASKS
+    from cloudless.cli.output.views import EVENTS, NODES, TASKS
     from cloudless.rpc.v1.event_pb2 import ListEventsRequest
-    from cloudless.rpc.v1.workload_pb2 import ListTasksRequest
 
     options = current()
     with options.client() as client:
         found = _get(client, node_id)
-        tasks = client.call(LIST_TASKS, ListTasksRequest(read=options.read(), node_id=node_id)).tasks
-        events = client.call(
-            LIST_EVENTS, ListEventsRequest(read=options.read(), subject=f"node/{node_id}", limit=10)
-        ).events
+        if options.output == "name":
+            return show_list(options, NODES, [found])
+        bound = list_bound_namespaces(client)
+        namespaces = (options.namespace_option,) if options.namespace_option else bound
+        tasks = [task for namespace in namespaces or ("",) for task in _list_tasks(client, node_id, namespace)]
+        request = ListEventsRequest(read=options.read(), subject=f"node/{node_id}", limit=10)
+        events = [] if bound else list(client.call(LIST_EVENTS, request).events)
     if options.output in ("json", "yaml"):
         return show_plain(
             options,
             {"node": to_plain(found), "tasks": [to_plain(t) for t in tasks], "events": [to_plain(e) for e in events]},
         )
     _show_facts(found)
-    click.echo("\nTasks")
+    click.echo(f"\nTasks in {', '.join(namespaces)}" if namespaces else "\nTasks")
     show_list(options, TASKS, tasks, empty="none")
     click.echo("\nEvents")
-    show_list(options, EVENTS, events, empty="none")
+    show_list(options, EVENTS, events, empty="not shown: your identity is bound to namespaces" if bound else "none")
+
+
+def _list_tasks(client: Client, node_id: str, namespace: str) -> list[Task]:
+    from cloudless.cli.client.methods import LIST_TASKS
+    from cloudless.cli.client.paging import pages
+    from cloudless.rpc.v1.workload_pb2 import ListTasksRequest
+
+    request = ListTasksRequest(read=current().read(), namespace=namespace, node_id=node_id)
+    return [task for page in pages(client, LIST_TASKS, request) for task in page.tasks]
 
 
 def _show_facts(found: Node) -> None:
@@ -187,6 +205,7 @@ def _write_options(command: Any) -> Any:
 @node.command("cordon", cls=Command)
 @click.argument("node_ids", type=NODE, nargs=-1, required=True)
 @_write_options
+@cluster_wide
 def cordon(node_ids: tuple[str, ...], if_revision: int, request_id: str) -> None:
     """Mark NODE_IDS as unschedulable: they get no new tasks, running tasks stay."""
     _update_all(node_ids, if_revision, request_id, "cordoned", cordoned=True)
@@ -195,6 +214,7 @@ def cordon(node_ids: tuple[str, ...], if_revision: int, request_id: str) -> None
 @node.command("uncordon", cls=Command)
 @click.argument("node_ids", type=NODE, nargs=-1, required=True)
 @_write_options
+@cluster_wide
 def uncordon(node_ids: tuple[str, ...], if_revision: int, request_id: str) -> None:
     """Mark NODE_IDS as schedulable again. Also ends a drain."""
     _update_all(node_ids, if_revision, request_id, "uncordoned", cordoned=False, draining=False)
@@ -211,6 +231,7 @@ def uncordon(node_ids: tuple[str, ...], if_revision: int, request_id: str) -> No
 @click.option("--wait", is_flag=True, help="Wait until the nodes have no tasks left.")
 @click.option("--wait-timeout", default=300.0, show_default=True, metavar="SECONDS", help="Time limit for --wait.")
 @_write_options
+@cluster_wide
 def drain(
     node_ids: tuple[str, ...], deadline: str, wait: bool, wait_timeout: float, if_revision: int, request_id: str
 ) -> None:
@@ -247,6 +268,7 @@ def _parse_deadline(text: str) -> float:
 @click.argument("node_ids", type=NODE, nargs=-1, required=True)
 @click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @_write_options
+@cluster_wide
 def remove(node_ids: tuple[str, ...], yes: bool, if_revision: int, request_id: str) -> None:
     """Remove NODE_IDS, whose agents have stopped, from the cluster. Their tasks are replaced.
 
@@ -290,6 +312,7 @@ def label(node_id: str, changes: tuple[str, ...], if_revision: int, request_id: 
 @click.argument("node_id", type=NODE)
 @click.argument("changes", nargs=-1, required=True, metavar="KEY=VALUE:EFFECT|KEY:EFFECT-|KEY-…")
 @_write_options
+@cluster_wide
 def taint(node_id: str, changes: tuple[str, ...], if_revision: int, request_id: str) -> None:
     """Add taints to NODE_ID (KEY=VALUE:EFFECT, KEY:EFFECT) or remove them (KEY:EFFECT-, or KEY- for all effects).
 

@@ -6,6 +6,7 @@ import shutil
 
 import click
 
+from cloudless.cli.options.applicability import is_given
 from cloudless.cli.options.global_options import Command, current
 from cloudless.errors import StartupError
 
@@ -69,6 +70,8 @@ def add(
     options = current()
     if new_cluster and options.coordinators_given:
         raise click.UsageError("--new-cluster starts one: there are no coordinators to name yet")
+    if new_cluster and is_given("context"):
+        raise click.UsageError("--context selects an existing cluster, but --new-cluster creates one: omit --context")
     wish = Wish(
         role=COORDINATOR if coordinators else AGENT,
         with_agent=with_agent,

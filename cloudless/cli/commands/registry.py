@@ -47,6 +47,8 @@ def login(registry: str, username: str, file: str | None, password_stdin: bool, 
     name = read_registry(registry)
     if helper and (username or file or password_stdin):
         raise click.UsageError("--helper returns user name and password: leave out the others")
+    if password_stdin and file not in (None, "-"):
+        raise click.UsageError("--password-stdin cannot be combined with --file: give only one of them")
     password = ""
     if not helper:
         file = "-" if password_stdin else file

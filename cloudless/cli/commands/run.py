@@ -17,6 +17,7 @@ import click
 
 from cloudless.cli.collector import collect_as_usual
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import rejects_cluster
 from cloudless.cli.options.env_files import env_file_option, read_env_files
 from cloudless.cli.output.terminal import release_terminal
 
@@ -70,6 +71,7 @@ def coordinator() -> None:
 @env_file_option
 @_supervised_option
 @click.pass_context
+@rejects_cluster("a server reads its coordinators from the setting CLOUDLESS_RAFT_JOIN_ADDR.")
 def run_coordinator(ctx: click.Context, env_files: tuple[Path, ...], supervised: bool) -> None:
     """Run a coordinator in the foreground until SIGTERM or SIGINT."""
     _take_settings(env_files)
@@ -95,6 +97,7 @@ def agent() -> None:
 @env_file_option
 @_supervised_option
 @click.pass_context
+@rejects_cluster("a server reads its coordinators from the setting CLOUDLESS_COORDINATOR_ADDR.")
 def run_agent(ctx: click.Context, env_files: tuple[Path, ...], supervised: bool) -> None:
     """Run an agent in the foreground until SIGTERM or SIGINT."""
     _take_settings(env_files)

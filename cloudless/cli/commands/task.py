@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import text_only
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.logs import build_request, log_options
@@ -98,7 +99,7 @@ def get(task_id: str) -> None:
 
     options = current()
     with options.client() as client:
-        task_id = complete_task_id(client, task_id)
+        task_id = complete_task_id(client, current(), task_id)
         found = client.call(GET_TASK, GetTaskRequest(read=options.read(), task_id=task_id)).task
     if options.output in ("json", "yaml"):
         show_plain(options, to_plain(found))
@@ -152,13 +153,14 @@ def _ready_words(found: Task) -> str:
 @task.command("logs", cls=Command)
 @click.argument("task_id", type=TASK)
 @log_options
+@text_only
 def logs(task_id: str, **wanted: Any) -> None:
     """Print the output of TASK_ID."""
     from cloudless.cli.operations.logs import print_logs
     from cloudless.cli.operations.task_ids import complete_task_id
 
     with current().client() as client:
-        print_logs(client, build_request(task_id=complete_task_id(client, task_id), **wanted))
+        print_logs(client, build_request(task_id=complete_task_id(client, current(), task_id), **wanted))
 
 
 def _order_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -212,7 +214,7 @@ def _order(
     with current().client() as client, several() as attempt:
         for begun in task_ids:
             with attempt():
-                found.append(complete_task_id(client, begun))
+                found.append(complete_task_id(client, current(), begun))
         for task_id in dict.fromkeys(found):
             with attempt():
                 show_done(current(), "task", task_id, do(client, task_id, request_id, timeout_s))
@@ -232,5 +234,5 @@ def exec_(task_id: str, command: tuple[str, ...], stdin: bool, tty: bool) -> Non
     from cloudless.cli.operations.task_ids import complete_task_id
 
     with current().client() as client:
-        code = run_command(client, complete_task_id(client, task_id), command, stdin=stdin, terminal=tty)
+        code = run_command(client, complete_task_id(client, current(), task_id), command, stdin=stdin, terminal=tty)
     click.get_current_context().exit(code)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import cluster_wide, rejects_namespace
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
@@ -80,7 +81,7 @@ def create(
         ttl_s=ttl,
         uses=uses,
         names=names,
-        namespaces=namespaces,
+        namespaces=_choose_namespaces(options, role, namespaces),
         description=description,
     )
     with options.client() as client:
@@ -94,6 +95,14 @@ def create(
         # On a terminal it can be pasted; a log of CI, which may show stderr, gets no secret.
         secret = answer.token if sys.stderr.isatty() else "-"
         click.echo(_describe_use(client, options, role, names, secret), err=True)
+
+
+def _choose_namespaces(options: Options, role: str, bound: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the namespaces to bind the token to. `-n` before the command binds it, as `-n` after the command does."""
+    selected = "" if role in ("agent", "coordinator") else options.namespace_option
+    if not bound and not selected and options.namespace and role in ("viewer", "operator"):
+        click.echo(f"warning: the token is for all namespaces; `--bind {options.namespace}` restricts it", err=True)
+    return bound or ((selected,) if selected else ())
 
 
 def _describe_use(client: Client, options: Options, role: str, names: tuple[str, ...], secret: str) -> str:
@@ -123,6 +132,7 @@ def _find_coordinators(client: Client, options: Options) -> str:
 
 @token.command("list", cls=Command)
 @click.option("--all", "-a", "everything", is_flag=True, help="Include expired, used and revoked tokens.")
+@rejects_namespace("tokens belong to the whole cluster. Omit the option.")
 def list_tokens(everything: bool) -> None:
     """List tokens, without their secrets."""
     from cloudless.cli.client.methods import LIST_TOKENS
@@ -139,6 +149,7 @@ def list_tokens(everything: bool) -> None:
 @token.command("revoke", cls=Command)
 @click.argument("ids", type=TOKEN, nargs=-1, required=True)
 @accepts_yes
+@cluster_wide
 def revoke(ids: tuple[str, ...]) -> None:
     """Revoke tokens at once. Identities that joined with them stay valid: see `identity revoke`.
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 import click
 
 from cloudless import __version__
+from cloudless.cli.options.applicability import no_names
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.values import Options
 
 
 @click.command(cls=Command)
 @click.option("--cluster", is_flag=True, help="Also show the versions of the running coordinators.")
+@no_names
 def version(cluster: bool) -> None:
     """Print the version."""
     running = _list_running() if cluster else []

@@ -30,6 +30,7 @@ class Program:
     replicas: int = 1
     job: bool = False
     secrets: Mapping[str, str] = field(default_factory=dict)
+    namespace: str = ""
 
 
 def find_secrets(program: Program) -> dict[str, str]:
@@ -60,6 +61,8 @@ def _lines(program: Program) -> Iterator[str]:
     yield "kind: Workload"
     yield "metadata:"
     yield f"  name: {_text(program.name)}"
+    if program.namespace:
+        yield f"  namespace: {_text(program.namespace)}"
     yield "spec:"
     if program.image:
         yield f"  image: {_text(program.image)}"

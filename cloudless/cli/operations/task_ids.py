@@ -1,29 +1,48 @@
-"""Tasks by the beginning of their id, as far as it is theirs alone."""
+"""Resolve a task id or a unique prefix of it."""
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from cloudless.cli.client.methods import GET_TASK, LIST_TASKS
 from cloudless.cli.client.paging import pages
-from cloudless.cli.client.sync_client import Client
 from cloudless.errors import CloudlessError, Conflict, NotFound
 from cloudless.rpc.v1.workload_pb2 import GetTaskRequest, ListTasksRequest
+
+if TYPE_CHECKING:
+    from cloudless.cli.client.sync_client import Client
+    from cloudless.cli.options.values import Options
 
 SHOWN_MAX = 3
 
 
-def complete_task_id(client: Client, begun: str) -> str:
-    """Return the id of the one task that begins with `begun`; ended tasks count too. Raises NotFound, Conflict."""
+def complete_task_id(client: Client, options: Options, prefix: str) -> str:
+    """Return the id of the only task that begins with `prefix`, ended tasks included. Raises NotFound, Conflict.
+
+    A prefix is searched in the selected namespace. A complete id is unique in the cluster, so only `-n` restricts it.
+    """
     try:
-        client.call(GET_TASK, GetTaskRequest(task_id=begun))
-        return begun
-    except NotFound as error:
-        listed = pages(client, LIST_TASKS, ListTasksRequest(all=True))
-        near = sorted(task.desired.id for page in listed for task in page.tasks if task.desired.id.startswith(begun))
-        if not near:
-            raise
-        if len(near) > 1:
-            shown = ", ".join(near[:SHOWN_MAX]) + (", …" if len(near) > SHOWN_MAX else "")
-            raise Conflict(f"{len(near)} tasks begin with {begun}: {shown}", hint="give more of the id") from error
-        return near[0]
+        task = client.call(GET_TASK, GetTaskRequest(read=options.read(), task_id=prefix)).task
+    except NotFound:
+        if task_id := _find_by_prefix(client, options, prefix):
+            return task_id
+        raise
     except CloudlessError:
-        return begun  # the call that follows says what is wrong
+        if options.namespace_option:  # the task's namespace could not be verified
+            raise
+        return prefix  # the next call reports the error
+    if options.namespace_option not in ("", task.desired.namespace):
+        raise NotFound(
+            f"task {prefix} is in namespace {task.desired.namespace}, but --namespace selects {options.namespace}",
+            hint="omit --namespace, or find the task with `cloudless task list`",
+        )
+    return prefix
+
+
+def _find_by_prefix(client: Client, options: Options, prefix: str) -> str:
+    listed = pages(client, LIST_TASKS, ListTasksRequest(read=options.read(), namespace=options.namespace, all=True))
+    matches = sorted(task.desired.id for page in listed for task in page.tasks if task.desired.id.startswith(prefix))
+    if len(matches) > 1:
+        shown = ", ".join(matches[:SHOWN_MAX]) + (", …" if len(matches) > SHOWN_MAX else "")
+        raise Conflict(f"{len(matches)} tasks begin with {prefix}: {shown}", hint="give more of the id")
+    return matches[0] if matches else ""

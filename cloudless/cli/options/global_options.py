@@ -27,6 +27,11 @@ def current() -> Options:
     return options
 
 
+def given_options() -> Options:
+    """Return the options without values from the current context, for commands that do not use that context."""
+    return click.get_current_context().ensure_object(Options)
+
+
 def _set(field: str) -> Callable[[click.Context, click.Parameter, Any], None]:
     def callback(ctx: click.Context, _: click.Parameter, value: Any) -> None:
         if value not in (None, (), False):
@@ -170,4 +175,6 @@ class Command(click.Command):
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command, and leave what it was given to whoever explains its failure."""
         ctx.meta[INVOKED] = ctx
+        if ctx.get_parameter_source("wait") is ParameterSource.DEFAULT:  # --wait-timeout implies --wait
+            ctx.params["wait"] |= ctx.get_parameter_source("wait_timeout") is ParameterSource.COMMANDLINE
         return super().invoke(ctx)

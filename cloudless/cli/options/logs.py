@@ -12,6 +12,8 @@ from cloudless.cli.options.durations import Duration
 if TYPE_CHECKING:
     from cloudless.rpc.v1.workload_pb2 import ReadLogsRequest
 
+_JUST_NOW_S = 0.001
+
 
 def log_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add --follow, --previous, --tail, --since and --timestamps."""
@@ -44,12 +46,12 @@ def build_request(
     """Return the request for the output of `whose` (fields of the request)."""
     from cloudless.rpc.v1.workload_pb2 import ReadLogsRequest
 
-    # 0 means on the wire that nobody has said how many.
-    lines = 0 if tail is None else tail or 1
+    # In the request, 0 lines selects the default. `--tail 0` therefore asks for the output from now on.
+    lines, since_s = (1, _JUST_NOW_S) if tail == 0 else (tail or 0, since or 0)
     if follow and previous:
         raise click.UsageError("--previous cannot be combined with --follow: an earlier attempt prints nothing more")
     request = ReadLogsRequest(
-        tail_lines=lines, follow=follow, previous=previous, since_s=since or 0, timestamps=timestamps
+        tail_lines=lines, follow=follow, previous=previous, since_s=since_s, timestamps=timestamps
     )
     for name, value in whose.items():
         setattr(request, name, value)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import os
 import sys
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
@@ -103,6 +103,15 @@ def show_done(options: Options, kind: str, name: str, done: str) -> None:
         show_plain(options, {"kind": kind, "name": name, "done": done})
     else:
         click.echo(f"{kind}/{name} {done}")
+
+
+def show_result(options: Options, text: str | Sequence[str], document: Mapping[str, Any]) -> None:
+    """Print the result of a command: `document` for `-o json` and `-o yaml`, otherwise one or more lines of text."""
+    if options.output in ("json", "yaml"):
+        show_plain(options, document)
+    else:
+        for line in [text] if isinstance(text, str) else text:
+            click.echo(line)
 
 
 def show_plain(options: Options, value: Any) -> None:

@@ -17,7 +17,7 @@ from cloudless.cli.identity.contexts import Book, Context, ContextFile
 from cloudless.coordinator.identity.guard import Guard
 from cloudless.core.identity.names import IdentityKind
 from cloudless.core.model import Role
-from cloudless.rpc.v1 import cluster_pb2, event_pb2, node_pb2, secret_pb2, volume_pb2, workload_pb2
+from cloudless.rpc.v1 import cluster_pb2, event_pb2, identity_pb2, node_pb2, secret_pb2, volume_pb2, workload_pb2
 from cloudless.testing.builders import TestCluster
 from tests.architecture.tree import ROOT
 from tests.unit.cli.scripted_coordinator import METHODS
@@ -96,7 +96,7 @@ async def run_all(tmp_path):
     server = GrpcServer(
         "127.0.0.1:0", "c1", credentials=lambda: own, door=Guard(lambda: cluster.machine, lambda: "ours")
     )
-    for generated in (cluster_pb2, event_pb2, node_pb2, secret_pb2, volume_pb2, workload_pb2):
+    for generated in (cluster_pb2, event_pb2, identity_pb2, node_pb2, secret_pb2, volume_pb2, workload_pb2):
         for service in generated.DESCRIPTOR.services_by_name.values():
             server.add(service, partial(resolve, service))
     file = ContextFile(tmp_path)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import no_names
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.values import Options
 
@@ -79,6 +80,7 @@ def get() -> None:
 @click.option(
     "--request-id", default="", metavar="ID", help="Request id. Retrying with the same id has no second effect."
 )
+@no_names
 def set_(if_revision: int, request_id: str, defaults: bool, **given: Any) -> None:
     """Change settings. Options that are not given keep their value."""
     from cloudless.cli.client.methods import SET_AUTOPILOT

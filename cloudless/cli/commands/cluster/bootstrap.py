@@ -7,8 +7,9 @@ from pathlib import Path
 import click
 
 from cloudless.cli.operations.bootstrap_file import write_bootstrap_file
+from cloudless.cli.options.applicability import no_names
 from cloudless.cli.options.durations import Duration
-from cloudless.cli.options.global_options import Command
+from cloudless.cli.options.global_options import Command, given_options
 
 
 def _default_file() -> Path:
@@ -32,6 +33,7 @@ def _default_file() -> Path:
     metavar="DURATION",
     help="Lifetime of certificates, 60s to 90d. They are renewed at half of it.",
 )
+@no_names
 def bootstrap(out: Path, leaf_lifetime: int) -> None:
     """Create the bootstrap file of a new cluster: its certificate authorities and the key that encrypts them.
 
@@ -39,5 +41,8 @@ def bootstrap(out: Path, leaf_lifetime: int) -> None:
     its path. Whoever has the file can impersonate anyone in the cluster: delete it everywhere once the initial
     coordinators have started.
     """
+    from cloudless.cli.output.formats import show_result
+
     write_bootstrap_file(out, leaf_lifetime)
-    click.echo(f"{out} written; delete it everywhere once the initial coordinators have started")
+    text = f"{out} written; delete it everywhere once the initial coordinators have started"
+    show_result(given_options(), text, {"file": str(out)})

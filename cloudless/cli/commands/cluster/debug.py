@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from cloudless.cli.options.applicability import cluster_wide, no_names
 from cloudless.cli.options.global_options import Command, current
 
 
@@ -25,6 +26,8 @@ from cloudless.cli.options.global_options import Command, current
     help="Include recent logs from this coordinator's data directory. Coordinators are asked only if given with -c.",
 )
 @click.option("--dry-run", is_flag=True, help="Only list the contents.")
+@cluster_wide
+@no_names
 def debug(target: Path | None, data_dir: Path | None, dry_run: bool) -> None:
     """Collect status, members, digests, events, metrics, settings, findings and recent logs in one archive.
 
@@ -36,6 +39,7 @@ def debug(target: Path | None, data_dir: Path | None, dry_run: bool) -> None:
 
     from cloudless.cli.doctor.bundle import collect, describe
     from cloudless.cli.doctor.examine import examine
+    from cloudless.cli.output.formats import show_result
     from cloudless.errors import StartupError
 
     options = current()
@@ -53,4 +57,4 @@ def debug(target: Path | None, data_dir: Path | None, dry_run: bool) -> None:
         bundle.write(path)
     except OSError as error:
         raise StartupError(f"cannot write {path}: {error.strerror}", hint="choose another file with --to") from error
-    click.echo(str(path))
+    show_result(options, str(path), {"file": str(path)})

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import no_names
 from cloudless.cli.options.global_options import Command, current
 
 if TYPE_CHECKING:
@@ -63,6 +64,7 @@ def status() -> None:
 
 @maintenance.command("run", cls=Command)
 @click.option("--dry-run", is_flag=True, help="Only show the first step.")
+@no_names
 def run(dry_run: bool) -> None:
     """Free space now: compact, defragment one member after the other, clear the space alarm if that helped.
 

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from cloudless.cli.options.applicability import text_only
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.names import COORDINATOR
 
@@ -30,6 +31,7 @@ _STEPS = {
 @click.argument("node_id", required=False, default="")
 @click.option("--wait", is_flag=True, help="Wait until NODE_ID is a voter.")
 @click.option("--wait-timeout", default=120.0, show_default=True, metavar="SECONDS", help="Time limit for --wait.")
+@text_only
 def join(node_id: str, wait: bool, wait_timeout: float) -> None:
     """Show how a new coordinator joins this cluster, or wait until NODE_ID has joined.
 
@@ -128,7 +130,7 @@ def leave(coordinator_id: str, yes: bool, force: bool) -> None:
             hint = "a spare or a dead one: `cloudless cluster remove`; `cloudless cluster members` lists all"
             raise NotFound(f"{coordinator_id} is no voting coordinator; only those can leave by themselves", hint=hint)
         if not yes:
-            click.confirm(f"Permanently remove {coordinator_id} from the cluster?", abort=True)
+            click.confirm(f"Permanently remove {coordinator_id} from the cluster?", abort=True, err=True)
         others = tuple(address for id, address in addresses.items() if id != coordinator_id and address)
         try:
             with Client((addresses[coordinator_id],), options.timeout_s, options.credentials()) as leaver:
@@ -167,7 +169,7 @@ def remove(coordinator_id: str, yes: bool, force: bool, request_id: str) -> None
     from cloudless.rpc.v1.common_pb2 import WriteOptions
 
     if not yes:
-        click.confirm(f"Permanently remove {coordinator_id} from the cluster?", abort=True)
+        click.confirm(f"Permanently remove {coordinator_id} from the cluster?", abort=True, err=True)
     write = WriteOptions(request_id=request_id)
     with current().client() as client:
         request = RemoveMemberRequest(options=write, coordinator_id=coordinator_id, force=force)
@@ -211,6 +213,7 @@ def replace(dead_id: str, new_id: str, cancel: bool, no_wait: bool, wait_timeout
     equal DEAD_ID: the same name on a new host.
     """
     from cloudless.cli.client.methods import REPLACE_MEMBER
+    from cloudless.cli.output.formats import show_done
     from cloudless.rpc.v1.cluster_pb2 import ReplaceMemberRequest
     from cloudless.rpc.v1.common_pb2 import WriteOptions
 
@@ -220,14 +223,14 @@ def replace(dead_id: str, new_id: str, cancel: bool, no_wait: bool, wait_timeout
     with current().client() as client:
         answer = client.call(REPLACE_MEMBER, request)
         if cancel:
-            return click.echo(f"coordinator/{dead_id} is no longer to be replaced")
-        click.echo(f"coordinator/{dead_id} is given up for {new_id or 'the next that joins'}")
-        if answer.newcomer == "away":
+            return show_done(current(), "coordinator", dead_id, "is no longer to be replaced")
+        show_done(current(), "coordinator", dead_id, f"is given up for {new_id or 'the next that joins'}")
+        if answer.newcomer == "away" and current().output in ("table", "wide"):
             click.echo("\nIf the new coordinator is not running yet, run on its host (HOST is its own address):\n")
             _show_variables(new_id or "coordinator-4", _status(client))
         if not no_wait:
             _wait_replaced(client, dead_id, new_id, wait_timeout)
-            click.echo(f"coordinator/{dead_id} is replaced")
+            show_done(current(), "coordinator", dead_id, "is replaced")
 
 
 def _wait_replaced(client: Client, dead_id: str, new_id: str, timeout_s: float) -> None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from cloudless.cli.options.applicability import cluster_wide, text_only
 from cloudless.cli.options.global_options import Command, current
 
 if TYPE_CHECKING:
@@ -42,6 +43,8 @@ if TYPE_CHECKING:
     "runs here does not answer.",
 )
 @click.option("--plan", "only_plan", is_flag=True, help="Only show what would be done.")
+@cluster_wide
+@text_only
 def recover(
     data_dir: Path,
     raft_address: str | None,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import no_names
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.names import COORDINATOR
 
@@ -142,6 +143,7 @@ def transfer_leader(coordinator_id: str) -> None:
 
 @cluster.command("digest", cls=Command)
 @click.option("--revision", default=0, metavar="N", help="Compare at this revision. Default: the newest that all have.")
+@no_names
 def digest(revision: int) -> None:
     """Compare the state of all coordinators at one revision. Exits with 1 if they differ."""
     from cloudless.cli.operations.digests import compare_digests

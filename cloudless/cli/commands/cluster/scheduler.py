@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import cluster_wide, no_names
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.values import Options
 
@@ -30,6 +31,7 @@ def scheduler() -> None:
 
 
 @scheduler.command("get", cls=Command)
+@no_names
 def get() -> None:
     """Show the weights, preemption and rebalancing."""
     from cloudless.cli.client.methods import GET_SCHEDULER
@@ -67,6 +69,8 @@ def get() -> None:
 @click.option(
     "--request-id", default="", metavar="ID", help="Request id. Retrying with the same id has no second effect."
 )
+@cluster_wide
+@no_names
 def set_(if_revision: int, request_id: str, defaults: bool, **given: Any) -> None:
     """Change settings. Options that are not given keep their value. Only --rebalance-after moves running tasks."""
     from cloudless.cli.client.methods import SET_SCHEDULER

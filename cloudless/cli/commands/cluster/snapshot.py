@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import cluster_wide, is_given, no_names, text_only
 from cloudless.cli.options.backup_key import key_file_option
-from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.global_options import Command, current, given_options
 from cloudless.cli.options.names import BACKUP
 
 if TYPE_CHECKING:
@@ -35,35 +36,44 @@ def snapshot() -> None:
 @key_file_option
 @click.option("--unencrypted", is_flag=True, help="Write it without encryption: whoever has the file can read it.")
 @click.option("--quick", is_flag=True, help="Skip the restore test.")
+@cluster_wide
+@no_names
 def save(file: Path | None, key_file: Path | None, unencrypted: bool, quick: bool) -> None:
     """Save a backup to FILE on this machine, in place of an earlier one there. Without FILE, save it to the target of
     the schedule.
 
     The backup is tested first: a member is restored from it and started, and its state is compared.
     """
+    if file is None and (unencrypted or is_given("key_file")):
+        raise click.UsageError("--key-file and --unencrypted need FILE: they do not apply to the schedule's target")
+    if unencrypted and is_given("key_file"):
+        raise click.UsageError("--key-file cannot be combined with --unencrypted: give only one of them")
     if file is None:
         return _store()
     from cloudless.cli.operations.backups import receive, require_replaceable
     from cloudless.cli.options.backup_key import key_to_write
+    from cloudless.cli.output.formats import show_result
 
     require_replaceable(file)
     secret = key_to_write(key_file, unencrypted)
     with current().client() as client:
         size_bytes, manifest = receive(client, file, secret, prove=not quick)
     told = "encrypted" if secret else "NOT encrypted"
-    click.echo(f"{file}: {_size(size_bytes)}, revision {manifest.revision}, {told}")
+    document = {"file": str(file), "sizeBytes": size_bytes, "revision": manifest.revision, "encrypted": bool(secret)}
+    show_result(current(), f"{file}: {_size(size_bytes)}, revision {manifest.revision}, {told}", document)
 
 
 def _store() -> None:
     from cloudless.cli.client.methods import STORE_BACKUP
+    from cloudless.cli.output.formats import show_result
+    from cloudless.cli.output.plain import to_plain
     from cloudless.rpc.v1.backup_pb2 import StoreBackupRequest
 
     with current().client() as client:
         answer = client.call(STORE_BACKUP, StoreBackupRequest(), timeout_s=_STORE_TIMEOUT_S)
     made = answer.backup
-    click.echo(f"{made.name}: {_size(made.size_bytes)}, revision {made.revision}, in {made.location}")
-    for name in answer.pruned:
-        click.echo(f"{name}: pruned")
+    stored = f"{made.name}: {_size(made.size_bytes)}, revision {made.revision}, in {made.location}"
+    show_result(current(), [stored, *(f"{name}: pruned" for name in answer.pruned)], to_plain(answer))
 
 
 @snapshot.command("list", cls=Command)
@@ -104,18 +114,21 @@ def _listing() -> Any:
 @snapshot.command("fetch", cls=Command)
 @click.argument("name", type=BACKUP)
 @click.argument("file", type=_FILE, required=False)
+@no_names
 def fetch(name: str, file: Path | None) -> None:
     """Copy the backup NAME from the target to FILE on this machine, unchanged."""
     from cloudless.cli.operations.backups import fetch_from_any, require_replaceable
+    from cloudless.cli.output.formats import show_result
 
     require_replaceable(file or Path(name))
     options = current()
     size_bytes = fetch_from_any(options, name, file or Path(name))
-    click.echo(f"{file or name}: {_size(size_bytes)}")
+    show_result(options, f"{file or name}: {_size(size_bytes)}", {"file": str(file or name), "sizeBytes": size_bytes})
 
 
 @snapshot.command("inspect", cls=Command)
 @click.argument("file", type=_FILE)
+@no_names
 def inspect(file: Path) -> None:
     """Show the metadata of FILE, and whether it is cut off. Needs no key; `verify` checks the content."""
     from cloudless.adapters.backup.container import is_whole
@@ -152,6 +165,7 @@ def _fields_of(header: Header, whole: bool) -> list[tuple[str, str]]:
 @click.argument("file", type=_FILE)
 @key_file_option
 @click.option("--quick", is_flag=True, help="Check hashes and encryption only; start no etcd.")
+@no_names
 def verify(file: Path, key_file: Path | None, quick: bool) -> None:
     """Check FILE completely and test that it can be restored: restore a member, start it, compare its state."""
     import asyncio
@@ -159,6 +173,7 @@ def verify(file: Path, key_file: Path | None, quick: bool) -> None:
     from cloudless.adapters.backup.container import check_file
     from cloudless.cli.operations.backups import header_of
     from cloudless.cli.options.backup_key import key_to_read
+    from cloudless.cli.output.formats import show_result
 
     secret = key_to_read(key_file, header_of(file).sealing.encrypted)
     manifest = check_file(file, secret).manifest
@@ -168,7 +183,8 @@ def verify(file: Path, key_file: Path | None, quick: bool) -> None:
 
         asyncio.run(prove_backup(file, secret, find_etcd()))
     how = "intact" if quick else "intact, and a member restored from it has the expected state"
-    click.echo(f"{file}: {how} (revision {manifest.revision})")
+    document = {"file": str(file), "revision": manifest.revision, "restoreTested": not quick}
+    show_result(given_options(), f"{file}: {how} (revision {manifest.revision})", document)
 
 
 @snapshot.command("restore", cls=Command)
@@ -191,6 +207,8 @@ def verify(file: Path, key_file: Path | None, quick: bool) -> None:
 @click.option("--tls/--no-tls", default=True, envvar="CLOUDLESS_TLS_ENABLED", show_envvar=True)
 @key_file_option
 @click.option("--quick", is_flag=True, help="Skip the restore test; hashes are checked in any case.")
+@cluster_wide
+@text_only
 def restore(
     file: Path,
     data_dir: Path,
@@ -235,17 +253,19 @@ def restore(
 
 @snapshot.command("prune", cls=Command)
 @click.option("--dry-run", is_flag=True, help="Only show what would be deleted.")
+@cluster_wide
+@no_names
 def prune(dry_run: bool) -> None:
     """Delete the backups that the schedule does not keep. If the target is a local directory, on every coordinator."""
     from cloudless.cli.operations.backups import prune_everywhere
+    from cloudless.cli.output.formats import show_result
 
     options = current()
     deleted, silent = prune_everywhere(options, dry_run)
-    for location, names in deleted.items():
-        for name in names:
-            click.echo(f"{name}: {'would be deleted' if dry_run else 'deleted'} ({location})")
-    if not any(deleted.values()):
-        click.echo("nothing to delete")
+    action = "would be deleted" if dry_run else "deleted"
+    lines = [f"{name}: {action} ({location})" for location, names in deleted.items() for name in names]
+    backups = [{"name": name, "location": location} for location, names in deleted.items() for name in names]
+    show_result(options, lines or "nothing to delete", {"deleted": backups, "dryRun": dry_run})
     for address, why in silent.items():
         click.echo(f"{address} did not answer: {why}", err=True)
 
@@ -260,6 +280,8 @@ def prune(dry_run: bool) -> None:
 @click.option("--keep-weekly", type=click.IntRange(0), metavar="N")
 @click.option("--verify/--no-verify", default=None, help="Test each backup by restoring it. Default: yes.")
 @click.option("--on/--off", "enabled", default=None, help="Enable scheduled backups. Default: on.")
+@cluster_wide
+@no_names
 def schedule(
     every: str | None,
     target: str | None,

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from cloudless.cli.options.applicability import no_names
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.values import Options
 
@@ -36,6 +37,7 @@ REFUSED = 1
     "--etcd", "etcd_version", default="", metavar="VERSION", help="Target version of etcd. Default: unchanged."
 )
 @click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@no_names
 def upgrade(check: bool, finish: bool, version: str, etcd_version: str, yes: bool) -> None:
     """Check whether an upgrade is safe now (--check), or finish one (--finish).
 
@@ -44,6 +46,8 @@ def upgrade(check: bool, finish: bool, version: str, etcd_version: str, yes: boo
     """
     if check == finish:
         raise click.UsageError("give either --check or --finish")
+    if finish and (version or etcd_version):
+        raise click.UsageError("--to and --etcd are for --check; --finish uses the coordinators' version")
     if finish:
         _finish(current(), yes)
     else:
@@ -56,7 +60,7 @@ def _finish(options: Options, yes: bool) -> None:
     from cloudless.rpc.v1.cluster_pb2 import FinishUpgradeRequest
 
     if not yes:
-        click.confirm("After this no coordinator can return to the previous version. Continue?", abort=True)
+        click.confirm("After this no coordinator can return to the previous version. Continue?", abort=True, err=True)
     with options.client() as client:
         answer = client.call(FINISH_UPGRADE, FinishUpgradeRequest())
     before, level = answer.feature_level_before, answer.feature_level

@@ -7,8 +7,7 @@ from pathlib import Path
 import click
 
 from cloudless.cli.options.examples import PREFIX, find_example, list_examples
-from cloudless.cli.options.global_options import Command
-from cloudless.cli.options.values import Options
+from cloudless.cli.options.global_options import Command, given_options
 from cloudless.cli.output.terminal import echo_lines
 
 
@@ -20,11 +19,13 @@ def example(name: str | None) -> None:
     `cloudless workload example batch > batch.yaml` is a start for one of your own.
     `cloudless workload apply -f example:batch` runs it as it is.
     """
-    if name is not None:
-        return echo_lines(Path(find_example(name)).read_text(encoding="utf-8"))
     from cloudless.cli.output.formats import show_plain, show_table
 
-    options = click.get_current_context().ensure_object(Options)
+    options = given_options()
+    if name is not None:
+        if options.output in ("json", "name"):
+            raise click.UsageError(f"--output {options.output} cannot be used with NAME: an example is a YAML file")
+        return echo_lines(Path(find_example(name)).read_text(encoding="utf-8"))
     found = list_examples()
     if options.output in ("json", "yaml"):
         show_plain(options, [{"name": name, "note": note} for name, note in found.items()])

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from cloudless.cli.options.global_options import Command
+from cloudless.cli.options.applicability import rejects_formats
+from cloudless.cli.options.global_options import Command, given_options
 from cloudless.cli.output.terminal import echo_lines
 
 if TYPE_CHECKING:
@@ -46,6 +47,7 @@ _STDOUT = "-"
 @click.option("--replicas", type=click.IntRange(0), help="Number of replicas. Default: 1.")
 @click.option("--job", is_flag=True, help="The program ends by itself, and is to run again only if it fails.")
 @click.option("--file", "-f", "file", metavar="FILE|-", help="Where to write it. Default: NAME.yaml; - prints it.")
+@rejects_formats(("json", "name"), "it writes a YAML manifest. Omit the option.")
 def init(
     name: str,
     command: tuple[str, ...],
@@ -75,6 +77,7 @@ def init(
     given = _read_env(env)
     variables = _read_files(env_files, given) | given
     program = Program(name, image, command, port or 0, health, variables, 1 if replicas is None else replicas, job)
+    program = replace(program, namespace=given_options().namespace_option)
     if not name or not (image or command):
         program = _ask(program, replicas, file)
     program = _keep_secrets(program, secrets)
@@ -86,7 +89,8 @@ def init(
     click.echo(f"{path}: written")
     _warn_of_files_here(program)
     for secret in program.secrets.values():
-        click.echo(f"next: cloudless secret set {shlex.quote(secret)}", err=True)
+        qualified = f"{program.namespace}/{secret}".removeprefix("/")
+        click.echo(f"next: cloudless secret set {shlex.quote(qualified)}", err=True)
     click.echo(f"next: cloudless workload apply -f {shlex.quote(str(path))} --wait", err=True)
 
 

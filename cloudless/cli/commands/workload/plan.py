@@ -52,6 +52,9 @@ def show_plans(planned: Sequence[PlannedWorkload], *, is_all: bool = True) -> bo
     options = current()
     if options.output in ("json", "yaml"):
         show_plain(options, [to_plain(each) for each in planned])
+    elif options.output == "name":
+        for each in filter(_changes, planned):
+            click.echo(f"workload/{_qualified_name(each)}")
     else:
         for each in planned:
             for line in _lines(each):
@@ -60,9 +63,12 @@ def show_plans(planned: Sequence[PlannedWorkload], *, is_all: bool = True) -> bo
     return any(_changes(each) for each in planned)
 
 
+def _qualified_name(planned: PlannedWorkload) -> str:
+    return planned.name if planned.namespace == "default" else f"{planned.namespace}/{planned.name}"
+
+
 def _lines(planned: PlannedWorkload) -> Iterator[str]:
-    name = planned.name if planned.namespace == "default" else f"{planned.namespace}/{planned.name}"
-    yield f"workload/{name} {_ACTIONS.get(planned.action, planned.action)}"
+    yield f"workload/{_qualified_name(planned)} {_ACTIONS.get(planned.action, planned.action)}"
     for field in planned.fields:
         for path, before, after in _entries(field):
             if planned.action != "changed":

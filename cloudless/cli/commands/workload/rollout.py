@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import no_names
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.names import GENERATION, WORKLOAD
@@ -26,6 +27,7 @@ def rollout() -> None:
 @click.argument("name", type=WORKLOAD)
 @click.option("--wait", is_flag=True, help="Wait until it ends. Exits with 10 if it fails or is rolled back.")
 @click.option("--wait-timeout", default=_WAIT_S, show_default=True, metavar="SECONDS", help="Time limit for --wait.")
+@no_names
 def status(name: str, wait: bool, wait_timeout: float) -> None:
     """Show the progress of the newest rollout of workload NAME."""
     from cloudless.cli.client.methods import GET_ROLLOUT
@@ -180,17 +182,18 @@ def history(name: str) -> None:
 @click.argument("name", type=WORKLOAD)
 @click.option("--from", "before", type=GENERATION, metavar="GENERATION", help="Default: the previous one.")
 @click.option("--to", "after", type=GENERATION, metavar="GENERATION", help="Default: the current one.")
+@no_names
 def diff(name: str, before: int | None, after: int | None) -> None:
     """Compare two templates of workload NAME."""
     import difflib
+
+    from cloudless.cli.output.formats import show_plain
 
     found = _revisions(name)
     new = _pick(found, after, found[0])
     older = next((revision for revision in found if revision.generation < new.generation), found[-1])
     old = _pick(found, before, older)
     before_lines, after_lines = ([*one.manifest.splitlines(), *one.versions] for one in (old, new))
-    if before_lines == after_lines:
-        return click.echo("no difference", err=True)
     lines = difflib.unified_diff(
         before_lines,
         after_lines,
@@ -198,6 +201,10 @@ def diff(name: str, before: int | None, after: int | None) -> None:
         f"generation {new.generation}",
         lineterm="",
     )
+    if current().output in ("json", "yaml"):
+        return show_plain(current(), {"from": old.generation, "to": new.generation, "diff": list(lines)})
+    if before_lines == after_lines:
+        return click.echo("no difference", err=True)
     for line in lines:
         click.echo(click.style(line, fg={"+": "green", "-": "red"}.get(line[:1])))
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cloudless.cli.lazy import LazyGroup
+from cloudless.cli.options.applicability import no_names, text_only
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.defaults import new_defaults_option
 from cloudless.cli.options.global_options import Command, current
@@ -214,6 +215,8 @@ def scale(
     from cloudless.cli.output.views import qualified
     from cloudless.rpc.v1.workload_pb2 import ScaleWorkloadRequest
 
+    if None not in (replicas, replicas_argument) and replicas != replicas_argument:
+        raise click.UsageError(f"REPLICAS is {replicas_argument}, but --replicas is {replicas}: give only one of them")
     wanted = replicas if replicas is not None else replicas_argument
     if wanted is None:
         raise click.UsageError("give the number of replicas: `cloudless workload scale NAME --replicas N`")
@@ -294,6 +297,7 @@ def _name_workloads(filenames: tuple[str, ...]) -> list[str]:
 
 @workload.command("explain", cls=Command)
 @click.argument("name", type=WORKLOAD)
+@no_names
 def explain(name: str) -> None:
     """Explain why workload NAME is not running as specified."""
     from cloudless.cli.client.methods import EXPLAIN_WORKLOAD
@@ -383,6 +387,7 @@ def endpoints(name: str, near: str, watch: bool) -> None:
 @workload.command("logs", cls=Command)
 @click.argument("name", type=WORKLOAD)
 @log_options
+@text_only
 def logs(name: str, **wanted: Any) -> None:
     """Print the output of workload NAME's tasks, prefixed with the task id. --follow continues through updates."""
     from cloudless.cli.operations.logs import print_logs

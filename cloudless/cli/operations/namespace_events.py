@@ -1,0 +1,48 @@
+"""Decide which events belong to a namespace. An event has no namespace field, so its subject decides."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from cloudless.cli.client.methods import GET_TASK, LIST_TASKS
+from cloudless.cli.client.paging import pages
+from cloudless.errors import NotFound
+from cloudless.rpc.v1.workload_pb2 import GetTaskRequest, ListTasksRequest
+
+if TYPE_CHECKING:
+    from cloudless.cli.client.sync_client import Client
+    from cloudless.rpc.v1.common_pb2 import ReadOptions
+    from cloudless.rpc.v1.objects_pb2 import EventRecord
+
+NAMESPACED_KINDS = ("workload", "volume", "secret", "config", "image", "folder", "certificate")
+"""Their subjects have the form KIND/NAMESPACE/NAME."""
+
+
+class NamespaceFilter:
+    """Match the events of one namespace. Events of tasks that are no longer stored cannot be matched."""
+
+    def __init__(self, client: Client, namespace: str, read: ReadOptions) -> None:
+        self._client = client
+        self._namespace = namespace
+        listed = pages(client, LIST_TASKS, ListTasksRequest(read=read, namespace=namespace, all=True))
+        self._task_ids = {task.desired.id for page in listed for task in page.tasks}
+
+    def matches(self, event: EventRecord) -> bool:
+        """Return whether an event that was listed before this filter was created belongs to the namespace."""
+        kind, _, name = event.subject.partition("/")
+        if kind == "task":
+            return name in self._task_ids
+        if kind == "namespace":
+            return name == self._namespace
+        return kind in NAMESPACED_KINDS and name.startswith(f"{self._namespace}/")
+
+    def matches_new(self, event: EventRecord) -> bool:
+        """Like `matches`, but look up an unknown task, which may have been created since."""
+        kind, _, task_id = event.subject.partition("/")
+        if kind != "task" or task_id in self._task_ids:
+            return self.matches(event)
+        try:
+            task = self._client.call(GET_TASK, GetTaskRequest(task_id=task_id)).task
+        except NotFound:
+            return False
+        return task.desired.namespace == self._namespace

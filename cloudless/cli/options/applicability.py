@@ -1,0 +1,67 @@
+"""Decorators that reject a common option which a command cannot honor, before the command runs.
+
+Use them where ignoring the option would give a wrong result. Only the command line is checked: variables and the
+context apply to a whole session, so they must not make a command fail. Place a decorator directly above `def`.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from typing import Any
+
+import click
+from click.core import ParameterSource
+
+from cloudless.cli.options.values import Options
+
+Callback = Callable[..., Any]
+
+
+def is_given(name: str) -> bool:
+    """Return whether the parameter `name` was on the command line, before or after the command."""
+    ctx: click.Context | None = click.get_current_context()
+    while ctx is not None and ctx.get_parameter_source(name) is not ParameterSource.COMMANDLINE:
+        ctx = ctx.parent
+    return ctx is not None
+
+
+def rejects_namespace(reason: str) -> Callable[[Callback], Callback]:
+    """Reject `-n` on a command that it would appear to limit."""
+    return _rejects({"--namespace": lambda options: bool(options.namespace_option)}, reason)
+
+
+def rejects_cluster(reason: str) -> Callable[[Callback], Callback]:
+    """Reject `-c` and `--context` on a command that does not use the selected cluster."""
+    checks = {"--coordinator": lambda _: is_given("coordinator"), "--context": lambda _: is_given("context")}
+    return _rejects(checks, reason)
+
+
+def rejects_formats(formats: tuple[str, ...], reason: str) -> Callable[[Callback], Callback]:
+    """Reject the values of `-o` that a command cannot print."""
+
+    def is_selected(name: str, options: Options) -> bool:
+        return options.output == name
+
+    return _rejects({f"--output {name}": functools.partial(is_selected, name) for name in formats}, reason)
+
+
+def _rejects(checks: dict[str, Any], reason: str) -> Callable[[Callback], Callback]:
+    def decorate(callback: Callback) -> Callback:
+        @functools.wraps(callback)
+        def checked(*args: Any, **kwargs: Any) -> Any:
+            options = click.get_current_context().ensure_object(Options)
+            for option, is_used in checks.items():
+                if is_used(options):
+                    raise click.UsageError(f"{option} cannot be used with this command: {reason}")
+            return callback(*args, **kwargs)
+
+        checked.__dict__["rejected_options"] = (*getattr(callback, "rejected_options", ()), *checks)
+        return checked
+
+    return decorate
+
+
+cluster_wide = rejects_namespace("it applies to all namespaces. Omit the option to run it for the whole cluster.")
+text_only = rejects_formats(("json", "yaml", "name"), "it prints only text. Omit the option.")
+no_names = rejects_formats(("name",), "it prints no object names. Use `-o json` or `-o yaml`.")

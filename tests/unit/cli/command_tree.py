@@ -1,0 +1,114 @@
+"""Every command with arguments that it accepts, and a coordinator that answers every request.
+
+A new command is picked up automatically. Add it to ARGUMENTS if it needs particular arguments, or to NOT_RUN if it
+cannot run against this coordinator.
+"""
+
+import click
+
+from cloudless.cli.client import methods
+from cloudless.cli.identity.contexts import Book, Context, ContextFile
+from cloudless.cli.main import cli
+from cloudless.rpc.v1 import workload_pb2
+from tests.unit.cli.scripted_coordinator import METHODS, STREAMS, FakeCoordinator
+
+MANIFEST = "apiVersion: cloudless/v1\nkind: Workload\nmetadata: {name: web}\nspec: {command: [echo, Zoë]}\n"
+COMPOSE_FILE = "name: shop\nservices:\n  web: {image: nginx, restart: always, environment: {OWNER: Zoë}}\n"
+
+NOT_RUN = {
+    # They inspect or change this machine, or use the network.
+    "agent install", "agent run", "agent uninstall", "coordinator install", "coordinator run", "coordinator uninstall",
+    "cluster debug", "cluster doctor", "cluster recover", "cluster snapshot restore", "console", "dev down",
+    "dev drill", "dev kill", "dev start", "dev status", "dev up", "etcd fetch", "etcd import", "etcd show", "node add",
+    # They need Docker, keys, a backup, a bidirectional stream or a cluster whose state changes.
+    "certificate set", "cluster snapshot fetch", "cluster snapshot inspect", "cluster snapshot verify", "compose build",
+    "compose down", "compose exec", "compose pull", "compose restart", "compose run", "compose start", "compose stop",
+    "compose up", "folder push", "image push", "login", "task exec", "volume import", "workload exec",
+    "cluster maintenance status", "compose logs",
+}  # fmt: skip
+ARGUMENTS = {
+    "ca rotate-key": "--no-wait",
+    "cluster autopilot set": "--defaults",
+    "cluster replace": "web --no-wait",
+    "cluster scheduler set": "--defaults",
+    "cluster update-member": "web --raft-address 127.0.0.1:1",
+    "cluster upgrade": "--finish",
+    "completion": "bash",
+    "config set": "web -f wéb.yaml",
+    "identity revoke": "person web",
+    "ingress explain": "web.invalid --no-probe",
+    "logout": "web",
+    "namespace set": "web --privileged",
+    "network set": "--acme-email zoë@example.invalid",
+    "node label": "web owner=Zoë",
+    "node taint": "web a:NO_SCHEDULE",
+    "registry login": "registry.invalid --helper pass",
+    "registry logout": "registry.invalid",
+    "secret set": "web -f wéb.yaml",
+    "task restart": "web --no-wait",
+    "task stop": "web --no-wait",
+    "token create": "--role viewer --description Zoë",
+    "volume move": "web --cancel",
+    "workload apply": "-f wéb.yaml",
+    "workload delete": "-f wéb.yaml",
+    "workload init": "web --image nginx -e OWNER=Zoë -f -",
+    "workload plan": "-f wéb.yaml",
+    "workload scale": "web 2",
+}
+
+
+def _walk(command, path):
+    if not isinstance(command, click.Group):
+        yield " ".join(path), command
+        return
+    context = click.Context(command)
+    for name in command.list_commands(context):
+        yield from _walk(command.get_command(context, name), [*path, name])
+
+
+COMMANDS = dict(_walk(cli, []))
+RUNNABLE = sorted(COMMANDS.keys() - NOT_RUN)
+
+
+def build_arguments(path):
+    """Return the command's words; a required argument that is not in ARGUMENTS is `web`."""
+    parameters = COMMANDS[path].params
+    required = ["web" for parameter in parameters if isinstance(parameter, click.Argument) and parameter.required]
+    confirmation = ["--yes"] if any("--yes" in parameter.opts for parameter in parameters) else []
+    return [*path.split(), *(ARGUMENTS[path].split() if path in ARGUMENTS else required), *confirmation]
+
+
+def prepare_directory(directory):
+    """Create the files that the commands read, and return the environment that confines them to `directory`."""
+    (directory / "wéb.yaml").write_text(MANIFEST, encoding="utf-8")
+    (directory / "compose.yaml").write_text(COMPOSE_FILE, encoding="utf-8")
+    context = Context(name="web", coordinators=("127.0.0.1:1",))
+    ContextFile(directory / "config").save(Book().with_context(context, current=False))
+    return {
+        "CLOUDLESS_CONFIG": str(directory / "config"),
+        "DOCKER_HOST": f"unix://{directory}/none.sock",
+        "PATH": str(directory / "no-programs"),
+    }
+
+
+def start_coordinator():
+    """Return a coordinator in whose responses every list has an entry, so that every command prints something."""
+    coordinator = FakeCoordinator()
+    for method in METHODS.values():
+        response = _fill(method.response())
+        coordinator.answer(method, [response] if method.path in STREAMS else response)
+    status = _fill(methods.GET_STATUS.response(header={"leader_id": "web"}))
+    status.coordinators[0].record.id, status.coordinators[0].record.api_address = "web", coordinator.address
+    coordinator.answer(methods.GET_STATUS, status)
+    coordinator.answer(methods.READ_LOGS, [workload_pb2.ReadLogsResponse(task_id="web", data="Zoë\n".encode())])
+    revisions = [{"generation": 2, "manifest": "owner: Zoë"}, {"generation": 1, "manifest": "owner: Ann"}]
+    coordinator.answer(methods.LIST_REVISIONS, workload_pb2.ListRevisionsResponse(revisions=revisions))
+    coordinator.answer(methods.GET_TASK, workload_pb2.GetTaskResponse(task={"desired": {"namespace": "audit"}}))
+    return coordinator
+
+
+def _fill(response):
+    for field in response.DESCRIPTOR.fields:
+        if field.is_repeated and field.message_type and not field.message_type.GetOptions().map_entry:
+            getattr(response, field.name).add()
+    return response
