@@ -53,6 +53,7 @@ from cloudless.agent.state.journal import Head, Journal
 from cloudless.agent.state.reach import Reachability
 from cloudless.agent.state.registry_logins import RegistryLogins
 from cloudless.agent.state.secrets import SecretStore
+from cloudless.agent.state.trash import VolumeTrash
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.docker import DockerSupply
 from cloudless.agent.tasks.files import TaskFiles
@@ -125,6 +126,7 @@ class Components:
             self._docker.run(),
             self._contact.run(self._links.ask),
             self._disk_space.run(),
+            self._trash.run(),
             self._devices.run(),
             self._drives.run(),
             self._artifact_reporter.run(),
@@ -144,6 +146,9 @@ class Components:
         self._drives = DriveWatch([data_dir], self._on_changed)
         self._files = TaskFiles(SecretStore(data_dir / "secrets", self._on_changed), data_dir)
         self._volumes = VolumeStore(data_dir, self._on_changed)
+        self._trash = VolumeTrash(
+            data_dir, self._volumes, self._settings.disk_reserve_mb, self._clock, self._on_changed
+        )
         self._artifacts = ArtifactStore(data_dir, self._settings.disk_reserve_mb)
         folders = TaskFolders(data_dir, self._artifacts, lambda: [task.desired for task in self.runner.tasks.values()])
         self._mounts = TaskMounts(data_dir, folders)
@@ -171,6 +176,7 @@ class Components:
             find_gpus=lambda: self._devices.gpus,
             hooks=self.network,
             mounts=self._mounts,
+            trash=self._trash,
         )
 
     async def _find_fault(self) -> str:
@@ -179,7 +185,7 @@ class Components:
 
     async def _serve(self) -> None:
         settings, credentials = self._settings, self._credentials
-        copies = AgentVolumes(settings.data_dir, settings.disk_reserve_mb, self._volumes, self.runner)
+        copies = AgentVolumes(settings.data_dir, settings.disk_reserve_mb, self._volumes, self.runner, self._trash)
         pushed = AgentArtifacts(self._artifacts, lambda: self._agent_id, self._limits.artifact_copies_max)
         server, port = await start_server(
             settings.listen_address,
@@ -207,6 +213,7 @@ class Components:
         self._hold.begin(head.place, find_place(self._settings.data_dir, read_boot_id()), self._clock.monotonic_s())
         head = await begin_life(head, self._journal, self._clock.wall_ms(), secrets.token_hex(8))
         await self._volumes.load(head.agent_id)
+        await self._trash.load()
         await self._mounts.load()
         await self._artifacts.load()
         self._agent_id = head.agent_id
@@ -254,6 +261,7 @@ class Components:
             self._drives,
             counts_gpus=self._settings.capacity.gpus == DETECT,
             describe_network=self.network.describe,
+            describe_trash=self._trash.describe,
         )
 
     def _build_links(self) -> None:

@@ -18,7 +18,7 @@ from cloudless.agent.state.reach import Reachability
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.docker import NAME as DOCKER
 from cloudless.agent.tasks.docker import DockerSupply
-from cloudless.core.model import NodeInfo, NodeNetwork
+from cloudless.core.model import NodeInfo, NodeNetwork, TrashedVolume
 from cloudless.core.tasks.gpus import GpuVendor
 from cloudless.core.tasks.network_drives import DRIVER
 from cloudless.core.tasks.node_features import BE_REACHED, CONTAINER_GPUS, GPUS, START, WORDS
@@ -44,6 +44,7 @@ class NodeDescription:
     counts_gpus: bool = False
     restarting: bool = False
     describe_network: Callable[[], NodeNetwork | None] = lambda: None
+    describe_trash: Callable[[], tuple[TrashedVolume, ...]] = tuple
 
     def __post_init__(self) -> None:
         for feature, why_not in self.start.unable.items():
@@ -67,6 +68,7 @@ class NodeDescription:
             restarting=self.restarting,
             network=self.describe_network(),
             volumes=self.volumes.held,
+            trash=self.describe_trash(),
             devices=self.devices.paths if containers else (),
             capacity=replace(self.start.capacity, gpus=gpus),
             capabilities=(

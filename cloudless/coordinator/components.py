@@ -53,6 +53,7 @@ from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfe
 from cloudless.coordinator.api.storage.artifacts import Artifacts
 from cloudless.coordinator.api.storage.imports import VolumeImports
 from cloudless.coordinator.api.storage.transfers import VolumeTransfers
+from cloudless.coordinator.api.storage.undelete import VolumeUndeletion
 from cloudless.coordinator.api.storage.volumes import Volumes
 from cloudless.coordinator.api.tasks import Tasks
 from cloudless.coordinator.api.upgrade import UpgradeCalls
@@ -463,7 +464,11 @@ class Components:
             "registries": (RegistryLogins(access, self.issuer),),
             "certificates": (Certificates(access, self.issuer),),
             "usage": (UsageCalls(access, usage),),
-            "volumes": (Volumes(access, self.transfers), VolumeImports(access, self.transfers)),
+            "volumes": (
+                Volumes(access, self.transfers),
+                VolumeImports(access, self.transfers),
+                VolumeUndeletion(access, self.transfers),
+            ),
             "artifacts": (Artifacts(access, self.artifact_transfers), ArtifactPushes(access, self.artifact_transfers)),
             "events": (Events(access),),
             "sessions": (self.sessions,),

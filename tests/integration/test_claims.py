@@ -71,5 +71,5 @@ def test_imported_data_are_shared_follow_a_folder_and_move(cluster, tmp_path):
     for name in ("backup", "app"):
         assert cluster.call(DELETE_WORKLOAD, DeleteWorkloadRequest(name=name)).kept_volumes == ["files"]
     cluster.until(lambda: [one.state for one in volumes()] == ["FREE"], "the volume has stayed", 60.0)
-    cluster.call(DELETE_VOLUME, DeleteVolumeRequest(name="files"))
+    cluster.call(DELETE_VOLUME, DeleteVolumeRequest(name="files", purge=True))
     cluster.until(lambda: not list(cluster.root.glob("**/volumes/*/data")), "its agents have deleted it", 60.0)

@@ -75,7 +75,7 @@ def test_a_database_keeps_its_rows_until_its_volume_is_deleted(cluster, tmp_path
     cluster.until(lambda: [one.state for one in volumes()] == ["FREE"], "the volume has stayed", 60.0)
     directories = list(cluster.root.glob(f"**/volumes/{volume.id}"))
     assert len(directories) == 1
-    cluster.call(DELETE_VOLUME, DeleteVolumeRequest(name="db.data.0"))
+    cluster.call(DELETE_VOLUME, DeleteVolumeRequest(name="db.data.0", purge=True))
     cluster.until(lambda: not directories[0].exists(), "its agent has deleted it", 60.0)
     assert not volumes()
 

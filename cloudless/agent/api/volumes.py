@@ -21,10 +21,12 @@ from cloudless.adapters.host.archive import measure, pack, unpack
 from cloudless.adapters.host.disk import measure_space
 from cloudless.adapters.host.durable import sync_filesystem
 from cloudless.adapters.host.foreign_archive import unpack_foreign
+from cloudless.agent.state.trash import VolumeTrash
 from cloudless.agent.state.volumes import CLAIM_DATA, VolumeStore, volume_path
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume
+from cloudless.core.volumes.names import is_valid_name
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem, Temporary, Unavailable
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_pb2 as pb
@@ -37,17 +39,20 @@ MEASURE_WAIT_S = 4.0
 class AgentVolumes:
     """Implements AgentVolumeService on the volumes in `data_dir`, whose disk keeps `reserve_mb` free."""
 
-    def __init__(self, data_dir: Path, reserve_mb: int, volumes: VolumeStore, runner: TaskRunner) -> None:
+    def __init__(
+        self, data_dir: Path, reserve_mb: int, volumes: VolumeStore, runner: TaskRunner, trash: VolumeTrash
+    ) -> None:
         self._data_dir = data_dir
         self._reserve_bytes = reserve_mb << 20
         self._volumes = volumes
         self._runner = runner
+        self._trash = trash
         self._receiving: dict[str, asyncio.Task[Any]] = {}
         self._measuring: dict[str, asyncio.Task[int]] = {}
 
     async def MeasureVolumes(self, request: pb.MeasureVolumesRequest, context: Any) -> pb.MeasureVolumesResponse:
         self._require_ready()
-        held = [volume_id for volume_id in request.volume_ids if self._volumes.has(volume_id)]
+        held = [id for id in request.volume_ids if self._volumes.has(id) or self._trash.has(id)]
         paths = {volume_id: volume_path(self._data_dir, volume_id) for volume_id in held}
         sizes = {volume_id: await self._measure(volume_id, path) for volume_id, path in paths.items() if path.is_dir()}
         return pb.MeasureVolumesResponse(size_bytes=sizes, free_bytes=max(0, await self._find_free()))
@@ -62,6 +67,18 @@ class AgentVolumes:
             raise Unavailable(f"volume {volume_id} has many files and is still being measured", hint="try again later")
         self._measuring.pop(volume_id, None)
         return measuring.result()
+
+    async def RestoreVolume(self, request: pb.RestoreVolumeRequest, context: Any) -> pb.RestoreVolumeResponse:
+        self._require_ready()
+        restored = codec.from_message(request.restored, HeldVolume)
+        if not keys.NAME_PATTERN.fullmatch(restored.id) or not is_valid_name(restored.name):
+            raise InvalidSpec([Problem("restored", "must have the id and the name of a volume")])
+        try:
+            # A cancelled call must not interrupt the restore between its changes on disk and in memory.
+            await asyncio.shield(self._trash.restore(request.volume_id, restored))
+        except OSError as error:
+            raise Temporary(f"volume {restored.name} cannot be restored: {error.strerror or error}") from error
+        return pb.RestoreVolumeResponse()
 
     async def SendVolume(self, request: pb.SendVolumeRequest, context: Any) -> AsyncGenerator[pb.VolumePart, None]:
         self._require_ready()

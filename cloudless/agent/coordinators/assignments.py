@@ -50,6 +50,10 @@ class TaskFollower(Protocol):
         """Delete those persistent volumes that are here."""
         ...
 
+    def trash_volumes(self, volume_ids: Collection[str]) -> None:
+        """Move the listed persistent volumes to the node's trash."""
+        ...
+
 
 @dataclass(slots=True)
 class Cursor:
@@ -111,6 +115,8 @@ class Gate:
             runner.unlist_others(listed | set(message.unreadable_task_ids))
         if message.deleted_volume_ids:
             runner.delete_volumes(message.deleted_volume_ids)
+        if message.trashed_volume_ids:
+            runner.trash_volumes(message.trashed_volume_ids)
 
     async def join_cluster(self, cluster_id: str, place: str = "") -> None:
         await self._remember(replace(self.head, cluster_id=cluster_id, place=place or self.head.place))

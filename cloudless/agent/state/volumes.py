@@ -8,6 +8,9 @@
     <data>/volume-notes/<id>.whole  the same of a copy from another node, until its directory has its name
     <data>/volume-notes/<id>.gone   it was deleted here: a task of before, from a backup of the state, gets no empty one
 
+Deleted volumes that can still be restored belong to `trash`. `volumes/` is accessible only to the agent's user: tasks
+reach their volumes through bind mounts.
+
 Nothing here is deleted but by order, and no directory is taken for another: each has an id that is never used again.
 Once a directory was there, one that is missing is a fault of this machine (its disk is not mounted, say), and no reason
 to begin with an empty one.
@@ -19,8 +22,8 @@ import asyncio
 import json
 import shutil
 import tempfile
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -28,6 +31,7 @@ from typing import Any
 from loguru import logger
 
 from cloudless.adapters.host.durable import sync_directory, write_durably
+from cloudless.adapters.host.permissions import restrict_directory
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume, TaskDesired, Volume
 from cloudless.core.volumes.names import NODE_VOLUMES_MAX, is_claim, name_volume
@@ -39,8 +43,7 @@ VOLUMES, NOTES = "volumes", "volume-notes"
 WHOLE, GONE = ".whole", ".gone"
 GONE_MAX = 10_000
 """Of so many deleted volumes the ids are kept, the last ones."""
-MODE = 0o711
-"""Tasks of other users get through to their own volumes."""
+MODE = 0o700
 CLAIM_DATA = "data"
 EMPTY_MODE = 0o755
 
@@ -73,6 +76,7 @@ class VolumeStore:
         self._on_change = on_change
         self._notes: dict[str, Note] = {}
         self._deleting: set[str] = set()
+        self._reserved = 0
         self._noting = asyncio.Lock()
         self.unwanted: set[str] = set()
         """All that this agent has deleted or was told to: none of them is taken in or made any more."""
@@ -106,10 +110,11 @@ class VolumeStore:
             if volume_id in self._deleting or volume_id in self.unwanted:
                 raise Permanent(
                     f"volume {volume.name} was deleted on this node, or moved to another",
-                    hint="`cloudless volume list` shows copies; without any, `cloudless volume release` begins anew",
+                    hint="look for its data with `cloudless volume list` and `cloudless volume list --deleted`, or "
+                    "start with an empty volume with `cloudless volume release`",
                 )
             if volume_id and volume_id not in self._notes:
-                if len(self._notes) >= NODE_VOLUMES_MAX:
+                if self._is_full():
                     raise Permanent(
                         f"this node holds {len(self._notes)} persistent volumes, and no more can be reported",
                         hint="`cloudless volume delete` makes room",
@@ -145,7 +150,7 @@ class VolumeStore:
         """Make the directory `place`, all on disk, a volume of this node. Raises OSError, Conflict."""
         if held.id in self.unwanted:
             raise Conflict(f"volume {held.name} is not to be copied here any more")
-        if len(self._notes) >= NODE_VOLUMES_MAX:  # coordinators would refuse the node
+        if self._is_full():  # coordinators would refuse the node
             raise Conflict(f"this node holds {len(self._notes)} persistent volumes, and no more can be reported")
         await asyncio.to_thread(self._take_in, held, place)
         self._notes[held.id] = Note(held, made=True)
@@ -169,6 +174,44 @@ class VolumeStore:
         finally:
             self._deleting.discard(volume_id)
         self._on_change()
+
+    async def detach(self, volume_id: str, suffix: str) -> Note | None:
+        """Remove a volume from the store but keep its directory, and rename its note to `<id><suffix>`.
+
+        Returns None if the volume is not here. The caller reports the change. Raises OSError.
+        """
+        if not self.has(volume_id):
+            return None
+        self._deleting.add(volume_id)
+        try:
+            async with self._noting:
+                path = self._data_dir / NOTES / f"{volume_id}.json"
+                await asyncio.to_thread(path.rename, path.with_suffix(suffix))  # works on a full disk
+                self.unwanted.add(volume_id)
+                return self._notes.pop(volume_id)
+        finally:
+            self._deleting.discard(volume_id)
+
+    def attach(self, note: Note) -> None:
+        """Add a volume whose note and directory are already on disk. The caller reports the change."""
+        self._notes[note.held.id] = note
+
+    @contextmanager
+    def reserve(self) -> Iterator[None]:
+        """Reserve room for a volume that is about to be attached. Raises Conflict if the node is at its limit."""
+        if self._is_full():
+            raise Conflict(
+                f"the node already has {len(self._notes)} persistent volumes, which is the limit",
+                hint="delete another volume on that node first",
+            )
+        self._reserved += 1
+        try:
+            yield
+        finally:
+            self._reserved -= 1
+
+    def _is_full(self) -> bool:
+        return len(self._notes) + self._reserved >= NODE_VOLUMES_MAX
 
     async def _require_there(self, note: Note) -> None:
         if note.made:
@@ -197,6 +240,7 @@ class VolumeStore:
             sync_directory(self._data_dir / VOLUMES)
 
     def _require_path(self, note: Note) -> None:
+        restrict_directory(self._data_dir / VOLUMES)
         path = volume_path(self._data_dir, note.held.id)
         if not path.is_dir():
             raise Temporary(
@@ -217,7 +261,7 @@ class VolumeStore:
     def _take_in(self, held: HeldVolume, place: Path) -> None:
         """A crash between two steps leaves nothing, or a whole copy that the next start takes in."""
         whole = self._data_dir / NOTES / f"{held.id}{WHOLE}"
-        write_durably(whole, _to_json(Note(held, made=True)))
+        write_durably(whole, encode_note(Note(held, made=True)))
         place.rename(volume_path(self._data_dir, held.id))
         sync_directory(place.parent)
         whole.rename(whole.with_suffix(".json"))
@@ -231,12 +275,13 @@ class VolumeStore:
                 whole.unlink()
 
     def _make_places(self) -> None:
-        for name, mode in ((VOLUMES, MODE), (NOTES, 0o700)):
-            (self._data_dir / name).mkdir(mode=mode, exist_ok=True)
+        for name in (VOLUMES, NOTES):
+            (self._data_dir / name).mkdir(mode=MODE, exist_ok=True)
+        restrict_directory(self._data_dir / VOLUMES)  # a disk may have been mounted there since the agent started
 
     def _write(self, note: Note) -> None:
         self._make_places()
-        write_durably(self._data_dir / NOTES / f"{note.held.id}.json", _to_json(note))
+        write_durably(self._data_dir / NOTES / f"{note.held.id}.json", encode_note(note))
 
     def _delete(self, volume_id: str) -> None:
         path = volume_path(self._data_dir, volume_id)
@@ -255,6 +300,7 @@ class VolumeStore:
         return [path.stem for path in gone[:GONE_MAX]]
 
     def _read_all(self) -> dict[str, Note]:
+        restrict_directory(self._data_dir / VOLUMES)
         self._finish_copies()
         self.unwanted.update(self._read_gone())
         for unfinished in (self._data_dir / VOLUMES).glob(f"{UNFINISHED}*"):
@@ -262,7 +308,7 @@ class VolumeStore:
         notes: dict[str, Note] = {}
         for path in sorted((self._data_dir / NOTES).glob("*.json")):
             try:
-                note = _read(json.loads(path.read_bytes()))
+                note = decode_note(json.loads(path.read_bytes()))
             except (OSError, ValueError, KeyError, TypeError) as error:
                 logger.error("the note {} on a volume cannot be read and is left alone: {}", path, error)
                 continue
@@ -274,7 +320,8 @@ class VolumeStore:
         return notes
 
 
-def _to_json(note: Note) -> str:
+def encode_note(note: Note) -> str:
+    """Return the content of a note's file."""
     held = note.held
     document = {
         "id": held.id,
@@ -286,7 +333,8 @@ def _to_json(note: Note) -> str:
     return json.dumps(document)
 
 
-def _read(document: dict[str, Any]) -> Note:
+def decode_note(document: dict[str, Any]) -> Note:
+    """Parse the JSON document of a note. Raises ValueError, KeyError, TypeError."""
     held = HeldVolume(
         id=str(document["id"]),
         namespace=str(document["namespace"]),

@@ -28,6 +28,7 @@ from cloudless.agent.state.drives import DriveWatch
 from cloudless.agent.state.journal import Journal
 from cloudless.agent.state.registry_logins import RegistryLogins
 from cloudless.agent.state.secrets import SecretStore
+from cloudless.agent.state.trash import VolumeTrash
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.executors import Executors
 from cloudless.agent.tasks.files import TaskFiles
@@ -41,6 +42,7 @@ from cloudless.agent.tasks.probes import Prober, Surroundings
 from cloudless.agent.tasks.reports import ReportBook
 from cloudless.agent.tasks.start import Starter
 from cloudless.agent.tasks.start_request import build_request, own_ip
+from cloudless.agent.tasks.volume_deletion import VolumeDeleter
 from cloudless.agent.tasks.volume_use import LENT, VolumeUse, volumes_of_its_own
 from cloudless.core.model import Instance, TaskDesired, TaskState
 from cloudless.core.tasks.gpus import Gpu
@@ -100,6 +102,7 @@ class TaskRunner:
         hooks: TaskHooks | None = None,
         resolve: ResolvePorts = resolve_ports,
         mounts: TaskMounts | None = None,
+        trash: VolumeTrash | None = None,
     ) -> None:
         self._mounts = mounts
         self._hooks = hooks or TaskHooks()
@@ -127,7 +130,7 @@ class TaskRunner:
         self._use = VolumeUse(self._tasks)
         self._gpus = GpuUse(settings.data_dir / "gpus.json", self._tasks, find_gpus, self._may_run)
         self._ending_strays: set[str] = set()
-        self._doomed_volumes: set[str] = set()
+        self._deleter = VolumeDeleter(volumes, trash, self._use, self._spawn, limits.remove_retry_s)
         self._starter = Starter(
             settings,
             limits,
@@ -283,33 +286,18 @@ class TaskRunner:
         return task_id in known or task_id in (self._listed or ())
 
     def delete_volumes(self, volume_ids: Collection[str]) -> None:
-        """Delete persistent volumes by a person's order, each as soon as no task here may run with it."""
-        if self._volumes is None:
-            return
-        self._volumes.unwanted.update(volume_ids)
-        held = {volume.id for volume in self._volumes.held}
-        for volume_id in sorted(held.intersection(volume_ids) - self._doomed_volumes):
-            self._doomed_volumes.add(volume_id)
-            self._spawn(self._delete_volume(volume_id))
+        """Purge persistent volumes, each as soon as no task on this node can be using it."""
+        self._deleter.request(volume_ids, purge=True)
+
+    def trash_volumes(self, volume_ids: Collection[str]) -> None:
+        """Move persistent volumes to the trash, each as soon as no task on this node can be using it."""
+        self._deleter.request(volume_ids, purge=False)
 
     def lend_volume(self, volume_id: str) -> AbstractContextManager[None]:
         """Keep all tasks from a volume while it is copied. Raises Temporary while one may write to it."""
         if unknown := sorted(self._ending_strays | self._strays.keys()):
             raise Temporary(f"the unknown task {unknown[0]} has not ended, which may have the volume")
         return self._use.lend(volume_id)
-
-    async def _delete_volume(self, volume_id: str) -> None:
-        assert self._volumes is not None, "only what is held is deleted"
-        while True:
-            if not self._use.find_users(volume_id):
-                try:
-                    await self._volumes.delete(volume_id)
-                except OSError as error:
-                    logger.warning("volume {} cannot be deleted yet: {}", volume_id, error)
-                else:
-                    self._doomed_volumes.discard(volume_id)
-                    return
-            await asyncio.sleep(self._limits.remove_retry_s)
 
     async def run(self) -> None:
         """Repeat failed writes until cancelled; raises what went wrong in the background."""

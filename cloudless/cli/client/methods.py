@@ -60,6 +60,9 @@ CANCEL_VOLUME_MOVE: Method[_v.CancelVolumeMoveRequest, _v.CancelVolumeMoveRespon
 )
 IMPORT_VOLUME: Method[_v.ImportVolumeRequest, _v.ImportVolumeResponse] = Method("VolumeService/ImportVolume")
 DELETE_VOLUME: Method[_v.DeleteVolumeRequest, _v.DeleteVolumeResponse] = Method("VolumeService/DeleteVolume")
+UNDELETE_VOLUME: Method[_v.UndeleteVolumeRequest, _v.UndeleteVolumeResponse] = Method(
+    "VolumeService/UndeleteVolume", attempt_s=8.0
+)
 INSPECT_VOLUMES: Method[_v.InspectVolumesRequest, _v.InspectVolumesResponse] = Method(
     "VolumeService/InspectVolumes", attempt_s=8.0
 )

@@ -1,7 +1,8 @@
-"""`volume list|get|import|move|adopt|release|delete`: data that outlives tasks."""
+"""`volume list|get|import|move|adopt|release|delete|undelete`: data that outlives tasks."""
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -10,6 +11,7 @@ from cloudless.cli.lazy import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.names import NODE, VOLUME
+from cloudless.errors import NotFound
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -30,15 +32,20 @@ def _write_options(command: Any) -> Any:
 
 
 @volume.command("list", cls=Command)
-def list_volumes() -> None:
-    """List persistent volumes, and copies of them that no volume is about."""
+@click.option("--deleted", is_flag=True, help="List the deleted volumes that can be undeleted, and when they expire.")
+def list_volumes(deleted: bool) -> None:
+    """List persistent volumes and their copies."""
     from cloudless.cli.client.methods import LIST_VOLUMES
+    from cloudless.cli.operations.volume_data import list_deleted
     from cloudless.cli.output.formats import show_list
-    from cloudless.cli.output.views import VOLUMES
+    from cloudless.cli.output.views import DELETED_VOLUMES, VOLUMES
     from cloudless.rpc.v1.volume_pb2 import ListVolumesRequest
 
     options = current()
     with options.client() as client:
+        if deleted:
+            volumes = list_deleted(client, options.read(), options.namespace)
+            return show_list(options, DELETED_VOLUMES, volumes, empty="no deleted volumes")
         found = client.call(LIST_VOLUMES, ListVolumesRequest(read=options.read(), namespace=options.namespace)).volumes
     show_list(options, VOLUMES, found, empty="no persistent volumes: a manifest asks for them by `persistent: true`")
 
@@ -176,6 +183,7 @@ def release(name: str, yes: bool, if_revision: int, request_id: str) -> None:
     same: release such a volume when the silent node is off, so that its task surely writes no more.
     """
     from cloudless.cli.client.methods import GET_VOLUME, RELEASE_VOLUME
+    from cloudless.cli.operations.volume_prompts import build_prompt
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.views import qualified
     from cloudless.rpc.v1.volume_pb2 import GetVolumeRequest, ReleaseVolumeRequest
@@ -187,13 +195,14 @@ def release(name: str, yes: bool, if_revision: int, request_id: str) -> None:
         if not yes:
             asked = GetVolumeRequest(read=options.read(), namespace=namespace, name=name)
             held = client.call(GET_VOLUME, asked).volume
-            kept = f" Those on node {held.node_id} stay there, as a copy." if held.node_id else ""
+            kept = f" The data stay on node {held.node_id} as a copy." if held.node_id else ""
             question = f"Start volume {name} again without its data?{kept}"
             if held.drive:
                 question = (
                     f"Is node {held.node_id or 'of its task'} off? Two tasks that write to {held.drive} destroy data."
                 )
-            click.confirm(question, abort=True, err=True)
+            # Without a record there are only copies, and the coordinator rejects the request.
+            click.confirm(build_prompt(client, [held] if held.name else [], question), abort=True, err=True)
         client.call(RELEASE_VOLUME, request)
     show_done(options, "volume", qualified(namespace, name), "released")
 
@@ -202,16 +211,21 @@ def release(name: str, yes: bool, if_revision: int, request_id: str) -> None:
 @click.argument("names", type=VOLUME, nargs=-1, required=True)
 @click.option("--node", "node_id", type=NODE, default="", metavar="NODE", help="Delete only the data on this node.")
 @click.option("--id", "volume_id", default="", metavar="ID", help="Delete only the data with this id.")
+@click.option("--purge", is_flag=True, help="Remove the data now and permanently, also of an already deleted volume.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @_write_options
-def delete(names: tuple[str, ...], node_id: str, volume_id: str, yes: bool, if_revision: int, request_id: str) -> None:
-    """Delete volumes NAMES, or copies of them, with their data. Refused while a task uses them.
+def delete(
+    names: tuple[str, ...], node_id: str, volume_id: str, purge: bool, yes: bool, if_revision: int, request_id: str
+) -> None:
+    """Delete volumes NAMES, or copies of them. A volume that a task uses cannot be deleted.
 
-    Where a volume has copies, --node or --id says which data to delete.
+    You can undo the deletion for 24 hours with `volume undelete`, unless the node runs short of space. If a name refers
+    to several sets of data, select one with --node or --id.
     """
     from cloudless.cli.client.methods import DELETE_VOLUME
     from cloudless.cli.operations.several import several
-    from cloudless.cli.operations.volume_data import describe_loss, find_data
+    from cloudless.cli.operations.volume_data import find_data
+    from cloudless.cli.operations.volume_prompts import build_deletion_prompt, describe_deletion
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.views import qualified
     from cloudless.rpc.v1.volume_pb2 import DeleteVolumeRequest, PersistentVolume
@@ -226,12 +240,16 @@ def delete(names: tuple[str, ...], node_id: str, volume_id: str, yes: bool, if_r
         for namespace, name in map(options.target, names):
             with attempt():
                 wanted = PersistentVolume(namespace=namespace, name=name, node_id=node_id, id=volume_id)
-                # A request that is repeated has to be the same, also when the volume is gone.
-                chosen.append(wanted if request_id else find_data(client, options.read(), wanted))
+                if not request_id:
+                    wanted = find_data(client, options.read(), wanted, purge=purge)
+                chosen.append(wanted)
         if chosen and not yes:
-            click.confirm(
-                f"Permanently delete the data of {', '.join(map(describe_loss, chosen))}?", abort=True, err=True
-            )
+            # With --request-id the request must not depend on the lookup: a retry has to be identical.
+            shown = chosen
+            if request_id:
+                with suppress(NotFound):
+                    shown = [find_data(client, options.read(), chosen[0], purge=purge)]
+            click.confirm(build_deletion_prompt(client, shown, purge=purge), abort=True, err=True)
         for one in chosen:
             with attempt():
                 request = DeleteVolumeRequest(
@@ -240,10 +258,44 @@ def delete(names: tuple[str, ...], node_id: str, volume_id: str, yes: bool, if_r
                     name=one.name,
                     node_id=one.node_id,
                     id=one.id,
+                    purge=purge,
                 )
-                where = ", ".join(client.call(DELETE_VOLUME, request).node_ids)
-                done = f"deleted; its data are being removed on {where}" if where else "deleted"
+                done = describe_deletion(one.namespace, one.name, client.call(DELETE_VOLUME, request))
                 show_done(options, "volume", qualified(one.namespace, one.name), done)
+
+
+@volume.command("undelete", cls=Command)
+@click.argument("name")
+@click.option("--as", "new_name", default="", metavar="NAME", help="Restore it under this name, in its namespace.")
+@click.option("--node", "node_id", type=NODE, default="", metavar="NODE", help="Restore the volume on this node.")
+@click.option("--id", "volume_id", default="", metavar="ID", help="Restore the deleted volume with this id.")
+@click.option(
+    "--request-id", default="", metavar="ID", help="Request id. Retrying with the same id has no second effect."
+)
+@accepts_yes
+def undelete(name: str, new_name: str, node_id: str, volume_id: str, request_id: str) -> None:
+    """Restore volume NAME with its data, within 24 hours of its deletion.
+
+    An existing volume is never replaced: if the name is in use again, choose another with --as. If several deleted
+    volumes have the name, select one with --node or --id. `volume list --deleted` shows them.
+    """
+    from cloudless.cli.client.methods import UNDELETE_VOLUME
+    from cloudless.cli.output.formats import show_done
+    from cloudless.cli.output.views import qualified
+    from cloudless.rpc.v1.volume_pb2 import UndeleteVolumeRequest
+
+    options = current()
+    namespace, name = options.target(name)
+    new_name = new_name.removeprefix(f"{namespace}/")
+    if "/" in new_name:
+        raise click.UsageError(f"--as cannot move the volume out of namespace {namespace}: give only the new name")
+    request = UndeleteVolumeRequest(
+        options=_write(request_id, 0), namespace=namespace, name=name, id=volume_id, node_id=node_id, new_name=new_name
+    )
+    with options.client() as client:
+        node_id = client.call(UNDELETE_VOLUME, request).volume.node_id
+    done = f"restored on {node_id}" if node_id else "restored"
+    show_done(options, "volume", qualified(namespace, new_name or name), done)
 
 
 def _write(request_id: str, if_revision: int) -> WriteOptions:

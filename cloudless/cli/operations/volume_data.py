@@ -1,31 +1,43 @@
-"""Find out which data a person wants to delete, and say so before anything is lost."""
+"""Look up the volume, copy or deleted volume that a command refers to."""
 
 from __future__ import annotations
 
-from cloudless.cli.client.methods import GET_VOLUME
+from cloudless.cli.client.methods import GET_VOLUME, LIST_VOLUMES
 from cloudless.cli.client.sync_client import Client
-from cloudless.cli.output.views import now_ms, qualified
-from cloudless.core.volumes.choices import choose_data, describe_data, refuse_unclear
+from cloudless.cli.output.views import now_ms
+from cloudless.core.volumes.choices import DELETED, choose_data, refuse_unclear
+from cloudless.errors import NotFound
 from cloudless.rpc.v1.common_pb2 import ReadOptions
-from cloudless.rpc.v1.volume_pb2 import GetVolumeRequest, PersistentVolume
+from cloudless.rpc.v1.volume_pb2 import GetVolumeRequest, GetVolumeResponse, ListVolumesRequest, PersistentVolume
 
 
-def find_data(client: Client, read: ReadOptions, wanted: PersistentVolume) -> PersistentVolume:
-    """Return the volume or copy that is wanted, by node or id if given. Raises Conflict for several, and NotFound.
+def find_data(client: Client, read: ReadOptions, wanted: PersistentVolume, *, purge: bool = False) -> PersistentVolume:
+    """Return the volume or copy that matches `wanted`; with `purge`, deleted volumes match too.
 
-    What is deleted then is named by its id, so that it is what the person was asked about.
+    The caller deletes the result by its id, so that it deletes exactly what the user confirmed.
+    Raises NotFound, and Conflict if there are several matches.
     """
-    request = GetVolumeRequest(read=read, namespace=wanted.namespace, name=wanted.name)
-    answer = client.call(GET_VOLUME, request)
+    deleted = list_deleted(client, read, wanted.namespace) if purge else []
+    deleted = [volume for volume in deleted if volume.name == wanted.name]
+    try:
+        answer = client.call(GET_VOLUME, GetVolumeRequest(read=read, namespace=wanted.namespace, name=wanted.name))
+    except NotFound:
+        if not deleted:
+            raise
+        answer = GetVolumeResponse()
     if not wanted.node_id and not wanted.id and answer.HasField("volume") and not answer.volume.id:
-        return wanted  # released, or on a network drive: there are no data to choose from
-    found = choose_data([one for one in (answer.volume, *answer.copies) if one.id], wanted.node_id, wanted.id)
+        # Released, or on a network drive: there are no data to choose from.
+        return PersistentVolume(
+            namespace=wanted.namespace, name=wanted.name, state=answer.volume.state, drive=answer.volume.drive
+        )
+    candidates = [volume for volume in (answer.volume, *answer.copies, *deleted) if volume.id]
+    found = choose_data(candidates, wanted.node_id, wanted.id)
     if len(found) > 1:
-        raise refuse_unclear("delete", wanted.namespace, wanted.name, found, now_ms())
+        raise refuse_unclear("delete", wanted.namespace, wanted.name, found, now_ms(), "--purge" if purge else "")
     return found[0] if found else wanted
 
 
-def describe_loss(one: PersistentVolume) -> str:
-    """Return what a person is about to delete."""
-    name = qualified(one.namespace, one.name)
-    return f"{name} ({describe_data(one, now_ms())})" if one.state else name
+def list_deleted(client: Client, read: ReadOptions, namespace: str) -> list[PersistentVolume]:
+    """Return the deleted volumes of a namespace, or of all namespaces if it is ""."""
+    volumes = client.call(LIST_VOLUMES, ListVolumesRequest(read=read, namespace=namespace, deleted=True)).volumes
+    return [volume for volume in volumes if volume.state == DELETED]  # a 0.3 coordinator ignores `deleted`

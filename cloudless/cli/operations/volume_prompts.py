@@ -25,13 +25,18 @@ _NO_UNDO = "Undoing a deletion requires a 0.4 agent on the node and `cloudless c
 def build_deletion_prompt(client: Client, volumes: Sequence[PersistentVolume], *, purge: bool = False) -> str:
     """Return the question to ask before deleting `volumes`. It states whether the deletion can be undone."""
     details = _inspect(client, volumes)
-    permanent = [volume.name for volume, detail in zip(volumes, details, strict=True) if not detail.undoable]
+    with_data = [
+        (volume, detail) for volume, detail in zip(volumes, details, strict=True) if volume.state != "RELEASED"
+    ]
+    permanent = [volume.name for volume, detail in with_data if not detail.undoable]
     subject = "this volume" if len(volumes) == 1 else f"these {len(volumes)} volumes"
     if purge:
         question = f"Permanently delete {subject}?"
+    elif not with_data:
+        question = f"Delete {subject}? Copies of the data are kept."
     elif not permanent:
         question = f"The deletion {_UNDO}.\nDelete {subject}?"
-    elif len(permanent) == len(volumes):
+    elif len(permanent) == len(with_data):
         question = f"This deletion cannot be undone. {_NO_UNDO}\nPermanently delete {subject}?"
     else:
         question = f"Deleting {', '.join(permanent)} is permanent. Deleting the others {_UNDO}.\nDelete {subject}?"

@@ -117,6 +117,30 @@ VOLUMES: Listing[PersistentVolume] = Listing(
     ],
 )
 
+
+def _format_expiry(volume: PersistentVolume) -> str:
+    """Return the time until a deleted volume is purged. It starts when the node receives the deletion."""
+    if not volume.expires_at_ms:
+        return "waiting for the node"
+    remaining_s = (volume.expires_at_ms - now_ms()) / 1000
+    return f"in {format_duration(remaining_s)}" if remaining_s > 0 else "waiting for the node"
+
+
+DELETED_VOLUMES: Listing[PersistentVolume] = Listing(
+    kind="volume",
+    name=lambda v: qualified(v.namespace, v.name),
+    plain=to_plain,
+    columns=[
+        Column("NAMESPACE", lambda v: v.namespace),
+        Column("NAME", lambda v: v.name),
+        Column("NODE", lambda v: v.node_id),
+        Column("AGE", lambda v: format_age(v.created_at_ms, now_ms())),
+        Column("DELETED", lambda v: f"{format_age(v.deleted_at_ms, now_ms())} ago" if v.deleted_at_ms else "-"),
+        Column("EXPIRES", _format_expiry),
+        Column("ID", lambda v: v.id),
+    ],
+)
+
 NODES: Listing[Node] = Listing(
     kind="node",
     name=lambda n: n.id,

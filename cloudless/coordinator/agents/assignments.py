@@ -39,6 +39,7 @@ def build_assignments(view: View, session: AgentSession) -> pb.Assignments:
         removed_task_ids=removed,
         unreadable_task_ids=_unreadable_tasks(view) if complete else [],
         deleted_volume_ids=node.spec.deleted_volumes if node is not None else [],
+        trashed_volume_ids=node.spec.trashed_volumes if node is not None else [],
     )
 
 

@@ -6,7 +6,7 @@ import dataclasses
 
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume, NodeInfo, NodeNetwork
-from cloudless.core.volumes.names import NODE_VOLUMES_MAX, is_claim, parse_name
+from cloudless.core.volumes.names import NODE_TRASH_MAX, NODE_VOLUMES_MAX, is_valid_name
 from cloudless.errors import InvalidSpec, Problem
 
 LABELS_MAX = 64
@@ -19,9 +19,7 @@ NETWORK_ITEMS_MAX = 32
 
 
 def _is_sound(held: HeldVolume) -> bool:
-    named = parse_name(held.name)
-    names = (held.id, held.namespace, *((named.workload, named.volume) if named else ()))
-    return (named is not None or is_claim(held.name)) and all(map(keys.NAME_PATTERN.fullmatch, names))
+    return is_valid_name(held.name) and all(map(keys.NAME_PATTERN.fullmatch, (held.id, held.namespace)))
 
 
 def check_info(info: NodeInfo) -> None:
@@ -44,6 +42,11 @@ def check_info(info: NodeInfo) -> None:
         problems.append(Problem("info.volumes", f"has {len(info.volumes)} volumes; at most {NODE_VOLUMES_MAX}"))
     elif not all(map(_is_sound, info.volumes)):
         problems.append(Problem("info.volumes", "must each have an id, a namespace and the name of a volume"))
+    if len(info.trash) > NODE_TRASH_MAX:
+        problems.append(Problem("info.trash", f"has {len(info.trash)} volumes; at most {NODE_TRASH_MAX}"))
+    elif not all(_is_sound(entry.volume) and len(entry.purge_reason) <= LABEL_LENGTH_MAX for entry in info.trash):
+        problem = f"must each name a volume, with a reason of at most {LABEL_LENGTH_MAX} characters"
+        problems.append(Problem("info.trash", problem))
     words = (*info.executors, *info.capabilities, *info.unable, *info.unable.values())
     if len(words) > WORDS_MAX or any(len(word) > TEXT_LENGTH_MAX for word in words):
         problem = f"executors and abilities: at most {WORDS_MAX}, of {TEXT_LENGTH_MAX} characters each"

@@ -182,10 +182,13 @@ class Sessions:
     def _tell_deleted_volumes(self, transition: Transition) -> None:
         """Have the node's agent told which volumes it is to delete, if there are more than before."""
         before, after = transition.before, transition.after
-        told = before.deleted_volumes if isinstance(before, NodeSpec) else ()
+        sent = before if isinstance(before, NodeSpec) else NodeSpec()
         parsed = keys.parse(transition.key)
         session = self._sessions.get(parsed.parts[0]) if parsed is not None else None
-        if session is not None and isinstance(after, NodeSpec) and not set(after.deleted_volumes) <= set(told):
+        if session is None or not isinstance(after, NodeSpec):
+            return
+        to_purge = set(after.deleted_volumes) - set(sent.deleted_volumes)
+        if to_purge or set(after.trashed_volumes) - set(sent.trashed_volumes):
             session.volumes_due = True
             session.wake.set()
 

@@ -150,7 +150,10 @@ class Nodes:
 
 def _as_seen(info: NodeInfo) -> NodeInfo:
     """Return a node's facts without the volumes of namespaces that the caller may not know of."""
-    return replace(info, volumes=tuple(one for one in info.volumes if may_see(one.namespace))) if info.volumes else info
+    if not info.volumes and not info.trash:
+        return info
+    volumes = tuple(volume for volume in info.volumes if may_see(volume.namespace))
+    return replace(info, volumes=volumes, trash=tuple(entry for entry in info.trash if may_see(entry.volume.namespace)))
 
 
 def _list_bound(view: View, node_id: str) -> list[pb.BoundTask]:

@@ -134,6 +134,7 @@ TABLE: tuple[Path, ...] = (
     Path("GET", _V, "VolumeService/GetVolume", revision="volume.revision"),
     Path("DELETE", _V, "VolumeService/DeleteVolume"),
     Path("POST", f"{_V}/adopt", "VolumeService/AdoptVolume", revision="volume.revision"),
+    Path("POST", f"{_V}/undelete", "VolumeService/UndeleteVolume", revision="volume.revision"),
     Path("POST", f"{_V}/release", "VolumeService/ReleaseVolume"),
     Path("POST", f"{_V}/move", "VolumeService/MoveVolume"),
     Path("DELETE", f"{_V}/move", "VolumeService/CancelVolumeMove"),

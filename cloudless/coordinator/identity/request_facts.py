@@ -125,6 +125,7 @@ _FACTS: dict[str, Callable[[Any], RequestFacts]] = {
     "VolumeService/AdoptVolume": _one,
     "VolumeService/ReleaseVolume": _one,
     "VolumeService/DeleteVolume": _one,
+    "VolumeService/UndeleteVolume": _one,
     "VolumeService/MoveVolume": _one,
     "VolumeService/CancelVolumeMove": _one,
     "VolumeService/ImportVolume": _import,

@@ -78,7 +78,7 @@ from cloudless.core.model.service import (
 from cloudless.core.model.start_order import StartAfter, StartCondition
 from cloudless.core.model.taint import Taint, TaintEffect, Toleration, TolerationOperator
 from cloudless.core.model.task import Desired, Instance, TaskDesired, TaskObserved, TaskSpec, TaskState
-from cloudless.core.model.volume import HeldVolume, Volume, VolumeMove, VolumeRecord
+from cloudless.core.model.volume import HeldVolume, TrashedVolume, Volume, VolumeMove, VolumeRecord
 from cloudless.core.model.workload import (
     ExecutorKind,
     ImagePullPolicy,
@@ -237,6 +237,7 @@ __all__ = [
     "Toleration",
     "TolerationOperator",
     "Topology",
+    "TrashedVolume",
     "Volume",
     "VolumeMove",
     "VolumeRecord",

@@ -15,7 +15,7 @@ from cloudless.core.model.evolving import Evolving
 from cloudless.core.model.resources import Resources
 from cloudless.core.model.service import NodeNetwork
 from cloudless.core.model.taint import Taint
-from cloudless.core.model.volume import HeldVolume
+from cloudless.core.model.volume import HeldVolume, TrashedVolume
 
 NODE_LABEL, HOSTNAME_LABEL = "cloudless.io/node", "cloudless.io/hostname"
 """Every node has them, with its id and its name. They are not stored, so nodes of earlier releases have them too."""
@@ -54,6 +54,7 @@ class NodeSpec(Evolving):
     `drain_until_ms`: while it drains, the wall clock of when its tasks are stopped whatever that leaves available (0:
     never). It is compared with the leader's clock, so a drain may end early or late by what the two differ.
     `deleted_volumes`: ids of persistent volumes that its agent is to delete, and may have deleted already.
+    `trashed_volumes`: ids of deleted volumes that its agent is to retain in its trash (`core.volumes.trash`).
     """
 
     cordoned: bool = False
@@ -62,6 +63,7 @@ class NodeSpec(Evolving):
     taints: tuple[Taint, ...] = ()
     drain_until_ms: int = 0
     deleted_volumes: tuple[str, ...] = ()
+    trashed_volumes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,7 +77,8 @@ class NodeInfo(Evolving):
     among the capabilities why not. `incarnation` grows with every start of the agent. `restarting`: it ends, its tasks
     run on, and it means to be back soon. `volumes`: the persistent volumes on its disk. `stale`: this is what a backup
     says of the node, whose agent has not been heard since that was restored. `devices`: paths of what it
-    can hand to containers. `network` is None until it has been sent a service map.
+    can hand to containers. `network` is None until it has been sent a service map. `trash`: the deleted
+    volumes that it retains, which are not in `volumes`.
     """
 
     id: str
@@ -97,6 +100,7 @@ class NodeInfo(Evolving):
     incarnation: int = 0
     restarting: bool = False
     volumes: tuple[HeldVolume, ...] = ()
+    trash: tuple[TrashedVolume, ...] = ()
     stale: bool = False
     devices: tuple[str, ...] = ()
     network: NodeNetwork | None = None

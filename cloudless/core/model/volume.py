@@ -104,3 +104,16 @@ class HeldVolume(Evolving):
     namespace: str
     name: str
     created_at_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TrashedVolume(Evolving):
+    """A deleted volume that an agent retains, so that the deletion can be undone. The times are from the node's clock.
+
+    `purge_reason` is set if the agent has purged the data before `expires_at_ms`.
+    """
+
+    volume: HeldVolume
+    deleted_at_ms: int = 0
+    expires_at_ms: int = 0
+    purge_reason: str = ""

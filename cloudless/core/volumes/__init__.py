@@ -10,4 +10,6 @@ it, so that there is never a second one for a slot. Everything below follows fro
     bound    a slot whose volumes exist can run on their node only (`binding`)
     release  a person gives the data up: the next task makes the volume anew, on any node
     adopt    a person lets the record be about a copy
+    trash    the deleted volumes that a node retains for 24 hours (`trash`); `undelete` restores a volume from it
+    purge    remove the data of a volume permanently
 """

@@ -13,6 +13,7 @@ from cloudless.core.text.qualified import qualified
 from cloudless.errors import Conflict
 
 COPY = "COPY"
+DELETED = "DELETED"
 
 
 class Data(Protocol):
@@ -28,6 +29,8 @@ class Data(Protocol):
     def task_ids(self) -> Sequence[str]: ...
     @property
     def created_at_ms(self) -> int: ...
+    @property
+    def deleted_at_ms(self) -> int: ...
 
 
 D = TypeVar("D", bound=Data)
@@ -44,18 +47,25 @@ def choose_data(found: Iterable[D], node_id: str, volume_id: str) -> list[D]:
 
 def describe_data(one: Data, now_ms: int) -> str:
     """Return what it is, where, how old, and who uses it."""
+    if one.state == DELETED:
+        when = f" {format_age(one.deleted_at_ms, now_ms)} ago" if one.deleted_at_ms else ""
+        return f"deleted{when} on {one.node_id}, {format_age(one.created_at_ms, now_ms)} old"
     what = "a copy" if one.state == COPY else "the volume itself"
     used = f", used by task {', '.join(one.task_ids)}" if one.task_ids else ""
     return f"{what} on {one.node_id}, {format_age(one.created_at_ms, now_ms)} old{used}"
 
 
-def refuse_unclear(order: str, namespace: str, name: str, found: Sequence[Data], now_ms: int) -> Conflict:
+def refuse_unclear(
+    order: str, namespace: str, name: str, found: Sequence[Data], now_ms: int, flags: str = ""
+) -> Conflict:
     """Return the refusal of an order (`delete`, `adopt`) that does not say which data, with the command for each."""
     full = qualified(namespace, name)
-    lines = [f"{describe_data(one, now_ms)}: `cloudless volume {order} {full}{_options(one, found)}`" for one in found]
+    command = f"cloudless volume {order} {full} {flags}".rstrip()
+    lines = [f"{describe_data(one, now_ms)}: `{command}{_options(one, found)}`" for one in found]
+    listing = "`cloudless volume list --deleted` shows the deleted volumes"
     return Conflict(
         "\n".join([f"there are {len(found)} sets of data of volume {name}, say which to {order}:", *lines]),
-        hint="`cloudless volume list` shows them",
+        hint=listing if any(data.state == DELETED for data in found) else "`cloudless volume list` shows them",
     )
 
 

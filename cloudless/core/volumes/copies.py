@@ -45,7 +45,7 @@ def list_copies(view: View) -> Iterator[Copy]:
     for node_id in sorted(view.nodes):
         node = view.nodes[node_id]
         for held in node.info.volumes if node.info is not None else ():
-            if held.id not in node.spec.deleted_volumes:
+            if held.id not in node.spec.deleted_volumes and held.id not in node.spec.trashed_volumes:
                 yield Copy(node_id, node.info.agent_id if node.info else "", held)
 
 

@@ -10,18 +10,26 @@ from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.view import View
 
 
-def order_deletion(view: View, doomed: Mapping[str, str], change: Change) -> Change:
-    """Add ids to the lists of their nodes (id → node); what an agent has deleted since goes from there.
+def order_deletion(view: View, doomed: Mapping[str, str], change: Change, *, retain: bool = False) -> Change:
+    """Add volume ids (id → node) to their nodes' lists of volumes to purge or, with `retain`, to move to the trash.
 
-    One that is silent may hold what it has not reported.
+    Ids that an agent has already processed are dropped from the lists. The lists of an unreachable node are kept,
+    because it may have volumes that it has not reported.
     """
     puts, preconditions = [*change.puts], [*change.preconditions]
     for node_id in sorted(set(doomed.values()) & view.nodes.keys()):
         node = view.nodes[node_id]
-        held = {one.id for one in node.info.volumes} if node.info is not None else set()
-        pending = [one for one in node.spec.deleted_volumes if one in held or not node.reachable]
-        wanted = (*pending, *(one for one, where in sorted(doomed.items()) if where == node_id))
+        live = {volume.id for volume in node.info.volumes} if node.info is not None else set()
+        stored = live | {entry.volume.id for entry in node.info.trash} if node.info is not None else live
+        to_purge = [id for id in node.spec.deleted_volumes if id in stored or not node.reachable]
+        to_trash = [id for id in node.spec.trashed_volumes if id in live or not node.reachable]
+        (to_trash if retain else to_purge).extend(id for id, where in sorted(doomed.items()) if where == node_id)
+        spec = replace(
+            node.spec,
+            deleted_volumes=tuple(dict.fromkeys(to_purge)),
+            trashed_volumes=tuple(id for id in dict.fromkeys(to_trash) if id not in to_purge),
+        )
         key = keys.node_spec(node_id)
-        puts.append(PutRecord(key, replace(node.spec, deleted_volumes=tuple(dict.fromkeys(wanted)))))
+        puts.append(PutRecord(key, spec))
         preconditions.append(Precondition(key, node.spec_revision))
     return replace(change, puts=tuple(puts), preconditions=tuple(preconditions))

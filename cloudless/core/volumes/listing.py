@@ -15,10 +15,11 @@ from cloudless.core.volumes.drive_volumes import DriveVolume, list_drive_volumes
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VolumeStatus:
-    """A volume or a copy. `state` is IN_USE, FREE, MOVING, OFFLINE, LOST, RELEASED or COPY; `revision` 0: no record.
+    """A volume or a copy. `state` is IN_USE, FREE, MOVING, OFFLINE, LOST, RELEASED, COPY or DELETED.
 
-    `drive` says where the data of one on a network drive are ("": it is on the disk of a node), `move` what became of
-    the last order to move it.
+    `revision` is 0 if there is no record. `drive` is the location of a volume on a network drive ("": it is on the disk
+    of a node), and `move` the state of the last move. `deleted_at_ms` and `expires_at_ms` are set for a volume in a
+    node's trash.
     """
 
     namespace: str
@@ -31,6 +32,8 @@ class VolumeStatus:
     revision: int = 0
     drive: str = ""
     move: VolumeMove | None = None
+    deleted_at_ms: int = 0
+    expires_at_ms: int = 0
 
 
 def list_volumes(view: View) -> list[VolumeStatus]:
@@ -89,6 +92,8 @@ def _find_state(view: View, record: VolumeRecord, *, in_use: bool) -> str:
     if node is None or node.info is None or not node.reachable:
         return "OFFLINE"
     if node.info.agent_id != record.agent_id:
+        return "LOST"
+    if any(entry.volume.id == record.id for entry in node.info.trash):  # the record was restored from a backup
         return "LOST"
     return "IN_USE" if in_use else "FREE"
 

@@ -8,12 +8,15 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+from cloudless.core import keys
 from cloudless.core.model import Volume
 
 NODE_VOLUMES_MAX = 1_000
 """Persistent volumes on one node: its record names them all."""
 IMAGE_VOLUME = "image-volumes"
 """The volume that stores the paths that a Compose service's image declares and that no mount covers."""
+NODE_TRASH_MAX = 1_000
+"""Entries in the trash of one node. They do not count towards `NODE_VOLUMES_MAX`."""
 _CLAIM = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
 
 
@@ -50,3 +53,11 @@ def parse_name(name: str) -> VolumeName | None:
         return VolumeName(head, last, None) if head and last else None
     workload, _, volume = head.rpartition(".")
     return VolumeName(workload, volume, int(last)) if workload and volume else None
+
+
+def is_valid_name(name: str) -> bool:
+    """Return whether `name` is a well-formed name of a claim or of a workload's own volume."""
+    parsed = parse_name(name)
+    if parsed is None:
+        return is_claim(name)
+    return all(keys.NAME_PATTERN.fullmatch(part) for part in (parsed.workload, parsed.volume))

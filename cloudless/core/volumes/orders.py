@@ -14,8 +14,8 @@ from cloudless.core.model import VolumeRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.view import View
 from cloudless.core.text.qualified import qualified
-from cloudless.core.volumes import drive_volumes
-from cloudless.core.volumes.choices import COPY, choose_data, refuse_unclear
+from cloudless.core.volumes import drive_volumes, trash
+from cloudless.core.volumes.choices import COPY, DELETED, choose_data, refuse_unclear
 from cloudless.core.volumes.copies import Copy, Known, find_copies, find_move, find_volume, is_volume, latest_ms
 from cloudless.core.volumes.deletions import order_deletion
 from cloudless.core.volumes.listing import VolumeStatus, find_users, list_volumes
@@ -24,10 +24,11 @@ from cloudless.errors import Conflict, NotFound
 
 @dataclass(frozen=True, slots=True)
 class Deletion:
-    """`node_ids` are those whose agents delete data."""
+    """`node_ids` are the nodes that store the data. `undoable`: the data are retained in the trash."""
 
     change: Change
     node_ids: tuple[str, ...]
+    undoable: bool = False
 
 
 def release(view: View, namespace: str, name: str, now_ms: int) -> Change | None:
@@ -89,33 +90,42 @@ def adopt(view: View, namespace: str, name: str, now_ms: int, node_id: str = "",
     )
 
 
-def delete(view: View, namespace: str, name: str, now_ms: int, node_id: str = "", volume_id: str = "") -> Deletion:
-    """Return the change that deletes a volume, or a copy, with the data. Raises NotFound, Conflict.
+def delete(
+    view: View, namespace: str, name: str, now_ms: int, node_id: str = "", volume_id: str = "", *, purge: bool = False
+) -> Deletion:
+    """Return the change that deletes a volume or a copy. Raises NotFound, Conflict.
 
-    Where the name has several sets of data, nobody is to guess which is meant: node or id has to say it.
+    The node retains the data if it can, unless `purge` is set; `purge` also applies to volumes that are already
+    deleted. If the name refers to several sets of data, the node or the id must select exactly one.
     """
     known = find_volume(view, namespace, name)
     if known is not None:
         _refuse_move(known.record, "deleted")
-    chosen = choose_data(_list_data(view, namespace, name), node_id, volume_id)
+    deleted = trash.find_deleted(view, namespace, name) if purge else []
+    chosen = choose_data([*_list_data(view, namespace, name), *deleted], node_id, volume_id)
     if known is not None and not known.record.node_id and not node_id and not volume_id:
         chosen = []  # the data were given up already: only the record goes, and copies stay
     if len(chosen) > 1:
-        raise refuse_unclear("delete", namespace, name, chosen, now_ms)
+        raise refuse_unclear("delete", namespace, name, chosen, now_ms, "--purge" if purge else "")
     change = Change()
-    if known is not None and (chosen[0].state != COPY if chosen else not node_id and not volume_id):
+    if known is not None and (chosen[0].state not in (COPY, DELETED) if chosen else not node_id and not volume_id):
         key = keys.volume(namespace, name)
         change = Change(deletes=(key,), preconditions=(Precondition(key, known.mod_revision),))
     elif not chosen:
-        drive = drive_volumes.find_drive_volume(view, namespace, name)
-        raise drive_volumes.refuse_deletion(drive) if drive is not None else _no_data(name, node_id, volume_id)
-    for one in chosen:
-        _refuse_use(view, name, one.id, one.node_id, "deleted")
-    changed = order_deletion(view, {one.id: one.node_id for one in chosen}, change)
-    deleting = tuple(one.node_id for one in chosen if one.node_id in view.nodes)
-    what = f"the copy of volume {name} on" if not change.deletes else f"volume {name} on"
-    reason = f"delete {what} {chosen[0].node_id}" if chosen else f"delete volume {name}"
-    return Deletion(replace(changed, reason=reason), deleting)
+        if (drive := drive_volumes.find_drive_volume(view, namespace, name)) is not None:
+            raise drive_volumes.refuse_deletion(drive)
+        raise trash.explain_deleted(view, namespace, name, node_id, volume_id) or _no_data(name, node_id, volume_id)
+    if not chosen:
+        return Deletion(replace(change, reason=f"delete volume {name}"), ())
+    (data,) = chosen
+    _refuse_use(view, name, data.id, data.node_id, "deleted")
+    change = order_deletion(
+        view, {data.id: data.node_id}, change, retain=not purge and trash.has_trash(view, data.node_id)
+    )
+    undoable = not purge and trash.is_undoable(view, data)
+    what = {COPY: "the copy of volume", DELETED: "the deleted volume"}.get(data.state, "volume")
+    reason = f"delete {what} {name} on {data.node_id}{'' if undoable else ' permanently'}"
+    return Deletion(replace(change, reason=reason), (data.node_id,) if data.node_id in view.nodes else (), undoable)
 
 
 def _list_data(view: View, namespace: str, name: str) -> list[VolumeStatus]:

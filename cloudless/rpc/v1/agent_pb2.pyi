@@ -410,6 +410,7 @@ class Assignments(_message.Message):
     REMOVED_TASK_IDS_FIELD_NUMBER: _builtins.int
     UNREADABLE_TASK_IDS_FIELD_NUMBER: _builtins.int
     DELETED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
+    TRASHED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
     kind: Global___Assignments.Kind.ValueType
     sequence: _builtins.int
     """Counts up from 1 (the COMPLETE) within a session as PRIMARY; a gap means: open a new session."""
@@ -431,6 +432,10 @@ class Assignments(_message.Message):
     def deleted_volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Persistent volumes that a person has had deleted; those that the agent holds it deletes."""
 
+    @_builtins.property
+    def trashed_volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Deleted volumes that the agent is to retain in its trash, so that the deletion can be undone. Since 0.4."""
+
     def __init__(
         self,
         *,
@@ -442,10 +447,11 @@ class Assignments(_message.Message):
         removed_task_ids: _abc.Iterable[_builtins.str] | None = ...,
         unreadable_task_ids: _abc.Iterable[_builtins.str] | None = ...,
         deleted_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
+        trashed_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted_volume_ids", b"deleted_volume_ids", "kind", b"kind", "removed_task_ids", b"removed_task_ids", "revision", b"revision", "sequence", b"sequence", "tasks", b"tasks", "term", b"term", "unreadable_task_ids", b"unreadable_task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted_volume_ids", b"deleted_volume_ids", "kind", b"kind", "removed_task_ids", b"removed_task_ids", "revision", b"revision", "sequence", b"sequence", "tasks", b"tasks", "term", b"term", "trashed_volume_ids", b"trashed_volume_ids", "unreadable_task_ids", b"unreadable_task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1144,3 +1150,44 @@ class ReceiveVolumeResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ReceiveVolumeResponse: _TypeAlias = ReceiveVolumeResponse  # noqa: Y015
+
+@_typing.final
+class RestoreVolumeRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_ID_FIELD_NUMBER: _builtins.int
+    RESTORED_FIELD_NUMBER: _builtins.int
+    volume_id: _builtins.str
+    """The id of the volume in the trash."""
+    @_builtins.property
+    def restored(self) -> _objects_pb2.HeldVolume:
+        """The id, name and creation time of the restored volume."""
+
+    def __init__(
+        self,
+        *,
+        volume_id: _builtins.str = ...,
+        restored: _objects_pb2.HeldVolume | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["restored", b"restored"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["restored", b"restored", "volume_id", b"volume_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestoreVolumeRequest: _TypeAlias = RestoreVolumeRequest  # noqa: Y015
+
+@_typing.final
+class RestoreVolumeResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestoreVolumeResponse: _TypeAlias = RestoreVolumeResponse  # noqa: Y015

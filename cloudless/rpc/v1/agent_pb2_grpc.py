@@ -279,6 +279,11 @@ class AgentVolumeServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.VolumePart.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.ReceiveVolumeResponse.FromString,
                 _registered_method=True)
+        self.RestoreVolume = channel.unary_unary(
+                '/cloudless.rpc.v1.AgentVolumeService/RestoreVolume',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.RestoreVolumeRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.RestoreVolumeResponse.FromString,
+                _registered_method=True)
 
 
 class AgentVolumeServiceServicer:
@@ -305,6 +310,13 @@ class AgentVolumeServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RestoreVolume(self, request, context):
+        """Move a volume out of the trash, under a new id. Idempotent. Since 0.4.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_AgentVolumeServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -322,6 +334,11 @@ def add_AgentVolumeServiceServicer_to_server(servicer, server):
                     servicer.ReceiveVolume,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.VolumePart.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.ReceiveVolumeResponse.SerializeToString,
+            ),
+            'RestoreVolume': grpc.unary_unary_rpc_method_handler(
+                    servicer.RestoreVolume,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.RestoreVolumeRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.RestoreVolumeResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -406,6 +423,33 @@ class AgentVolumeService:
             '/cloudless.rpc.v1.AgentVolumeService/ReceiveVolume',
             cloudless_dot_rpc_dot_v1_dot_agent__pb2.VolumePart.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_agent__pb2.ReceiveVolumeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RestoreVolume(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.AgentVolumeService/RestoreVolume',
+            cloudless_dot_rpc_dot_v1_dot_agent__pb2.RestoreVolumeRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_agent__pb2.RestoreVolumeResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -1008,6 +1008,7 @@ class NodeSpec(_message.Message):
     TAINTS_FIELD_NUMBER: _builtins.int
     DRAIN_UNTIL_MS_FIELD_NUMBER: _builtins.int
     DELETED_VOLUMES_FIELD_NUMBER: _builtins.int
+    TRASHED_VOLUMES_FIELD_NUMBER: _builtins.int
     cordoned: _builtins.bool
     draining: _builtins.bool
     drain_until_ms: _builtins.int
@@ -1020,6 +1021,10 @@ class NodeSpec(_message.Message):
     def deleted_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Ids of persistent volumes that the node's agent is to delete, or has deleted."""
 
+    @_builtins.property
+    def trashed_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Ids of persistent volumes that the node's agent is to move to its trash, or has moved there. Since 0.4."""
+
     def __init__(
         self,
         *,
@@ -1029,10 +1034,11 @@ class NodeSpec(_message.Message):
         taints: _abc.Iterable[Global___Taint] | None = ...,
         drain_until_ms: _builtins.int = ...,
         deleted_volumes: _abc.Iterable[_builtins.str] | None = ...,
+        trashed_volumes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cordoned", b"cordoned", "deleted_volumes", b"deleted_volumes", "drain_until_ms", b"drain_until_ms", "draining", b"draining", "labels", b"labels", "taints", b"taints"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cordoned", b"cordoned", "deleted_volumes", b"deleted_volumes", "drain_until_ms", b"drain_until_ms", "draining", b"draining", "labels", b"labels", "taints", b"taints", "trashed_volumes", b"trashed_volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1102,6 +1108,7 @@ class NodeInfo(_message.Message):
     RESTARTING_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
     STALE_FIELD_NUMBER: _builtins.int
+    TRASH_FIELD_NUMBER: _builtins.int
     DEVICES_FIELD_NUMBER: _builtins.int
     NETWORK_FIELD_NUMBER: _builtins.int
     id: _builtins.str
@@ -1141,6 +1148,10 @@ class NodeInfo(_message.Message):
         """Persistent volumes on its disk."""
 
     @_builtins.property
+    def trash(self) -> _containers.RepeatedCompositeFieldContainer[Global___TrashedVolume]:
+        """Deleted volumes that the node retains, and those that it recently purged before they expired. Since 0.4."""
+
+    @_builtins.property
     def devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Paths of the devices that containers can be given."""
 
@@ -1171,12 +1182,13 @@ class NodeInfo(_message.Message):
         restarting: _builtins.bool = ...,
         volumes: _abc.Iterable[Global___HeldVolume] | None = ...,
         stale: _builtins.bool = ...,
+        trash: _abc.Iterable[Global___TrashedVolume] | None = ...,
         devices: _abc.Iterable[_builtins.str] | None = ...,
         network: Global___NodeNetwork | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["capacity", b"capacity", "network", b"network"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_id", b"agent_id", "boot_id", b"boot_id", "capabilities", b"capabilities", "capacity", b"capacity", "devices", b"devices", "enrolled_at_ms", b"enrolled_at_ms", "executors", b"executors", "id", b"id", "incarnation", b"incarnation", "labels", b"labels", "metrics_address", b"metrics_address", "name", b"name", "network", b"network", "region", b"region", "restarting", b"restarting", "stale", b"stale", "type", b"type", "unable", b"unable", "version", b"version", "volumes", b"volumes", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "agent_id", b"agent_id", "boot_id", b"boot_id", "capabilities", b"capabilities", "capacity", b"capacity", "devices", b"devices", "enrolled_at_ms", b"enrolled_at_ms", "executors", b"executors", "id", b"id", "incarnation", b"incarnation", "labels", b"labels", "metrics_address", b"metrics_address", "name", b"name", "network", b"network", "region", b"region", "restarting", b"restarting", "stale", b"stale", "trash", b"trash", "type", b"type", "unable", b"unable", "version", b"version", "volumes", b"volumes", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1635,6 +1647,38 @@ class HeldVolume(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___HeldVolume: _TypeAlias = HeldVolume  # noqa: Y015
+
+@_typing.final
+class TrashedVolume(_message.Message):
+    """A deleted volume in a node's trash. The times are from the node's clock."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_FIELD_NUMBER: _builtins.int
+    DELETED_AT_MS_FIELD_NUMBER: _builtins.int
+    EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
+    PURGE_REASON_FIELD_NUMBER: _builtins.int
+    deleted_at_ms: _builtins.int
+    expires_at_ms: _builtins.int
+    purge_reason: _builtins.str
+    """Why the node purged the data before the volume expired. Empty: the data are still there."""
+    @_builtins.property
+    def volume(self) -> Global___HeldVolume: ...
+    def __init__(
+        self,
+        *,
+        volume: Global___HeldVolume | None = ...,
+        deleted_at_ms: _builtins.int = ...,
+        expires_at_ms: _builtins.int = ...,
+        purge_reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["volume", b"volume"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted_at_ms", b"deleted_at_ms", "expires_at_ms", b"expires_at_ms", "purge_reason", b"purge_reason", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TrashedVolume: _TypeAlias = TrashedVolume  # noqa: Y015
 
 @_typing.final
 class Limits(_message.Message):

@@ -36,6 +36,8 @@ class PersistentVolume(_message.Message):
     REVISION_FIELD_NUMBER: _builtins.int
     MOVE_FIELD_NUMBER: _builtins.int
     DRIVE_FIELD_NUMBER: _builtins.int
+    DELETED_AT_MS_FIELD_NUMBER: _builtins.int
+    EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it, or the plain name of a claim."""
@@ -43,14 +45,17 @@ class PersistentVolume(_message.Message):
     """Of the directory; empty while the volume is released."""
     node_id: _builtins.str
     state: _builtins.str
-    """IN_USE, FREE, MOVING (to another node), OFFLINE (its node is silent or removed), LOST (its node has another disk),
-    RELEASED, or COPY: a directory that no record is about.
+    """IN_USE, FREE, MOVING (to another node), OFFLINE (its node is silent or removed), LOST (its node has another disk,
+    or has deleted the data), RELEASED, COPY (a directory that no record refers to), or DELETED (it can be undeleted).
     """
     created_at_ms: _builtins.int
     revision: _builtins.int
     """Of the record; 0: there is none."""
     drive: _builtins.str
     """Where on a network drive its data are; empty: they are on the disk of a node."""
+    deleted_at_ms: _builtins.int
+    """Only in state DELETED, and only after the node has received the deletion."""
+    expires_at_ms: _builtins.int
     @_builtins.property
     def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Tasks that use it."""
@@ -72,12 +77,21 @@ class PersistentVolume(_message.Message):
         revision: _builtins.int = ...,
         move: _objects_pb2.VolumeMove | None = ...,
         drive: _builtins.str = ...,
+        deleted_at_ms: _builtins.int | None = ...,
+        expires_at_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "deleted_at_ms", b"deleted_at_ms", "expires_at_ms", b"expires_at_ms", "move", b"move"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "drive", b"drive", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "revision", b"revision", "state", b"state", "task_ids", b"task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "drive", b"drive", "expires_at_ms", b"expires_at_ms", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "revision", b"revision", "state", b"state", "task_ids", b"task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__deleted_at_ms: _TypeAlias = _typing.Literal["deleted_at_ms"]  # noqa: Y015
+    _WhichOneofArgType__deleted_at_ms: _TypeAlias = _typing.Literal["_deleted_at_ms", b"_deleted_at_ms"]  # noqa: Y015
+    _WhichOneofReturnType__expires_at_ms: _TypeAlias = _typing.Literal["expires_at_ms"]  # noqa: Y015
+    _WhichOneofArgType__expires_at_ms: _TypeAlias = _typing.Literal["_expires_at_ms", b"_expires_at_ms"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__deleted_at_ms) -> _WhichOneofReturnType__deleted_at_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__expires_at_ms) -> _WhichOneofReturnType__expires_at_ms | None: ...
 
 Global___PersistentVolume: _TypeAlias = PersistentVolume  # noqa: Y015
 
@@ -88,10 +102,13 @@ class ListVolumesRequest(_message.Message):
     READ_FIELD_NUMBER: _builtins.int
     NAMESPACE_FIELD_NUMBER: _builtins.int
     WORKLOAD_FIELD_NUMBER: _builtins.int
+    DELETED_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """Empty: all."""
     workload: _builtins.str
     """Only of this workload; empty: of all."""
+    deleted: _builtins.bool
+    """List the deleted volumes that can be undeleted, instead of the existing volumes. Since 0.4."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(
@@ -100,10 +117,11 @@ class ListVolumesRequest(_message.Message):
         read: _common_pb2.ReadOptions | None = ...,
         namespace: _builtins.str = ...,
         workload: _builtins.str = ...,
+        deleted: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "read", b"read", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted", b"deleted", "namespace", b"namespace", "read", b"read", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -358,6 +376,69 @@ class DeleteVolumeResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___DeleteVolumeResponse: _TypeAlias = DeleteVolumeResponse  # noqa: Y015
+
+@_typing.final
+class UndeleteVolumeRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    NEW_NAME_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    name: _builtins.str
+    id: _builtins.str
+    """Selects a deleted volume by id or by node. Required if several deleted volumes have the name."""
+    node_id: _builtins.str
+    new_name: _builtins.str
+    """The name of the restored volume, in the same namespace. Empty: its previous name."""
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        namespace: _builtins.str = ...,
+        name: _builtins.str = ...,
+        id: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        new_name: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "name", b"name", "namespace", b"namespace", "new_name", b"new_name", "node_id", b"node_id", "options", b"options"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UndeleteVolumeRequest: _TypeAlias = UndeleteVolumeRequest  # noqa: Y015
+
+@_typing.final
+class UndeleteVolumeResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    VOLUME_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    @_builtins.property
+    def volume(self) -> Global___PersistentVolume:
+        """The restored volume. It has a new id."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        volume: Global___PersistentVolume | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "volume", b"volume"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UndeleteVolumeResponse: _TypeAlias = UndeleteVolumeResponse  # noqa: Y015
 
 @_typing.final
 class InspectVolumesRequest(_message.Message):

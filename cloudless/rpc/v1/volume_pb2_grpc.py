@@ -59,6 +59,11 @@ class VolumeServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.DeleteVolumeRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.DeleteVolumeResponse.FromString,
                 _registered_method=True)
+        self.UndeleteVolume = channel.unary_unary(
+                '/cloudless.rpc.v1.VolumeService/UndeleteVolume',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.UndeleteVolumeRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.UndeleteVolumeResponse.FromString,
+                _registered_method=True)
         self.InspectVolumes = channel.unary_unary(
                 '/cloudless.rpc.v1.VolumeService/InspectVolumes',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.InspectVolumesRequest.SerializeToString,
@@ -113,6 +118,13 @@ class VolumeServiceServicer:
 
     def DeleteVolume(self, request, context):
         """Delete a volume or a copy. Its node retains the data for 24 hours unless `purge` is set. Rejected while a task uses it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def UndeleteVolume(self, request, context):
+        """Restore a deleted volume with its data, on the node that retains it. Rejected if the name is in use. Since 0.4.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -175,6 +187,11 @@ def add_VolumeServiceServicer_to_server(servicer, server):
                     servicer.DeleteVolume,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.DeleteVolumeRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.DeleteVolumeResponse.SerializeToString,
+            ),
+            'UndeleteVolume': grpc.unary_unary_rpc_method_handler(
+                    servicer.UndeleteVolume,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.UndeleteVolumeRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__pb2.UndeleteVolumeResponse.SerializeToString,
             ),
             'InspectVolumes': grpc.unary_unary_rpc_method_handler(
                     servicer.InspectVolumes,
@@ -332,6 +349,33 @@ class VolumeService:
             '/cloudless.rpc.v1.VolumeService/DeleteVolume',
             cloudless_dot_rpc_dot_v1_dot_volume__pb2.DeleteVolumeRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_volume__pb2.DeleteVolumeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UndeleteVolume(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.VolumeService/UndeleteVolume',
+            cloudless_dot_rpc_dot_v1_dot_volume__pb2.UndeleteVolumeRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_volume__pb2.UndeleteVolumeResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -56,6 +56,9 @@ class LightTasks:
     def delete_volumes(self, volume_ids: Collection[str]) -> None:
         """There are none."""
 
+    def trash_volumes(self, volume_ids: Collection[str]) -> None:
+        """There are none."""
+
     def unlist_others(self, listed: set[str]) -> None:
         for task_id in sorted(self._states.keys() - listed):
             self.unlist(task_id)

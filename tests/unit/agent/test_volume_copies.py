@@ -9,7 +9,8 @@ from cloudless.adapters.host.archive import find_fault
 from cloudless.adapters.host.durable import write_durably
 from cloudless.agent.api import volumes as api
 from cloudless.agent.api.volumes import AgentVolumes
-from cloudless.agent.state.volumes import Note, VolumeStore, _to_json, volume_path
+from cloudless.agent.state.trash import VolumeTrash
+from cloudless.agent.state.volumes import Note, VolumeStore, encode_note, volume_path
 from cloudless.core.model import HeldVolume, TaskState
 from cloudless.errors import Conflict, NotFound, Temporary, Unavailable
 from cloudless.rpc.v1 import agent_pb2 as pb
@@ -27,9 +28,10 @@ class Node:
     def __init__(self, path, reserve_mb=0):
         path.mkdir(exist_ok=True)
         self.path = path
-        self.runner = build_runner(FakeMachine(VirtualClock()))
         self.volumes = VolumeStore(path, lambda: None)
-        self.service = AgentVolumes(path, reserve_mb, self.volumes, self.runner)
+        self.runner = build_runner(FakeMachine(VirtualClock()), volumes=self.volumes)
+        trash = VolumeTrash(path, self.volumes, reserve_mb, VirtualClock(), lambda: None)
+        self.service = AgentVolumes(path, reserve_mb, self.volumes, self.runner, trash)
 
     async def begin(self):
         await self.runner.recover((), incarnation=1)
@@ -108,7 +110,6 @@ async def test_a_copy_that_is_cut_off_changed_or_unwanted_leaves_nothing(tmp_pat
     for parts in (cut(), parts_of(source, damaged)):
         with pytest.raises(Temporary):
             await target.receive(parts)
-    target.runner._volumes = target.volumes
     target.runner.delete_volumes(["copy"])
     with pytest.raises(Conflict, match="not to be copied"):
         await target.receive(parts_of(source))
@@ -133,7 +134,6 @@ async def test_a_copy_that_is_given_up_as_it_becomes_whole_goes(tmp_path, monkey
 async def test_a_copy_that_is_cancelled_as_it_is_taken_in_goes_again(tmp_path, monkeypatch):
     source = await (await Node(tmp_path / "a").begin()).make_volume()
     target = await Node(tmp_path / "b").begin()
-    target.runner._volumes = target.volumes
     take_in = VolumeStore._take_in
 
     def cancelled(store, held, place):
@@ -212,7 +212,7 @@ async def test_a_copy_is_taken_in_after_a_crash_only_if_it_is_whole(tmp_path):
     for name in ("whole", "partly"):
         place = node.volumes.begin_copy(name)
         held = HeldVolume(id=name, namespace="default", name="web.data.0")
-        write_durably(tmp_path / "volume-notes" / f"{name}.whole", _to_json(Note(held, made=True)))
+        write_durably(tmp_path / "volume-notes" / f"{name}.whole", encode_note(Note(held, made=True)))
         if name == "whole":
             place.rename(volume_path(tmp_path, name))
     again = await Node(tmp_path).begin()

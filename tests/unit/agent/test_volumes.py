@@ -32,10 +32,10 @@ async def open_store(path, agent_id="a1"):
     return store, told
 
 
-def build_runner(machine):
+def build_runner(machine, **parts):
     settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
     return TaskRunner(
-        settings, AgentLimits(), {"process": FakeExecutor(machine)}, NoDisk(), ReportBook(), VirtualClock()
+        settings, AgentLimits(), {"process": FakeExecutor(machine)}, NoDisk(), ReportBook(), VirtualClock(), **parts
     )
 
 

@@ -49,6 +49,13 @@ class VolumeTransfers:
             answer = await stub.MeasureVolumes(request, timeout=timeout_s)
             return Measured(dict(answer.size_bytes), answer.free_bytes)
 
+    async def restore(self, node_id: str, volume_id: str, restored: HeldVolume, timeout_s: float) -> None:
+        """Have a node's agent move a volume out of its trash, as `restored`. Raises the agent's error."""
+        async with open_node(self._view, node_id, self._dialler) as channel:
+            stub = AgentVolumeServiceStub(channel)  # type: ignore[no-untyped-call]
+            message = codec.to_message(restored, objects_pb2.HeldVolume)
+            await stub.RestoreVolume(pb.RestoreVolumeRequest(volume_id=volume_id, restored=message), timeout=timeout_s)
+
     async def copy(self, transfer: Transfer, on_copied: Callable[[int], None]) -> None:
         """Return when the target's agent has a whole copy on its disk; `on_copied` is told the bytes sent so far.
 

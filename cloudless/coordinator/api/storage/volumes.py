@@ -22,7 +22,7 @@ from cloudless.core.orchestration.volumes.move import MoveOrder, cancel_move, fi
 from cloudless.core.plan import Change
 from cloudless.core.state import View
 from cloudless.core.text.quantities import format_mb
-from cloudless.core.volumes import orders
+from cloudless.core.volumes import orders, trash
 from cloudless.core.volumes.choices import COPY
 from cloudless.core.volumes.claims import is_of_workload
 from cloudless.core.volumes.listing import VolumeStatus, list_volumes
@@ -43,33 +43,40 @@ class Volumes:
 
     async def ListVolumes(self, request: pb.ListVolumesRequest, context: Any) -> pb.ListVolumesResponse:
         view = await self._access.settle(request.read, context)
-        found = [one for one in list_volumes(view) if request.namespace in ("", one.namespace)]
+        listed = trash.list_deleted(view) if request.deleted else list_volumes(view)
+        found = [one for one in listed if request.namespace in ("", one.namespace)]
         if request.workload:
             found = [one for one in found if is_of_workload(view, one.namespace, request.workload, one.name)]
-        shown = [_to_message(one) for one in found if may_see(one.namespace)]
+        shown = [to_volume_message(one) for one in found if may_see(one.namespace)]
         return pb.ListVolumesResponse(header=self._access.header(), volumes=shown)
 
     async def GetVolume(self, request: pb.GetVolumeRequest, context: Any) -> pb.GetVolumeResponse:
-        namespace, name = _target(request)
+        namespace, name = read_volume_name(request)
         view = await self._access.settle(request.read, context)
         found = _named(view, namespace, name)
         if not found:
-            raise not_found("volume", name)
+            raise trash.explain_deleted(view, namespace, name) or not_found("volume", name)
         known = [one for one in found if one.state != COPY]
         return pb.GetVolumeResponse(
             header=self._access.header(),
-            volume=_to_message(known[0]) if known else None,
-            copies=[_to_message(one) for one in found if one.state == COPY],
+            volume=to_volume_message(known[0]) if known else None,
+            copies=[to_volume_message(one) for one in found if one.state == COPY],
         )
 
     async def InspectVolumes(self, request: pb.InspectVolumesRequest, context: Any) -> pb.InspectVolumesResponse:
         view = await self._access.settle(request.read, context)
         namespace, ids = request.namespace or "default", set(request.ids) - {""}
-        volumes = [volume for volume in list_volumes(view) if volume.namespace == namespace and volume.id in ids]
+        listed = [*trash.list_deleted(view), *list_volumes(view)]
+        volumes = [volume for volume in listed if volume.namespace == namespace and volume.id in ids]
         online = [volume for volume in volumes if volume.node_id in view.nodes and view.nodes[volume.node_id].reachable]
         sizes = await measure_sizes(self._transfers, online, deadline_s(context))
         details = [
-            pb.VolumeDetails(id=volume.id, node_id=volume.node_id, size_bytes=sizes.get((volume.node_id, volume.id)))
+            pb.VolumeDetails(
+                id=volume.id,
+                node_id=volume.node_id,
+                size_bytes=sizes.get((volume.node_id, volume.id)),
+                undoable=trash.is_undoable(view, volume),
+            )
             for volume in volumes
         ]
         return pb.InspectVolumesResponse(header=self._access.header(), volumes=details)
@@ -79,8 +86,8 @@ class Volumes:
             return orders.adopt(view, namespace, name, self._access.clock.wall_ms(), request.node_id, request.id)
 
         revision = await self._write(request, context, order, "VolumeAdopted")
-        namespace, name = _target(request)
-        found = [_to_message(one) for one in _named(self._access.view, namespace, name) if one.revision]
+        namespace, name = read_volume_name(request)
+        found = [to_volume_message(one) for one in _named(self._access.view, namespace, name) if one.revision]
         return pb.AdoptVolumeResponse(header=self._access.header(revision), volume=found[0] if found else None)
 
     async def ReleaseVolume(self, request: pb.ReleaseVolumeRequest, context: Any) -> pb.ReleaseVolumeResponse:
@@ -92,7 +99,7 @@ class Volumes:
         )
 
     async def MoveVolume(self, request: pb.MoveVolumeRequest, context: Any) -> pb.MoveVolumeResponse:
-        namespace, name = _target(request)
+        namespace, name = read_volume_name(request)
         if not request.node_id:
             raise InvalidSpec([Problem("node_id", "must be given")])
         order_id = self._access.ids.new()
@@ -106,7 +113,7 @@ class Volumes:
             sizes = await self._measure(view, request, deadline_s(context))
 
         def decide(view: View) -> Decided:
-            _check_revision(view, namespace, name, request)
+            check_volume_revision(view, namespace, name, request)
             order = judge(view)
             if order.change is None:
                 return Decided(None, {"names": list(order.volumes)})
@@ -116,7 +123,8 @@ class Volumes:
         written = await self._access.write(request.options, content_of(request), decide, context)
         found = [one for each in written.answer["names"] for one in _named(self._access.view, namespace, each)]
         return pb.MoveVolumeResponse(
-            header=self._access.header(written.revision), volumes=[_to_message(one) for one in found if one.revision]
+            header=self._access.header(written.revision),
+            volumes=[to_volume_message(one) for one in found if one.revision],
         )
 
     async def CancelVolumeMove(self, request: pb.CancelVolumeMoveRequest, context: Any) -> pb.CancelVolumeMoveResponse:
@@ -136,17 +144,25 @@ class Volumes:
         size = sum(source.size_bytes.values())
         if size > target.free_bytes:
             wanted, free = format_mb(-(-size >> 20)), format_mb(target.free_bytes >> 20)
-            raise Conflict(f"volume {request.name} needs {wanted}, and node {request.node_id} has {free} for volumes")
+            has_deleted = any(volume.node_id == request.node_id for volume in trash.list_deleted(view))
+            raise Conflict(
+                f"volume {request.name} needs {wanted}, and node {request.node_id} has {free} for volumes",
+                hint="purge deleted volumes on that node: see `cloudless volume list --deleted`" if has_deleted else "",
+            )
         return {names[id]: size_bytes for id, size_bytes in source.size_bytes.items()}
 
     async def DeleteVolume(self, request: pb.DeleteVolumeRequest, context: Any) -> pb.DeleteVolumeResponse:
-        namespace, name = _target(request)
+        namespace, name = read_volume_name(request)
 
         def decide(view: View) -> Decided:
-            _check_revision(view, namespace, name, request)
-            deletion = orders.delete(view, namespace, name, self._access.clock.wall_ms(), request.node_id, request.id)
+            check_volume_revision(view, namespace, name, request)
+            now_ms = self._access.clock.wall_ms()
+            deletion = orders.delete(view, namespace, name, now_ms, request.node_id, request.id, purge=request.purge)
             event = self._access.event("VolumeDeleted", f"volume/{namespace}/{name}", deletion.change.reason)
-            return Decided(with_puts(deletion.change, event), {"node_ids": list(deletion.node_ids)})
+            answer: dict[str, Any] = {"node_ids": list(deletion.node_ids)}
+            if deletion.undoable:  # a 0.3 coordinator that replays the answer does not know the key
+                answer["undoable"] = True
+            return Decided(with_puts(deletion.change, event), answer)
 
         written = await self._access.write(request.options, content_of(request), decide, context, makes_room=True)
         return pb.DeleteVolumeResponse(header=self._access.header(written.revision), **written.answer)
@@ -155,10 +171,10 @@ class Volumes:
         self, request: Any, context: Any, order: Callable[[View, str, str], Change | None], event_kind: str
     ) -> int:
         """Carry out an order; None from it means that it is so already."""
-        namespace, name = _target(request)
+        namespace, name = read_volume_name(request)
 
         def decide(view: View) -> Decided:
-            _check_revision(view, namespace, name, request)
+            check_volume_revision(view, namespace, name, request)
             change = order(view, namespace, name)
             if change is None:
                 return Decided(None, {})
@@ -168,7 +184,7 @@ class Volumes:
         return (await self._access.write(request.options, content_of(request), decide, context)).revision
 
 
-def _target(request: Any) -> tuple[str, str]:
+def read_volume_name(request: Any) -> tuple[str, str]:
     """Return whom a request is about. Raises InvalidSpec for what is no volume's name."""
     if parse_name(request.name) is None and not is_claim(request.name):
         problem = "must be a claim, WORKLOAD.VOLUME.SLOT or WORKLOAD.VOLUME, as `volume list` shows it"
@@ -180,12 +196,12 @@ def _named(view: View, namespace: str, name: str) -> list[VolumeStatus]:
     return [one for one in list_volumes(view) if (one.namespace, one.name) == (namespace, name)]
 
 
-def _check_revision(view: View, namespace: str, name: str, request: Any) -> None:
+def check_volume_revision(view: View, namespace: str, name: str, request: Any) -> None:
     stored = view.held(keys.Kind.VOLUME).get((namespace, name))
     check_revision(stored.mod_revision if stored else 0, request.options, f"volume {name}")
 
 
-def _to_message(one: VolumeStatus) -> pb.PersistentVolume:
+def to_volume_message(one: VolumeStatus) -> pb.PersistentVolume:
     return pb.PersistentVolume(
         namespace=one.namespace,
         name=one.name,
@@ -196,5 +212,7 @@ def _to_message(one: VolumeStatus) -> pb.PersistentVolume:
         created_at_ms=one.created_at_ms,
         revision=one.revision,
         drive=one.drive,
+        deleted_at_ms=one.deleted_at_ms or None,
+        expires_at_ms=one.expires_at_ms or None,
         move=codec.to_message(one.move, objects_pb2.VolumeMove) if one.move is not None else None,
     )

@@ -1,0 +1,256 @@
+"""Retain deleted volumes for 24 hours, restore them on request, and purge them when they expire or space runs short.
+
+Restores and purges take the same lock, so a volume is either restored completely or not at all.
+
+The 24 hours are measured with the monotonic clock, and count only while the agent runs. Neither a jump of the wall
+clock nor an outage of the node shortens them. The remaining time is checkpointed periodically; a lost checkpoint only
+extends the retention.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from loguru import logger
+
+from cloudless.adapters.host.disk import measure_space
+from cloudless.adapters.host.durable import sync_filesystem
+from cloudless.agent.state.disk_space import INODES_KEPT
+from cloudless.agent.state.trash_files import DELETED, PURGING, Retention, TrashFiles
+from cloudless.agent.state.volumes import VOLUMES, Note, VolumeStore
+from cloudless.core.model import HeldVolume, TrashedVolume
+from cloudless.core.volumes.names import NODE_TRASH_MAX
+from cloudless.errors import Conflict, NotFound, Temporary
+from cloudless.ports import Clock
+
+RETENTION_S = 24 * 3600.0
+CHECK_PERIOD_S = 2.0
+CHECKPOINT_PERIOD_S = 300.0
+CLOCK_DRIFT_MAX_MS = 60_000
+HEADROOM_BYTES, HEADROOM_SHARE = 1 << 30, 0.05
+"""Purging starts when less than the smaller of these is free above the disk reserve, so before tasks are affected."""
+PURGE_REPORTS_MAX = 100
+"""The part of `NODE_TRASH_MAX` that is reserved for reporting early purges."""
+
+
+@dataclass(slots=True)
+class _Entry:
+    """`expires_s` is a monotonic time. An entry with a `purge_reason` has no data, and only reports the purge."""
+
+    note: Note
+    deleted_at_ms: int
+    expires_s: float
+    purge_reason: str = ""
+
+
+class VolumeTrash:
+    """The deleted volumes of this node. `on_change` is called when the result of `describe` has changed."""
+
+    def __init__(
+        self, data_dir: Path, volumes: VolumeStore, reserve_mb: int, clock: Clock, on_change: Callable[[], None]
+    ) -> None:
+        self._volumes_dir = data_dir / VOLUMES
+        self._files = TrashFiles(data_dir)
+        self._volumes = volumes
+        self._reserve_bytes = reserve_mb << 20
+        self._clock = clock
+        self._on_change = on_change
+        self._entries: dict[str, _Entry] = {}
+        self._purging: set[str] = set()
+        self._lock = asyncio.Lock()
+        self._checkpoint_due_s = 0.0
+        self._wall_offset_ms = self._measure_wall_offset()
+
+    def has(self, volume_id: str) -> bool:
+        """Return whether the volume is in the trash and can be restored."""
+        return volume_id in self._entries and not self._entries[volume_id].purge_reason
+
+    def describe(self) -> tuple[TrashedVolume, ...]:
+        """Return the entries to report to the coordinators, oldest first."""
+        return tuple(
+            TrashedVolume(
+                volume=entry.note.held,
+                deleted_at_ms=entry.deleted_at_ms,
+                expires_at_ms=self._wall_offset_ms + round(entry.expires_s * 1000),
+                purge_reason=entry.purge_reason,
+            )
+            for entry in list(self._entries.values())[-NODE_TRASH_MAX:]
+        )
+
+    async def load(self) -> None:
+        """Read the trash from disk. Call this after loading the volume store."""
+        saved = {entry.note.held.id: entry for entry in await asyncio.to_thread(self._files.read_retention)}
+        entries = [entry for entry in saved.values() if entry.purge_reason]
+        for note in await asyncio.to_thread(self._files.read_notes, DELETED):
+            if self._volumes.has(note.held.id):  # an older agent, which ignores the trash, has used it again
+                with suppress(OSError):
+                    await asyncio.to_thread(self._files.discard_note, note.held.id)
+                continue
+            entry = saved.get(note.held.id, Retention(note, self._clock.wall_ms(), RETENTION_S))
+            entries.append(replace(entry, note=note, purge_reason=""))
+        now_s = self._clock.monotonic_s()
+        for entry in sorted(entries, key=lambda entry: entry.remaining_s):
+            expires_s = now_s + entry.remaining_s
+            self._entries[entry.note.held.id] = _Entry(entry.note, entry.deleted_at_ms, expires_s, entry.purge_reason)
+        self._volumes.unwanted.update(self._entries)
+        await self._recover_restores()
+        self._purging = {note.held.id for note in await asyncio.to_thread(self._files.read_notes, PURGING)}
+        self._volumes.unwanted.update(self._purging)
+
+    async def add(self, volume_id: str) -> None:
+        """Move a volume from the store to the trash. Does nothing if the store does not have it. Raises OSError."""
+        async with self._lock:
+            note = await self._volumes.detach(volume_id, DELETED)
+            if note is None:
+                return
+            self._entries[volume_id] = _Entry(note, self._clock.wall_ms(), self._clock.monotonic_s() + RETENTION_S)
+            logger.info("moved volume {}/{} ({}) to the trash", note.held.namespace, note.held.name, volume_id)
+            self._mark_changed()
+
+    async def purge(self, volume_id: str, reason: str = "") -> None:
+        """Make a deleted volume unrestorable; `maintain` then removes its data. Raises OSError.
+
+        A `reason` marks a purge that the user did not request or expect, and is reported to the coordinators.
+        """
+        async with self._lock:
+            if not self.has(volume_id):
+                return
+            await asyncio.to_thread(self._files.mark_purging, volume_id)
+            self._purging.add(volume_id)
+            entry = self._entries[volume_id]
+            name = f"{entry.note.held.namespace}/{entry.note.held.name}"
+            if reason:
+                entry.purge_reason = reason
+                logger.warning("purging the deleted volume {} ({}) early because {}", name, volume_id, reason)
+                for reported in [id for id in self._entries if not self.has(id)][:-PURGE_REPORTS_MAX]:
+                    del self._entries[reported]
+            else:
+                del self._entries[volume_id]
+                logger.info("purging the deleted volume {} ({})", name, volume_id)
+            self._mark_changed()
+
+    async def restore(self, volume_id: str, restored: HeldVolume) -> None:
+        """Move a volume back to the store, with the id, name and creation time of `restored`. Idempotent.
+
+        Raises NotFound if the volume has been purged, Conflict, Temporary, OSError.
+        """
+        async with self._lock:
+            await self._recover_restores()
+            if self._volumes.has(restored.id):
+                return
+            deleted = self._get_restorable(volume_id, restored)
+            has_data = await asyncio.to_thread(self._files.has_data, deleted)
+            if deleted.made and not has_data:
+                raise Conflict(
+                    f"the directory of the deleted volume {deleted.held.name} is missing from {self._volumes_dir}",
+                    hint="check that its disk is mounted on the node",
+                )
+            held = replace(deleted.held, id=restored.id, name=restored.name, created_at_ms=restored.created_at_ms)
+            note = Note(held, made=has_data)
+            with self._volumes.reserve():
+                try:
+                    await asyncio.to_thread(self._files.restore, deleted, note)
+                except OSError:
+                    await self._recover_restores()
+                    raise
+                self._complete_restore(volume_id, note)
+
+    async def run(self) -> None:
+        """Maintain the trash until cancelled."""
+        while True:
+            try:
+                await self.maintain()
+            except OSError as error:
+                logger.warning("cannot maintain the trash of deleted volumes: {}", error)
+            await asyncio.sleep(CHECK_PERIOD_S)
+
+    async def maintain(self) -> None:
+        """Purge expired volumes, then the oldest volumes for as long as space is short. Raises OSError."""
+        now_s = self._clock.monotonic_s()
+        for volume_id in [id for id, entry in self._entries.items() if entry.expires_s <= now_s]:
+            await self.purge(volume_id)
+            if self._entries.pop(volume_id, None) is not None:
+                self._mark_changed()
+        await self._remove_purged_data()
+        while (oldest := next(filter(self.has, self._entries), "")) and (reason := await self._find_shortage()):
+            await self.purge(oldest, reason)
+            await self._remove_purged_data()
+        if self._entries and abs(self._measure_wall_offset() - self._wall_offset_ms) > CLOCK_DRIFT_MAX_MS:
+            self._mark_changed()
+        if self._entries and now_s >= self._checkpoint_due_s:
+            await self._write_checkpoint()
+
+    def _get_restorable(self, volume_id: str, restored: HeldVolume) -> Note:
+        if self._volumes.has(volume_id):
+            raise Temporary("the node has not finished deleting the volume", hint="try again in a moment")
+        if not self.has(volume_id):
+            reason = self._entries[volume_id].purge_reason if volume_id in self._entries else ""
+            outcome = f"purged it early because {reason}" if reason else "already purged or restored it"
+            raise NotFound(f"cannot undelete the volume: its node has {outcome}")
+        if restored.id in self._volumes.unwanted:
+            raise Conflict("this request id has already been used to undelete a volume", hint="use another request id")
+        return self._entries[volume_id].note
+
+    async def _recover_restores(self) -> None:
+        for volume_id, restored in await asyncio.to_thread(self._files.recover_restores):
+            if restored is not None:
+                self._complete_restore(volume_id, restored)
+            elif self._entries.pop(volume_id, None) is not None:
+                self._mark_changed()
+
+    def _complete_restore(self, volume_id: str, restored: Note) -> None:
+        self._entries.pop(volume_id, None)
+        self._volumes.attach(restored)
+        held = restored.held
+        logger.info("restored the deleted volume {} as {}/{} ({})", volume_id, held.namespace, held.name, held.id)
+        self._mark_changed()
+
+    async def _remove_purged_data(self) -> None:
+        for volume_id in sorted(self._purging):
+            try:
+                await asyncio.to_thread(self._files.remove_data, volume_id)
+            except OSError as error:
+                logger.warning("cannot remove the data of volume {} yet: {}", volume_id, error)
+            else:
+                self._purging.discard(volume_id)
+
+    async def _find_shortage(self) -> str:
+        """Return why the oldest volume has to be purged, or "" if it can stay."""
+        retained_max = NODE_TRASH_MAX - PURGE_REPORTS_MAX
+        if sum(map(self.has, self._entries)) > retained_max:
+            return f"the node retains at most {retained_max} deleted volumes"
+        if not await asyncio.to_thread(self._find_disk_shortage):
+            return ""
+        with suppress(OSError):  # some file systems count the space of removed files as free only after a sync
+            await asyncio.to_thread(sync_filesystem, self._volumes_dir)
+        return await asyncio.to_thread(self._find_disk_shortage)
+
+    def _find_disk_shortage(self) -> str:
+        space = measure_space(self._volumes_dir)
+        if space.free_bytes < self._reserve_bytes + min(HEADROOM_BYTES, space.total_bytes * HEADROOM_SHARE):
+            return f"only {space.free_bytes >> 20}Mi of disk space was free"
+        if space.free_inodes < min(2 * INODES_KEPT, space.total_inodes // 10):
+            return f"only {space.free_inodes} inodes were free"
+        return ""
+
+    async def _write_checkpoint(self) -> None:
+        now_s = self._clock.monotonic_s()
+        self._checkpoint_due_s = now_s + CHECKPOINT_PERIOD_S
+        entries = [
+            Retention(entry.note, entry.deleted_at_ms, entry.expires_s - now_s, entry.purge_reason)
+            for entry in self._entries.values()
+        ]
+        await asyncio.to_thread(self._files.write_retention, entries)
+
+    def _mark_changed(self) -> None:
+        self._checkpoint_due_s = 0.0
+        self._wall_offset_ms = self._measure_wall_offset()
+        self._on_change()
+
+    def _measure_wall_offset(self) -> int:
+        """Return the wall clock minus the monotonic clock. It is cached, so that reported expiry times are stable."""
+        return self._clock.wall_ms() - round(self._clock.monotonic_s() * 1000)

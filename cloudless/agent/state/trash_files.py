@@ -1,0 +1,161 @@
+"""The on-disk state of the volume trash. All methods block, and each step is safe against a crash.
+
+::
+
+    <data>/volume-notes/<id>.deleted     the note of a deleted volume; its directory stays in `volumes/`
+    <data>/volume-notes/<id>.purging     the directory is being removed, and can no longer be restored
+    <data>/volume-notes/<id>.restoring   the note of a restored volume, until its data have been renamed
+    <data>/volume-notes/retention        how long each deleted volume is still retained
+
+Deleting and purging only rename the note, so both work on a full disk.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from loguru import logger
+
+from cloudless.adapters.host.durable import sync_directory, write_durably
+from cloudless.agent.state.volumes import CLAIM_DATA, GONE, MODE, NOTES, Note, decode_note, encode_note, volume_path
+from cloudless.core.volumes.names import is_claim
+
+DELETED, PURGING, RESTORING = ".deleted", ".purging", ".restoring"
+RETENTION = "retention"
+_UNREADABLE = (OSError, ValueError, KeyError, TypeError)
+
+
+@dataclass(frozen=True, slots=True)
+class Retention:
+    """A checkpoint of a trash entry. `remaining_s` is the time until it expires."""
+
+    note: Note
+    deleted_at_ms: int
+    remaining_s: float
+    purge_reason: str = ""
+
+
+class TrashFiles:
+    """Reads and changes the trash in an agent's data directory."""
+
+    def __init__(self, data_dir: Path) -> None:
+        self._data_dir = data_dir
+        self._notes_dir = data_dir / NOTES
+
+    def read_notes(self, suffix: str) -> list[Note]:
+        """Return the notes with this suffix. An unreadable note is skipped, and its directory is left in place."""
+        notes = []
+        for path in sorted(self._notes_dir.glob(f"*{suffix}")):
+            try:
+                note = decode_note(json.loads(path.read_bytes()))
+            except _UNREADABLE as error:
+                logger.error("cannot read the volume note {}, ignoring it: {}", path, error)
+                continue
+            if note.held.id == path.stem:
+                notes.append(note)
+        return notes
+
+    def read_retention(self) -> list[Retention]:
+        """Return the last checkpoint. It is empty if the file is missing or unreadable."""
+        try:
+            return [
+                Retention(decode_note(json.loads(note)), int(deleted_at_ms), float(remaining_s), str(reason))
+                for note, deleted_at_ms, remaining_s, reason in json.loads((self._notes_dir / RETENTION).read_bytes())
+            ]
+        except _UNREADABLE:
+            return []
+
+    def write_retention(self, entries: Iterable[Retention]) -> None:
+        """Replace the checkpoint. Raises OSError."""
+        rows = [(encode_note(each.note), each.deleted_at_ms, each.remaining_s, each.purge_reason) for each in entries]
+        write_durably(self._notes_dir / RETENTION, json.dumps(rows))
+
+    def discard_note(self, volume_id: str) -> None:
+        """Remove a volume from the trash without touching its directory. Raises OSError."""
+        self._note_path(volume_id, DELETED).unlink(missing_ok=True)
+
+    def mark_purging(self, volume_id: str) -> None:
+        """Make a deleted volume unrestorable. Raises OSError."""
+        with suppress(FileNotFoundError):
+            self._note_path(volume_id, DELETED).rename(self._note_path(volume_id, PURGING))
+
+    def remove_data(self, volume_id: str) -> None:
+        """Remove the directory of a volume that is marked as purging. Raises OSError."""
+        sync_directory(self._notes_dir)  # after a crash, a partly removed volume must not appear restorable
+        path = volume_path(self._data_dir, volume_id)
+        if path.is_dir():
+            shutil.rmtree(path)
+            sync_directory(path.parent)
+        with suppress(FileNotFoundError):
+            self._note_path(volume_id, PURGING).rename(self._note_path(volume_id, GONE))
+
+    def restore(self, deleted: Note, restored: Note) -> None:
+        """Rename the data of a deleted volume to the directory of `restored`. Raises OSError.
+
+        The rename is the commit point. After a failure, `recover_restores` finishes the restore or rolls it back.
+        """
+        source, target = self._find_rename(deleted, restored)
+        document = {**json.loads(encode_note(restored)), "source": json.loads(encode_note(deleted))}
+        write_durably(self._note_path(restored.held.id, RESTORING), json.dumps(document))
+        if restored.made:
+            target.parent.mkdir(mode=MODE, exist_ok=True)
+            source.rename(target)
+        self._finish_restore(deleted, restored)
+
+    def has_data(self, note: Note) -> bool:
+        """Return whether the directory with the volume's data exists."""
+        path = volume_path(self._data_dir, note.held.id)
+        return (path / CLAIM_DATA if is_claim(note.held.name) else path).is_dir()
+
+    def recover_restores(self) -> list[tuple[str, Note | None]]:
+        """Finish or roll back interrupted restores, and return the deleted volumes that are no longer in the trash.
+
+        Each result is a volume id and the note of the restored volume. The note is None if the outcome is unknown,
+        for example because the disk is not mounted; such a volume must not be purged.
+        """
+        results: list[tuple[str, Note | None]] = []
+        for restored in self.read_notes(RESTORING):
+            intent = self._note_path(restored.held.id, RESTORING)
+            deleted = decode_note(json.loads(intent.read_bytes())["source"])
+            source, target = self._find_rename(deleted, restored)
+            try:
+                if target.is_dir() or not restored.made:
+                    self._finish_restore(deleted, restored)
+                    results.append((deleted.held.id, restored))
+                    continue
+                source.stat()
+                with suppress(FileNotFoundError):
+                    volume_path(self._data_dir, restored.held.id).rmdir()
+                intent.unlink()
+            except OSError as error:
+                logger.error("cannot recover the interrupted restore of volume {}: {}", restored.held.name, error)
+                results.append((deleted.held.id, None))
+        return results
+
+    def _finish_restore(self, deleted: Note, restored: Note) -> None:
+        if restored.made:
+            target = self._find_rename(deleted, restored)[1]
+            sync_directory(target.parent)
+            sync_directory(volume_path(self._data_dir, restored.held.id).parent)
+        self.mark_purging(deleted.held.id)
+        self.remove_data(deleted.held.id)  # at most the lock files and folder state of a claim are left
+        intent = self._note_path(restored.held.id, RESTORING)
+        intent.rename(intent.with_suffix(".json"))
+        with suppress(OSError):  # if the rename is lost, the next start repeats it
+            sync_directory(self._notes_dir)
+
+    def _find_rename(self, deleted: Note, restored: Note) -> tuple[Path, Path]:
+        """Return the source and target. A claim has its data in a subdirectory, and other volumes do not."""
+        source, target = (volume_path(self._data_dir, note.held.id) for note in (deleted, restored))
+        was_claim, becomes_claim = is_claim(deleted.held.name), is_claim(restored.held.name)
+        if was_claim == becomes_claim:
+            return source, target
+        return (source / CLAIM_DATA, target) if was_claim else (source, target / CLAIM_DATA)
+
+    def _note_path(self, volume_id: str, suffix: str) -> Path:
+        return self._notes_dir / f"{volume_id}{suffix}"

@@ -1,0 +1,66 @@
+"""Carry out the coordinator's orders to delete volumes, each as soon as no task on this node can be using it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Coroutine
+from typing import Any
+
+from loguru import logger
+
+from cloudless.agent.state.trash import VolumeTrash
+from cloudless.agent.state.volumes import VolumeStore
+from cloudless.agent.tasks.volume_use import VolumeUse
+
+
+class VolumeDeleter:
+    """Purges volumes or moves them to the trash. Orders are idempotent, and failures are retried every `retry_s`."""
+
+    def __init__(
+        self,
+        volumes: VolumeStore | None,
+        trash: VolumeTrash | None,
+        use: VolumeUse,
+        spawn: Callable[[Coroutine[Any, Any, None]], object],
+        retry_s: float,
+    ) -> None:
+        self._volumes = volumes
+        self._trash = trash
+        self._use = use
+        self._spawn = spawn
+        self._retry_s = retry_s
+        self._pending: dict[str, bool] = {}
+        """The unfinished orders: volume id → whether to purge the volume."""
+
+    def request(self, volume_ids: Collection[str], *, purge: bool) -> None:
+        """Start deleting the volumes that are on this node. An order to purge overrides an order to retain."""
+        if self._volumes is None:
+            return
+        self._volumes.unwanted.update(volume_ids)
+        live = {volume.id for volume in self._volumes.held}
+        for volume_id in sorted(volume_ids):
+            if volume_id in self._pending:
+                self._pending[volume_id] |= purge
+            elif volume_id in live or (purge and self._trash is not None and self._trash.has(volume_id)):
+                self._pending[volume_id] = purge
+                self._spawn(self._delete_when_unused(self._volumes, volume_id))
+
+    async def _delete_when_unused(self, volumes: VolumeStore, volume_id: str) -> None:
+        while True:
+            if not self._use.find_users(volume_id):
+                try:
+                    await self._delete(volumes, volume_id)
+                except OSError as error:
+                    logger.warning("volume {} cannot be deleted yet: {}", volume_id, error)
+                else:
+                    del self._pending[volume_id]
+                    return
+            await asyncio.sleep(self._retry_s)
+
+    async def _delete(self, volumes: VolumeStore, volume_id: str) -> None:
+        if self._trash is not None and not self._pending[volume_id]:
+            await self._trash.add(volume_id)
+        if self._pending[volume_id]:  # checked again: an order to purge may have arrived in the meantime
+            await volumes.delete(volume_id)
+            if self._trash is not None:
+                await self._trash.purge(volume_id)

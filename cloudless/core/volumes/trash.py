@@ -1,0 +1,78 @@
+"""List the deleted volumes that nodes retain, and determine whether a deletion can be undone.
+
+A deletion removes the volume's record, which frees the name, and adds the volume's id to `NodeSpec.trashed_volumes`.
+The agent moves the volume to its trash and reports it in `NodeInfo.trash`. From then on only the agent decides whether
+the data still exist: it purges them when they expire or when it needs the space, even without a coordinator.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from cloudless.core.model import TrashedVolume
+from cloudless.core.state.view import Node, View, feature_level_of
+from cloudless.core.tasks.node_features import FIELDS_OF_0_4
+from cloudless.core.text.qualified import qualified
+from cloudless.core.versions import has_reached
+from cloudless.core.volumes.choices import DELETED, choose_data
+from cloudless.core.volumes.listing import VolumeStatus
+from cloudless.errors import NotFound
+
+LEVEL = "0.4"
+
+
+def has_trash(view: View, node_id: str) -> bool:
+    """Return whether the cluster's feature level and the node's agent support retaining deleted volumes."""
+    node = view.nodes.get(node_id)
+    supported = node is not None and node.info is not None and FIELDS_OF_0_4 in node.info.capabilities
+    return supported and has_reached(feature_level_of(view), LEVEL)
+
+
+def is_undoable(view: View, volume: VolumeStatus) -> bool:
+    """Return whether deleting `volume` without `purge` can be undone."""
+    return volume.state != "LOST" and has_trash(view, volume.node_id)
+
+
+def list_deleted(view: View) -> list[VolumeStatus]:
+    """Return the volumes that can be undeleted, sorted by namespace, name and creation time."""
+    deleted = [
+        VolumeStatus(
+            namespace=entry.volume.namespace,
+            name=entry.volume.name,
+            id=entry.volume.id,
+            node_id=node.id,
+            state=DELETED,
+            created_at_ms=entry.volume.created_at_ms,
+            deleted_at_ms=entry.deleted_at_ms,
+            expires_at_ms=entry.expires_at_ms,
+        )
+        for node in view.nodes.values()
+        for entry in _list_trash(node)
+        if not entry.purge_reason and entry.volume.id not in node.spec.deleted_volumes
+    ]
+    return sorted(deleted, key=lambda volume: (volume.namespace, volume.name, volume.created_at_ms, volume.id))
+
+
+def find_deleted(view: View, namespace: str, name: str) -> list[VolumeStatus]:
+    """Return the deleted volumes that had this name."""
+    return [volume for volume in list_deleted(view) if (volume.namespace, volume.name) == (namespace, name)]
+
+
+def explain_deleted(view: View, namespace: str, name: str, node_id: str = "", volume_id: str = "") -> NotFound | None:
+    """Return the error for a request that refers to a deleted volume, or None if no deleted volume matches."""
+    if not choose_data(find_deleted(view, namespace, name), node_id, volume_id):
+        return None
+    full_name = qualified(namespace, name)
+    return NotFound(
+        f"there is no volume {name}: it has been deleted",
+        hint=f"restore it with `cloudless volume undelete {full_name}`, or remove its data now with "
+        f"`cloudless volume delete {full_name} --purge`",
+    )
+
+
+def _list_trash(node: Node) -> Iterator[TrashedVolume]:
+    """Yield the node's trash, followed by the deletions that its agent has not processed yet."""
+    if node.info is not None:
+        yield from node.info.trash
+        pending = node.spec.trashed_volumes
+        yield from (TrashedVolume(volume=volume) for volume in node.info.volumes if volume.id in pending)

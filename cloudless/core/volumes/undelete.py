@@ -1,0 +1,177 @@
+"""Validate a request to undelete a volume, and build the record of the restored volume.
+
+The agent restores the directory first, and the record is written afterwards. An undelete therefore never succeeds for
+data that the agent has started to purge. A crash between the two steps leaves an ordinary copy, which does not expire.
+
+The restored volume gets a new id, so that an outdated deletion order, for example from a restored backup, cannot delete
+it again. The id is derived from the request id, which lets a retry resume with the copy.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import dataclass, replace
+
+from cloudless.core import keys
+from cloudless.core.model import HeldVolume, VolumeRecord
+from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.state.view import View, feature_level_of
+from cloudless.core.text.qualified import qualified
+from cloudless.core.versions import has_reached
+from cloudless.core.volumes import trash
+from cloudless.core.volumes.choices import choose_data, refuse_unclear
+from cloudless.core.volumes.copies import find_copies, find_unheard, find_volume, latest_ms
+from cloudless.core.volumes.drive_volumes import find_drive_volume
+from cloudless.core.volumes.listing import VolumeStatus, find_users
+from cloudless.errors import AlreadyExists, Conflict, NotFound
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UndeleteRequest:
+    """`node_id` and `volume_id` select among the deleted volumes called `name`; "" matches any."""
+
+    request_id: str
+    namespace: str
+    name: str
+    new_name: str
+    node_id: str = ""
+    volume_id: str = ""
+
+    @property
+    def restored_id(self) -> str:
+        """The id of the volume that this request restores."""
+        parts = (self.namespace, self.name, self.new_name, self.node_id, self.volume_id, self.request_id)
+        return hashlib.blake2b("\0".join(parts).encode(), digest_size=10).hexdigest()
+
+
+@dataclass(frozen=True, slots=True)
+class Restore:
+    """The volume to restore on a node. `source_id` is its id in the trash, or "" if the agent has restored it."""
+
+    node_id: str
+    agent_id: str
+    source_id: str
+    restored: HeldVolume
+
+
+def plan_restore(view: View, request: UndeleteRequest, now_ms: int) -> Restore:
+    """Select the deleted volume and check that it can be restored. Raises NotFound, AlreadyExists, Conflict."""
+    namespace, new_name = request.namespace, request.new_name
+    for copy in find_copies(view, namespace, new_name):
+        if copy.held.id == request.restored_id:
+            return Restore(copy.node_id, copy.agent_id, "", copy.held)
+    source = _select_source(view, request, now_ms)
+    node = view.nodes[source.node_id]
+    assert node.info is not None, "the node has reported the volume"
+    if not node.reachable or node.info.stale:
+        raise Conflict(
+            f"cannot undelete volume {request.name}: its node {node.id} is offline",
+            hint="try again when the node is back; the 24 hours count only while its agent runs",
+        )
+    if not trash.has_trash(view, node.id):
+        raise Conflict(
+            f"cannot undelete volume {request.name}: that requires feature level 0.4 and a 0.4 agent on {node.id}",
+            hint="upgrade the agent, and run `cloudless cluster upgrade --finish`",
+        )
+    created_at_ms = latest_ms(view, namespace, new_name, find_volume(view, namespace, new_name), now_ms)
+    restored = HeldVolume(
+        id=request.restored_id,
+        namespace=namespace,
+        name=new_name,
+        created_at_ms=max(created_at_ms, source.created_at_ms + 1),  # newer than a backup's record of the source
+    )
+    restore = Restore(node.id, node.info.agent_id, source.id, restored)
+    if conflict := _find_name_conflict(view, restore):
+        raise AlreadyExists(
+            f"cannot undelete volume {request.name}: {conflict}",
+            hint=f"restore it under another name: `cloudless volume undelete {qualified(namespace, request.name)} "
+            "--as NAME`",
+        )
+    if unheard := find_unheard(view):
+        raise Conflict(
+            f"cannot undelete volume {request.name}: node {unheard[0]} has not reported its volumes since the cluster "
+            "was restored from a backup",
+            hint="wait for the node, or remove it with `cloudless node remove`",
+        )
+    return restore
+
+
+def record_restore(view: View, restore: Restore) -> Change | None:
+    """Return the change that makes the restored directory the volume, or None if it already is. Raises Conflict."""
+    restored = restore.restored
+    known = find_volume(view, restored.namespace, restored.name)
+    if known is not None and known.record.id == restored.id:
+        return None
+    node = view.nodes.get(restore.node_id)
+    if node is None or restored.id in (*node.spec.deleted_volumes, *node.spec.trashed_volumes):
+        raise Conflict(f"volume {restored.name} or its node was deleted while the volume was being restored")
+    if conflict := _find_name_conflict(view, restore):
+        full_name = qualified(restored.namespace, restored.name)
+        raise Conflict(
+            f"the data were restored only as a copy on node {restore.node_id}, because {conflict}",
+            hint=f"to use the copy, stop the tasks and run `cloudless volume adopt {full_name} --id {restored.id}`",
+        )
+    record = replace(
+        known.record if known is not None else VolumeRecord(namespace=restored.namespace, name=restored.name),
+        id=restored.id,
+        node_id=restore.node_id,
+        agent_id=restore.agent_id,
+        created_at_ms=latest_ms(view, restored.namespace, restored.name, known, restored.created_at_ms),
+        released_at_ms=0,
+        move=None,
+    )
+    key = keys.volume(restored.namespace, restored.name)
+    return Change(
+        puts=(PutRecord(key, record),),
+        preconditions=(
+            Precondition(key, known.mod_revision if known is not None else 0),
+            Precondition(keys.node_spec(node.id), node.spec_revision),
+        ),
+        reason=f"undelete volume {restored.name} on {restore.node_id}",
+    )
+
+
+def _select_source(view: View, request: UndeleteRequest, now_ms: int) -> VolumeStatus:
+    deleted = trash.find_deleted(view, request.namespace, request.name)
+    matches = choose_data(deleted, request.node_id, request.volume_id)
+    if len(matches) > 1:
+        flags = f"--as {request.new_name}" if request.new_name != request.name else ""
+        raise refuse_unclear("undelete", request.namespace, request.name, matches, now_ms, flags)
+    if not matches:
+        raise _explain_missing(view, request)
+    return matches[0]
+
+
+def _explain_missing(view: View, request: UndeleteRequest) -> NotFound:
+    for node_id, node in sorted(view.nodes.items()):
+        for entry in node.info.trash if node.info is not None and request.node_id in ("", node_id) else ():
+            volume = entry.volume
+            is_named = (volume.namespace, volume.name) == (request.namespace, request.name)
+            if entry.purge_reason and is_named and request.volume_id in ("", volume.id):
+                reason = f"node {node_id} purged it early because {entry.purge_reason}"
+                return NotFound(f"cannot undelete volume {request.name}: {reason}")
+    hint = "deleted volumes are retained for 24 hours; see `cloudless volume list --deleted`"
+    if find_copies(view, request.namespace, request.new_name) and not find_volume(
+        view, request.namespace, request.new_name
+    ):
+        full_name = qualified(request.namespace, request.new_name)
+        hint = f"a node has a copy with this name; to use it, run `cloudless volume adopt {full_name}`"
+    elif not has_reached(feature_level_of(view), trash.LEVEL):
+        hint = "deletions are permanent until you run `cloudless cluster upgrade --finish`"
+    selection = " with that id or node" if request.node_id or request.volume_id else ""
+    return NotFound(f"namespace {request.namespace} has no deleted volume {request.name}{selection}", hint=hint)
+
+
+def _find_name_conflict(view: View, restore: Restore) -> str:
+    """Return why the restored volume cannot have its name, or "" if the name is free."""
+    namespace, name = restore.restored.namespace, restore.restored.name
+    known = find_volume(view, namespace, name)
+    # A record that refers to the deleted directory itself comes from a backup, and has no other data.
+    if known is not None and known.record.node_id and known.record.id != restore.source_id:
+        return f"a volume {name} exists on node {known.record.node_id}"
+    if keys.volume(namespace, name) in view.quarantined or find_drive_volume(view, namespace, name) is not None:
+        return f"a volume {name} exists"
+    for copy in find_copies(view, namespace, name):
+        if users := find_users(view, copy.held.id, copy.node_id):
+            return f"task {users[0].id} uses a copy of volume {name} on node {copy.node_id}"
+    return ""
