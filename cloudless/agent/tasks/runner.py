@@ -24,6 +24,7 @@ from weakref import WeakValueDictionary
 from loguru import logger
 
 from cloudless.agent.config import AgentLimits
+from cloudless.agent.state.claim_contents import InspectClaim, skip_inspection
 from cloudless.agent.state.drives import DriveWatch
 from cloudless.agent.state.journal import Journal
 from cloudless.agent.state.registry_logins import RegistryLogins
@@ -44,6 +45,7 @@ from cloudless.agent.tasks.start import Starter
 from cloudless.agent.tasks.start_request import build_request, own_ip
 from cloudless.agent.tasks.volume_deletion import VolumeDeleter
 from cloudless.agent.tasks.volume_use import LENT, VolumeUse, volumes_of_its_own
+from cloudless.agent.tasks.writer_guard import WriterGuard
 from cloudless.core.model import Instance, TaskDesired, TaskState
 from cloudless.core.tasks.gpus import Gpu
 from cloudless.core.tasks.local_task import (
@@ -102,6 +104,7 @@ class TaskRunner:
         hooks: TaskHooks | None = None,
         resolve: ResolvePorts = resolve_ports,
         mounts: TaskMounts | None = None,
+        inspect_claim: InspectClaim = skip_inspection,
         trash: VolumeTrash | None = None,
     ) -> None:
         self._mounts = mounts
@@ -128,6 +131,7 @@ class TaskRunner:
         self._volumes = volumes
         self._drives = drives
         self._use = VolumeUse(self._tasks)
+        self._writers = WriterGuard(self._tasks, clock, inspect_claim, self._executors.find_image_command, self.tell)
         self._gpus = GpuUse(settings.data_dir / "gpus.json", self._tasks, find_gpus, self._may_run)
         self._ending_strays: set[str] = set()
         self._deleter = VolumeDeleter(volumes, trash, self._use, self._spawn, limits.remove_retry_s)
@@ -146,6 +150,7 @@ class TaskRunner:
             resolve,
             mounts,
             self.tell,
+            self._writers,
         )
         self._background: set[asyncio.Task[None]] = set()
         self._discovery = PortDiscovery(
@@ -198,6 +203,7 @@ class TaskRunner:
         for task in tasks:
             self._add(task)
         self._use.recover()
+        self._writers.recover()
         self._gpus.recover()
         for task in list(self._tasks.values()):
             self._report(task)
@@ -307,6 +313,7 @@ class TaskRunner:
                 self._failed.result()
             if self._volumes is not None:
                 await self._volumes.settle()
+            await self._writers.update_warnings()
             for task_id in sorted(self._unsaved):
                 async with self._lock(task_id):
                     if task_id in self._tasks:
@@ -437,6 +444,7 @@ class TaskRunner:
             hindrance = (
                 self._executors.find_lack(task)
                 or self._find_intruder(task)
+                or await self._writers.find_hindrance(task)
                 or self._gpus.find_hindrance(task.desired)
                 or await self._find_fault()
             )
