@@ -212,9 +212,9 @@ def _order(
         raise click.UsageError("--request-id is for one task")
     found = []
     with current().client() as client, several() as attempt:
-        for begun in task_ids:
+        for prefix in task_ids:
             with attempt():
-                found.append(complete_task_id(client, current(), begun))
+                found.append(complete_task_id(client, current(), prefix))
         for task_id in dict.fromkeys(found):
             with attempt():
                 show_done(current(), "task", task_id, do(client, task_id, request_id, timeout_s))

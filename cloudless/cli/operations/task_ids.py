@@ -17,7 +17,7 @@ SHOWN_MAX = 3
 
 
 def complete_task_id(client: Client, options: Options, prefix: str) -> str:
-    """Return the id of the only task that begins with `prefix`, ended tasks included. Raises NotFound, Conflict.
+    """Return the id of the only task that starts with `prefix`, ended tasks included. Raises NotFound, Conflict.
 
     A prefix is searched in the selected namespace. A complete id is unique in the cluster, so only `-n` restricts it.
     """

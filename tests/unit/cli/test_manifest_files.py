@@ -48,8 +48,8 @@ def run(coordinator: FakeCoordinator, *words: str, stdin: str | bytes | None = N
 
 
 def kinds(coordinator: FakeCoordinator) -> list[str]:
-    """Return the documents of the only request there was."""
-    (request,) = coordinator.requests
+    """Return the documents of the only request, apart from the dry run that `apply` makes for warnings."""
+    (request,) = (request for request in coordinator.requests if not getattr(request, "dry_run", False))
     return [document["kind"] for document in yaml.safe_load_all(request.manifest)]
 
 

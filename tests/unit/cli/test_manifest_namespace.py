@@ -44,7 +44,9 @@ class Cluster(FakeCoordinator):
     def targets(self):
         """Return the workloads that were applied, planned or deleted."""
         workloads = []
-        for request in (request for request in self.requests if isinstance(request, WRITES)):
+        for request in self.requests:
+            if not isinstance(request, WRITES) or getattr(request, "dry_run", False):
+                continue
             workloads += (
                 parse_manifests(load_documents(request.manifest)) if hasattr(request, "manifest") else [request]
             )

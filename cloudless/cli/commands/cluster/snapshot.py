@@ -58,9 +58,9 @@ def save(file: Path | None, key_file: Path | None, unencrypted: bool, quick: boo
     secret = key_to_write(key_file, unencrypted)
     with current().client() as client:
         size_bytes, manifest = receive(client, file, secret, prove=not quick)
-    told = "encrypted" if secret else "NOT encrypted"
+    encryption = "encrypted" if secret else "NOT encrypted"
     document = {"file": str(file), "sizeBytes": size_bytes, "revision": manifest.revision, "encrypted": bool(secret)}
-    show_result(current(), f"{file}: {_size(size_bytes)}, revision {manifest.revision}, {told}", document)
+    show_result(current(), f"{file}: {_size(size_bytes)}, revision {manifest.revision}, {encryption}", document)
 
 
 def _store() -> None:

@@ -75,6 +75,7 @@ def apply(
     A manifest without metadata.namespace is applied to the namespace of -n, CLOUDLESS_NAMESPACE or the context.
     """
     from cloudless.cli.client.methods import APPLY_WORKLOAD
+    from cloudless.cli.operations.early_warnings import drop_printed, warn_before_apply
     from cloudless.cli.operations.manifest_namespace import apply_namespace, reject_duplicates_of_default
     from cloudless.cli.operations.rollouts import wait_rolled_out
     from cloudless.cli.operations.several import several
@@ -91,8 +92,12 @@ def apply(
     )
     with options.client() as client:
         reject_duplicates_of_default(client, manifests, options)
+        printed = set() if dry_run else warn_before_apply(client, request)
         with manifests.named():
             results = client.call(APPLY_WORKLOAD, request).results
+        for result in results:
+            for warning in drop_printed(result, printed):
+                click.echo(f"warning: workload/{qualified(result.namespace, result.name)}: {warning}", err=True)
         _show_results(list(results), dry_run, with_exposure=dry_run or not wait)
         if not wait or dry_run:
             return
@@ -114,9 +119,6 @@ def _show_results(results: list[ApplyResult], dry_run: bool, with_exposure: bool
     from cloudless.cli.output.views import qualified
 
     options = current()
-    for result in results:
-        for warning in result.warnings:
-            click.echo(f"warning: workload/{qualified(result.namespace, result.name)}: {warning}", err=True)
     if options.output in ("json", "yaml"):
         return show_plain(options, [to_plain(result) for result in results])
     for result in results:
@@ -210,6 +212,7 @@ def scale(
 ) -> None:
     """Change the number of replicas of workload NAME."""
     from cloudless.cli.client.methods import SCALE_WORKLOAD
+    from cloudless.cli.operations.early_warnings import warn_before_scale
     from cloudless.cli.operations.rollouts import wait_rolled_out
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.views import qualified
@@ -224,6 +227,7 @@ def scale(
     namespace, name = options.target(name)
     write = _write(request_id, if_revision)
     with options.client() as client:
+        warn_before_scale(client, namespace, name, wanted)
         client.call(
             SCALE_WORKLOAD, ScaleWorkloadRequest(options=write, namespace=namespace, name=name, replicas=wanted)
         )
