@@ -46,6 +46,7 @@ from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.agent.network.wiring import build_parts
 from cloudless.agent.sampling import Sources
 from cloudless.agent.state.artifacts import ArtifactStore
+from cloudless.agent.state.claim_contents import inspect_claim
 from cloudless.agent.state.devices import DeviceWatch
 from cloudless.agent.state.disk_space import DiskWatch
 from cloudless.agent.state.drives import DriveWatch
@@ -176,6 +177,7 @@ class Components:
             find_gpus=lambda: self._devices.gpus,
             hooks=self.network,
             mounts=self._mounts,
+            inspect_claim=partial(inspect_claim, settings.data_dir),
             trash=self._trash,
         )
 
