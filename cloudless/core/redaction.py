@@ -28,10 +28,43 @@ _HARMLESS_NAME = re.compile(
 # proportion to their length. Otherwise one of 100 kB would hold a process up for half an hour. The first of each three
 # is in all that the pattern finds: looking for it costs next to nothing, and most lines do not have it.
 # No group is followed by `*+`, with which Python 3.11.2 finds nothing: it stands in `(?>…)`.
+_TOKEN_PREFIXES = (
+    r"[sr]k_(?:live|test)_|whsec_|gh[pousr]_|github_pat_|gl(?:pat|rt|dt)-|xox[a-z]-|xapp-|AIza|GOCSPX-|sk-(?=[\w-]{20})"
+    r"|(?:hf|npm)_(?=[A-Za-z0-9]{30})|pypi-AgE|do[opr]_v1_|dckr_pat_|shp(?:at|ss)_|tskey-|hv[sb]\.|SG\.|AGE-SECRET-KEY-"
+)
 _PATTERNS: tuple[tuple[str, re.Pattern[str], str], ...] = (
     ("-----BEGIN ", re.compile(r"-----BEGIN [^-\n]+-----.*?(?:-----END [^-\n]+-----|\Z)", re.DOTALL), MARK),
-    # scheme://user:password@host
+    # scheme://user:password@host with "@" in the user or "/" in the password, but not http://host:8080/path@name
+    (
+        "://",
+        re.compile(
+            r"(?P<head>(?<![\w+.-])(?!(?:https?|wss?|docker|oci)://[^\s/:@]*+:\d++[/?])[\w+.-]++://[^\s/:\[]*+:)"
+            r"""(?:(?!://)[^\s"'])+(?=@)"""
+        ),
+        rf"\g<head>{MARK}",
+    ),
+    # scheme://user:password@host with a quote in the password
     ("://", re.compile(r"(?P<head>(?<![\w+.-])[\w+.-]++://[^\s/:@]*+:)[^\s/@]++(?=@)"), rf"\g<head>{MARK}"),
+    # scheme://token@host
+    ("://", re.compile(r"(?<=://)[\w%.~-]{20,}+(?=@)"), MARK),
+    # user:password@tcp(host)/database, the data source name of Go's MySQL driver
+    (
+        "(",
+        re.compile(r"""(?P<head>(?<![^\s="'])[\w.-]++:)(?!//)(?:(?!=[\w.-]++:)[^\s"'])+(?=@(?:tcp[46]?|unix)\()"""),
+        rf"\g<head>{MARK}",
+    ),
+    ("jdbc:oracle", re.compile(r"(?P<head>\bjdbc:oracle:\w++:\w++/)[^\s@]{1,200}+(?=@)"), rf"\g<head>{MARK}"),
+    # Webhook addresses, in which the path is the credential
+    (
+        "hook",
+        re.compile(r"""(?P<head>(?://hooks\.[\w.-]++|\.webhook\.office\.com|/api/webhooks)/)[^\s"']{16,}+"""),
+        rf"\g<head>{MARK}",
+    ),
+    # API tokens with a vendor's prefix, and Telegram's bot tokens
+    ("", re.compile(rf"(?<![\w.-])(?:{_TOKEN_PREFIXES})[\w.-]{{8,}}+"), MARK),
+    (":AA", re.compile(r"(?<=\d{8}:)AA[\w-]{30,}+"), MARK),
+    # Password hashes, as in htpasswd
+    ("$", re.compile(r"""\$(?:2[abxy]|apr1|argon2(?:id|i|d)|[156y])\$[^\s"']{16,}+"""), MARK),
     ("", re.compile(r"(?i)\b(?P<head>bearer|basic)\s++[\w.~+/=-]{8,}"), rf"\g<head> {MARK}"),
     ("", re.compile(r"\b(?:AKIA|ASIA)[0-9A-Z]{16}\b"), MARK),
     (

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from cloudless.coordinator.api.access import Access, deadline_s
+from cloudless.coordinator.api.viewer_digest import format_digest
 from cloudless.coordinator.election.leadership import Leadership
 from cloudless.coordinator.identity.caller import bound_to, may_see
 from cloudless.coordinator.maintenance.quota import QuotaMonitor
@@ -83,7 +84,7 @@ class Cluster:
             nodes_offline=counts.phases.count(NodePhase.OFFLINE),
             nodes_unreached=dict(sorted(counts.unreached.items())[:UNREACHED_MAX]),
             nodes_cordoned=sum(phase in _CORDONED for phase in counts.phases),
-            digest=f"{machine.digest:032x}",
+            digest=format_digest(machine, machine.digest),
             quarantined=len(machine.quarantined),
             quarantine=_list_quarantine(machine),
             etcd_cluster_id=etcd.cluster_id if etcd else 0,
@@ -162,7 +163,7 @@ class Cluster:
         return pb.GetDigestResponse(
             header=self._access.header(),
             revision=revision,
-            digest=f"{digest:032x}",
+            digest=format_digest(replica.machine, digest),
             entries=replica.machine.entry_count,
         )
 

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from cloudless.coordinator.api.change_warnings import find_spec_warnings
-from cloudless.coordinator.identity.caller import may_see, only_looks
+from cloudless.coordinator.identity.caller import may_see
 from cloudless.core.exposure.changes import diff_defaults, tell_interruptions
-from cloudless.core.manifest import WorkloadManifest, diff_fields, diff_values, hide_env
+from cloudless.core.manifest import WorkloadManifest, diff_fields, diff_values
 from cloudless.core.model import TaskDesired, WorkloadRecord
 from cloudless.core.orchestration import SpecChange, preview_workloads
 from cloudless.core.scheduling import Diagnosis
@@ -18,13 +18,15 @@ from cloudless.rpc.v1 import workload_pb2 as pb
 
 ELSEWHERE = "another namespace"
 """Stands for the workload of a task that the caller may not know of."""
+NOT_COMPARED = "values that are hidden from viewers were not compared; run the plan as an operator to compare them"
 
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
     """One manifest, what is held under its name, what it would write, and the word for what it would do.
 
-    `kept_defaults` are the fields (path, value, today's default) that follow older defaults.
+    `kept_defaults` are the fields (path, value, today's default) that follow older defaults. For a viewer, the
+    manifest and the stored workload are both redacted, and `has_hidden_values` says whether that hid anything.
     """
 
     manifest: WorkloadManifest
@@ -32,6 +34,7 @@ class Wanted:
     change: SpecChange
     action: str
     kept_defaults: tuple[tuple[str, str, str], ...] = ()
+    has_hidden_values: bool = False
 
 
 def plan_manifests(view: View, wanted: Sequence[Wanted], now_ms: int) -> list[pb.PlannedWorkload]:
@@ -63,7 +66,7 @@ def _find_warnings(view: View, wanted: Wanted) -> tuple[str, ...]:
         return find_spec_warnings(view, None, after.spec, ())
     before = wanted.held.record
     of_spec = find_spec_warnings(view, before, after.spec, diff_fields(before.spec, after.spec))
-    return (*of_spec, *tell_interruptions(before, after))
+    return (*of_spec, *tell_interruptions(before, after), *([NOT_COMPARED] if wanted.has_hidden_values else []))
 
 
 def to_diagnoses(unplaced: Iterable[tuple[int, Diagnosis]]) -> list[pb.SlotDiagnosis]:
@@ -88,10 +91,8 @@ def _to_diagnosis(diagnosis: Diagnosis) -> pb.SlotDiagnosis:
 
 
 def _diff(wanted: Wanted) -> tuple[tuple[str, str, str], ...]:
-    """Return the fields that change, as the caller may see them."""
+    """Return the fields that change."""
     before, after = wanted.held.record if wanted.held else None, wanted.change.record
-    if only_looks():
-        before, after = hide_env(before), hide_env(after)
     unwritten = diff_defaults(after.spec, before.defaults_level, after.defaults_level) if before else ()
     return diff_values(before.spec if before else None, after.spec, after.defaults_level) + unwritten
 

@@ -45,6 +45,7 @@ from cloudless.core.manifest import (
     to_manifest,
 )
 from cloudless.core.manifest.defaults import complete_spec, recorded_level
+from cloudless.core.manifest.hidden_env import hide_spec, hide_values
 from cloudless.core.model import WorkloadMode, WorkloadRecord
 from cloudless.core.orchestration import SpecChange, change_spec, count_planned, explain_workload
 from cloudless.core.orchestration.emptying import remove_now
@@ -131,13 +132,14 @@ class Workloads:
         def plan(view: View) -> pb.PlanWorkloadResponse:
             wanted = []
             for written in manifests:
-                held, manifest, level = _complete(view, written, request.new_defaults)
+                held, manifest, level = _complete(view, written, request.new_defaults, redacts=only_looks())
                 changed, result = self._apply_one(view, held, manifest, level)
-                renewed = _complete(view, written, new_defaults=True)[1]
+                renewed = _complete(view, written, new_defaults=True, redacts=only_looks())[1]
                 kept = diff_values(manifest.spec, renewed.spec) + diff_defaults(
                     manifest.spec, level, feature_level_of(view)
                 )
-                wanted.append(Wanted(manifest, held, changed or _unchanged(held), result["action"], kept))
+                is_redacted = held != view.workloads.get((written.namespace, written.name))
+                wanted.append(Wanted(manifest, held, changed or _unchanged(held), result["action"], kept, is_redacted))
             changes = [(one.held.record if one.held else None, one.change.record) for one in wanted]
             claiming(view, Change(), changes, may_see)  # refuses what apply would
             planned = plan_manifests(view, wanted, self._access.clock.wall_ms())
@@ -362,19 +364,27 @@ def write_manifest(record: WorkloadRecord) -> str:
 
 
 def _complete(
-    view: View, manifest: WorkloadManifest, new_defaults: bool
+    view: View, manifest: WorkloadManifest, new_defaults: bool, *, redacts: bool = False
 ) -> tuple[Workload | None, WorkloadManifest, str]:
     """Return the workload of that name, the manifest with what it leaves open, and the level of its defaults.
 
+    With `redacts`, both are returned without passwords, so that a plan is the same for a right and a wrong guess.
     Raises Conflict, InvalidSpec.
     """
     _refuse_unreadable(view, manifest)
     held = view.workloads.get((manifest.namespace, manifest.name))
     before, level = held.record if held else None, feature_level_of(view)
-    spec = settle_env(restore_env(manifest.spec, before.spec if before else None), before, level)
+    spec = restore_env(manifest.spec, before.spec if before else None)
+    annotations = restore_annotations(manifest.annotations, before.annotations if before else {})
+    if redacts:
+        # Discard the restored values: in another context, such as another command, they might not be recognised.
+        held = replace(held, record=hide_env(held.record)) if held else None
+        before = held.record if held else None
+        spec, annotations = hide_spec(settle_env(manifest.spec, before, level)), hide_values(manifest.annotations)
+    else:
+        spec = settle_env(spec, before, level)
     made = complete_spec(spec, manifest.left_open, before, level, renew=new_defaults)
     settled = settle_secrets(view, manifest.namespace, pin_newest(view, manifest.namespace, made.spec), before)
-    annotations = restore_annotations(manifest.annotations, before.annotations if before else {})
     return held, replace(manifest, spec=settled, annotations=annotations), made.defaults_level
 
 

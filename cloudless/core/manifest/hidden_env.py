@@ -1,8 +1,7 @@
 """Passwords in a specification: hidden from who may only look, and not lost when what was shown comes back.
 
-They stand in `env`, in commands and arguments, in probes, files, labels and annotations. What is hidden is what logs
-and bundles leave out, by the same rules (`core.redaction`). A manifest that was read with hidden values and is applied
-again means those that are stored.
+They stand in `env`, in commands and arguments, in probes, files, labels and annotations. The rules are in
+`credentials`. A manifest that was read with hidden values and is applied again means those that are stored.
 """
 
 from __future__ import annotations
@@ -12,9 +11,10 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import TypeVar
 
+from cloudless.core.manifest.credentials import redact_command, redact_variable
 from cloudless.core.manifest.hidden_headers import STANDS_FOR_NONE, hide_headers, restore_headers
 from cloudless.core.model import Probe, RevisionRecord, TaskDesired, TaskSpec, WorkloadRecord, WorkloadSpec
-from cloudless.core.redaction import MARK, redact_mapping, redact_words
+from cloudless.core.redaction import MARK
 from cloudless.errors import InvalidSpec, Problem
 
 R = TypeVar("R")
@@ -26,17 +26,17 @@ def hide_env(record: R) -> R:
     """Return a record of a workload, a revision or a task without its passwords; any other as it is."""
     match record:
         case WorkloadRecord() | RevisionRecord() | TaskDesired():
-            hidden = _hide_spec(record.spec)  # type: ignore[type-var]
+            hidden = hide_spec(record.spec)  # type: ignore[type-var]
             if hidden is not record.spec:
                 record = replace(record, spec=hidden)  # type: ignore[type-var,arg-type]
-    if isinstance(record, WorkloadRecord) and (notes := _hide(record.annotations)) != record.annotations:
+    if isinstance(record, WorkloadRecord) and (notes := hide_values(record.annotations)) != record.annotations:
         return replace(record, annotations=notes)
     return record
 
 
 def restore_annotations(annotations: Mapping[str, str], held: Mapping[str, str]) -> dict[str, str]:
     """Return annotations with the stored values where they have what was shown in their place. Raises InvalidSpec."""
-    shown = _hide(held)
+    shown = hide_values(held)
     marked = [name for name, value in annotations.items() if MARK in value]
     strange = [name for name in marked if shown.get(name) != annotations[name]]
     if strange:
@@ -55,7 +55,7 @@ def restore_env(spec: WorkloadSpec, held: WorkloadSpec | None) -> WorkloadSpec:
     if not marked and not words:
         return spec
     stored = held.env if held is not None else {}
-    shown = _hide(stored)
+    shown = hide_values(stored)
     strange = [f"env.{name}" for name in marked if shown.get(name, stored.get(name)) != spec.env[name]]
     known = dict(_list_words(held)) if held is not None else {}
     restored = {path: _restore_words(found, known.get(path, ())) for path, found in words.items()}
@@ -66,24 +66,25 @@ def restore_env(spec: WorkloadSpec, held: WorkloadSpec | None) -> WorkloadSpec:
     return _with_words(replace(spec, env=env), {path: found for path, found in restored.items() if found is not None})
 
 
-def _hide_spec(spec: S) -> S:
+def hide_spec(spec: S) -> S:
     """Return the specification without passwords: the same object if it has none."""
     if isinstance(spec, WorkloadSpec):
         spec = hide_headers(spec)
-    env = _hide(spec.env)
+    env = hide_values(spec.env)
     words = {path: hidden for path, found in _list_words(spec) if (hidden := _hide_words(found)) != found}
     if env != spec.env:
         spec = replace(spec, env=env)
     return _with_words(spec, words) if words else spec
 
 
-def _hide(env: Mapping[str, str]) -> dict[str, str]:
+def hide_values(env: Mapping[str, str]) -> dict[str, str]:
+    """Return variables or annotations without passwords."""
     return {name: _hide_value(name, value) for name, value in env.items()}
 
 
 @lru_cache(maxsize=8_192)  # lists tell the same values again and again
 def _hide_value(name: str, value: str) -> str:
-    return redact_mapping({name: value})[name]
+    return redact_variable(name, value)
 
 
 # --- commands, arguments, what probes ask, files ---
@@ -133,7 +134,7 @@ def _with_words(spec: S, words: Mapping[str, Words]) -> S:
 
 @lru_cache(maxsize=8_192)
 def _hide_words(words: Words) -> Words:
-    return redact_words(words)
+    return redact_command(words)
 
 
 def _restore_words(words: Words, stored: Words) -> Words | None:

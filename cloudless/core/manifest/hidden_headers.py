@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
+from cloudless.core.manifest.credentials import redact_variable
 from cloudless.core.model import Route, WorkloadSpec
-from cloudless.core.redaction import MARK, redact_mapping
+from cloudless.core.redaction import MARK
 from cloudless.core.text.fields import to_camel
 from cloudless.errors import InvalidSpec, Problem
 
@@ -38,7 +39,7 @@ def restore_headers(spec: WorkloadSpec, held: WorkloadSpec | None) -> WorkloadSp
 
 def _hide(headers: Mapping[str, str]) -> dict[str, str]:
     public = {name: value for name, value in headers.items() if name.lower().startswith("access-control-")}
-    return redact_mapping(headers) | public
+    return {name: redact_variable(name, value) for name, value in sorted(headers.items())} | public
 
 
 def _restore(route: Route, index: int, field: str, stored: tuple[Route, ...]) -> dict[str, str]:

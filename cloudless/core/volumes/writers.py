@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
-from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from cloudless.core.model import Volume
@@ -38,7 +37,8 @@ def find_overlaps(volumes: Iterable[Volume], others: Iterable[Volume]) -> Iterat
     for mount in list_writable_claims(volumes):
         for other in writable:
             outer, inner = sorted((mount.sub_path, other.sub_path), key=len)
-            if mount.claim == other.claim and not mount.shared and PurePosixPath(inner).is_relative_to(outer):
+            is_nested = not outer or f"{inner}/".startswith(f"{outer}/")
+            if mount.claim == other.claim and is_nested and not mount.shared:
                 yield Overlap(mount, inner)
 
 

@@ -9,7 +9,7 @@ from cloudless.coordinator.api.secrets.sealing import require_level
 from cloudless.coordinator.api.secrets.versions import Versions
 from cloudless.coordinator.identity.caller import only_looks
 from cloudless.core.keys import Kind
-from cloudless.core.redaction import redact
+from cloudless.core.manifest.credentials import redact_file
 from cloudless.core.secrets import LIMITS, Held, list_secrets, map_users
 from cloudless.errors import NotFound
 from cloudless.rpc.v1 import secret_pb2 as pb
@@ -61,21 +61,13 @@ class Configs:
             header=self._access.header(),
             config=_to_message(held, users),
             version=version.number,
-            value=_hide_passwords(version.sealed) if only_looks() else version.sealed,
+            value=redact_file(version.sealed) if only_looks() else version.sealed,
         )
 
     async def DeleteConfig(self, request: pb.DeleteConfigRequest, context: Any) -> pb.DeleteConfigResponse:
         ref = self._versions.read_ref(request.namespace, request.name)
         revision = await self._versions.delete(ref, request.options, content_of(request), context)
         return pb.DeleteConfigResponse(header=self._access.header(revision))
-
-
-def _hide_passwords(content: bytes) -> bytes:
-    """Return a file without passwords, as those in a manifest are shown; what is no text as it is."""
-    try:
-        return redact(content.decode()).encode()
-    except UnicodeDecodeError:
-        return content
 
 
 def _to_message(held: Held, users: dict[str, int]) -> pb.Config:

@@ -1,15 +1,20 @@
 """What people see of a cluster that is not theirs alone: nothing of other namespaces, and no passwords as viewers."""
 
 import json
+from contextvars import copy_context
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
+from cloudless.coordinator.api.viewer_digest import format_digest
 from cloudless.coordinator.identity.caller import Presence, set_presence
 from cloudless.core import keys
 from cloudless.core.identity.access import Caller
 from cloudless.core.model import (
+    AuthorityPhase,
+    AuthorityPurpose,
+    AuthorityRecord,
     ClusterRecord,
     IdentityRecord,
     NodeStatus,
@@ -27,6 +32,10 @@ from tests.unit.coordinator.httpapi.test_watches import events_of, next_with
 ADMIN, OPERATOR, VIEWER = (Caller("ann", role) for role in (Role.ADMIN, Role.OPERATOR, Role.VIEWER))
 BOUND = Caller("bob", Role.OPERATOR, ("team-a",))
 BOUND_VIEWER = Caller("eve", Role.VIEWER, ("team-a",))
+AUTHORITY = AuthorityRecord(
+    id="ca", purpose=AuthorityPurpose.CLUSTER, generation=1, phase=AuthorityPhase.ISSUING, phase_since_ms=0,
+    certificate_pem="", sealed_key=b"", sealed_with="", pin="", not_after_ms=0, leaf_lifetime_s=0,
+)  # fmt: skip
 
 
 class As(OpenDoor):
@@ -181,3 +190,60 @@ async def test_a_watch_tells_admins_alone_who_has_access_and_viewers_no_password
                 told += (await next_with(events, "data"))["data"]
         assert ("carl" in told) == sees
         assert ("tiger" in told) == (caller is not VIEWER)
+
+
+@pytest.mark.parametrize(
+    "build",
+    [
+        lambda password: {"env": {"DB_PASSWORD": password}},
+        lambda password: {"env": {"SMTP": f"smtp://me@example.com:{password}@mail:587"}, "replicas": 2},
+        lambda password: {"args": ["--password", password]},
+        lambda password: {"files": [{"path": "app.conf", "content": f"password: {password}"}]},
+    ],
+)
+async def test_a_viewer_gets_the_same_plan_for_a_right_and_a_wrong_guess(build):
+    door = As(OPERATOR)
+    async with serving(door) as served:
+        await served.put(keys.CLUSTER, ClusterRecord(id="ours", feature_level="0.3"))
+        for password in ("earlier", "tiger"):
+            assert (await served.ask("PUT", "/v1/workloads", data=manifest(**build(password))))[0] == 200
+
+        async def plan(password, **more):
+            answer = (await served.ask("POST", "/v1/plan", data=manifest(**build(password) | more)))[1]
+            return answer["workloads"][0]
+
+        assert [(await plan(guess))["action"] for guess in ("tiger", "lion")] == ["unchanged", "changed"]
+        door.caller = VIEWER
+        for more, action in (({}, "unchanged"), ({"replicas": 3}, "changed"), ({"stopGrace": "3s"}, "changed")):
+            right, wrong, earlier = [await plan(guess, **more) for guess in ("tiger", "lion", "earlier")]
+            assert right == wrong == earlier
+            assert right["action"] == action
+            assert "were not compared" in right["warnings"][-1]
+
+
+async def test_a_viewer_cannot_move_a_hidden_word_to_where_it_would_be_shown():
+    door = As(OPERATOR)
+    async with serving(door) as served:
+        await served.ask("PUT", "/v1/workloads", data=manifest(command=["redis-cli", "-a", "tiger"]))
+        door.caller = VIEWER
+        status, plan, _ = await served.ask("POST", "/v1/plan", data=manifest(command=["echo", "-a", MARK]))
+        assert (status, "tiger" in json.dumps(plan)) == (200, False)
+
+
+@pytest.mark.parametrize(("level", "is_keyed"), [("0.3", False), ("0.4", True)])
+def test_a_viewer_gets_a_digest_that_is_keyed_with_a_secret(level, is_keyed):
+    def digest_for(caller, sealed_key):
+        authority = replace(AUTHORITY, sealed_key=sealed_key)
+        view = SimpleNamespace(
+            cluster=ClusterRecord(id="ours", feature_level=level),
+            held=lambda kind: {("ca",): SimpleNamespace(record=authority)},
+        )
+        context = copy_context()
+        context.run(set_presence, Presence(caller, SimpleNamespace()))
+        return context.run(format_digest, view, 7)
+
+    assert digest_for(OPERATOR, b"a") == f"{7:032x}"
+    assert digest_for(VIEWER, b"a") == digest_for(VIEWER, b"a")
+    assert len({digest_for(OPERATOR, b"a"), digest_for(VIEWER, b"a"), digest_for(VIEWER, b"b")}) == (
+        3 if is_keyed else 1
+    )

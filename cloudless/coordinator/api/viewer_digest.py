@@ -1,0 +1,30 @@
+"""The state digest as a caller may see it.
+
+The digest is a sum of hashes of the stored records. A viewer who watches a change knows the whole record except for its
+passwords, and could test guesses against the change of the sum. Viewers therefore get a keyed hash of the digest, which
+is still equal on all coordinators.
+"""
+
+from __future__ import annotations
+
+import hashlib
+
+from cloudless.coordinator.identity.caller import only_looks
+from cloudless.core.keys import Kind
+from cloudless.core.model import AuthorityRecord
+from cloudless.core.state import View
+from cloudless.core.state.view import feature_level_of
+from cloudless.core.versions import has_reached
+
+KEYED_LEVEL = "0.4"
+"""Earlier coordinators return the plain digest, and a viewer's `cluster doctor` would report diverged states."""
+
+
+def format_digest(view: View, digest: int) -> str:
+    """Return the digest as 32 hexadecimal digits. For a viewer it is keyed with the sealed keys of the CAs."""
+    plain = f"{digest:032x}"
+    if not only_looks() or not has_reached(feature_level_of(view), KEYED_LEVEL):
+        return plain
+    records = (entry.record for entry in view.held(Kind.AUTHORITY).values())
+    secret = b"".join(sorted(record.sealed_key for record in records if isinstance(record, AuthorityRecord)))
+    return hashlib.blake2b(plain.encode(), key=hashlib.blake2b(secret).digest(), digest_size=16).hexdigest()

@@ -1,0 +1,22 @@
+"""The inspection of a claim finds databases below a subPath and never leaves the volume."""
+
+from cloudless.agent.state.claim_contents import Contents, inspect_claim
+from cloudless.agent.state.volumes import CLAIM_DATA, volume_path
+
+
+async def test_only_the_mounted_part_of_a_claim_is_inspected(tmp_path):
+    assert await inspect_claim(tmp_path, "v1", "") == Contents(is_empty=True)
+    top = volume_path(tmp_path, "v1") / CLAIM_DATA
+    for path in (top / "db/pgdata", top / "uploads", tmp_path / "outside"):
+        path.mkdir(parents=True)
+    (top / "db/pgdata/PG_VERSION").touch()
+    (tmp_path / "outside/WiredTiger").touch()
+    (top / "link").symlink_to(tmp_path / "outside")
+    found = {path: await inspect_claim(tmp_path, "v1", path) for path in ("", "db", "uploads", "link", "missing")}
+    assert found == {
+        "": Contents(databases=("PostgreSQL",)),
+        "db": Contents(databases=("PostgreSQL",)),
+        "uploads": Contents(is_empty=True),
+        "link": Contents(),
+        "missing": Contents(is_empty=True),
+    }
