@@ -127,6 +127,7 @@ STOP_TASK: Method[_w.StopTaskRequest, _w.StopTaskResponse] = Method("TaskService
 EXEC_TASK: Method[_x.ExecTaskRequest, _x.ExecTaskResponse] = Method("TaskService/ExecTask", repeatable=False)
 # A workload after the other gets the new version.
 SET_SECRET: Method[_s.SetSecretRequest, _s.SetSecretResponse] = Method("SecretService/SetSecret", attempt_s=10.0)
+COMPARE_SECRET: Method[_s.CompareSecretRequest, _s.CompareSecretResponse] = Method("SecretService/CompareSecret")
 LIST_SECRETS: Method[_s.ListSecretsRequest, _s.ListSecretsResponse] = Method("SecretService/ListSecrets")
 DELETE_SECRET: Method[_s.DeleteSecretRequest, _s.DeleteSecretResponse] = Method("SecretService/DeleteSecret")
 GET_NETWORK: Method[_net.GetNetworkRequest, _net.GetNetworkResponse] = Method("NetworkService/GetNetwork")
@@ -137,6 +138,7 @@ EXPLAIN_ROUTE: Method[_net.ExplainRouteRequest, _net.ExplainRouteResponse] = Met
 )
 PUSH_ARTIFACT: Method[_a.PushArtifactRequest, _a.PushArtifactResponse] = Method("ArtifactService/PushArtifact")
 LIST_ARTIFACTS: Method[_a.ListArtifactsRequest, _a.ListArtifactsResponse] = Method("ArtifactService/ListArtifacts")
+INSPECT_ARTIFACT: Method[_a.InspectArtifactRequest, _a.ArtifactData] = Method("ArtifactService/InspectArtifact")
 DELETE_ARTIFACT: Method[_a.DeleteArtifactRequest, _a.DeleteArtifactResponse] = Method("ArtifactService/DeleteArtifact")
 SET_CONFIG: Method[_s.SetConfigRequest, _s.SetConfigResponse] = Method("ConfigService/SetConfig", attempt_s=10.0)
 LIST_CONFIGS: Method[_s.ListConfigsRequest, _s.ListConfigsResponse] = Method("ConfigService/ListConfigs")

@@ -49,6 +49,11 @@ class ArtifactServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.DeleteArtifactRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.DeleteArtifactResponse.FromString,
                 _registered_method=True)
+        self.InspectArtifact = channel.unary_stream(
+                '/cloudless.rpc.v1.ArtifactService/InspectArtifact',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.InspectArtifactRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ArtifactData.FromString,
+                _registered_method=True)
         self.FetchArtifact = channel.unary_stream(
                 '/cloudless.rpc.v1.ArtifactService/FetchArtifact',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.FetchArtifactRequest.SerializeToString,
@@ -85,6 +90,13 @@ class ArtifactServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def InspectArtifact(self, request, context):
+        """Read the index of a pushed version, or the first bytes of some of its files.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def FetchArtifact(self, request, context):
         """For agents: read from another node what one of their tasks names.
         """
@@ -116,6 +128,11 @@ def add_ArtifactServiceServicer_to_server(servicer, server):
                     servicer.DeleteArtifact,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.DeleteArtifactRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.DeleteArtifactResponse.SerializeToString,
+            ),
+            'InspectArtifact': grpc.unary_stream_rpc_method_handler(
+                    servicer.InspectArtifact,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.InspectArtifactRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ArtifactData.SerializeToString,
             ),
             'FetchArtifact': grpc.unary_stream_rpc_method_handler(
                     servicer.FetchArtifact,
@@ -209,6 +226,33 @@ class ArtifactService:
             '/cloudless.rpc.v1.ArtifactService/DeleteArtifact',
             cloudless_dot_rpc_dot_v1_dot_artifact__pb2.DeleteArtifactRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_artifact__pb2.DeleteArtifactResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def InspectArtifact(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/cloudless.rpc.v1.ArtifactService/InspectArtifact',
+            cloudless_dot_rpc_dot_v1_dot_artifact__pb2.InspectArtifactRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_artifact__pb2.ArtifactData.FromString,
             options,
             channel_credentials,
             insecure,

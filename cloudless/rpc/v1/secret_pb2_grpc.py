@@ -49,6 +49,11 @@ class SecretServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_secret__pb2.DeleteSecretRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_secret__pb2.DeleteSecretResponse.FromString,
                 _registered_method=True)
+        self.CompareSecret = channel.unary_unary(
+                '/cloudless.rpc.v1.SecretService/CompareSecret',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_secret__pb2.CompareSecretRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_secret__pb2.CompareSecretResponse.FromString,
+                _registered_method=True)
 
 
 class SecretServiceServicer:
@@ -72,6 +77,13 @@ class SecretServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CompareSecret(self, request, context):
+        """Check whether SetSecret would replace the value, without storing anything. Requires the same role as SetSecret.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_SecretServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -89,6 +101,11 @@ def add_SecretServiceServicer_to_server(servicer, server):
                     servicer.DeleteSecret,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_secret__pb2.DeleteSecretRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_secret__pb2.DeleteSecretResponse.SerializeToString,
+            ),
+            'CompareSecret': grpc.unary_unary_rpc_method_handler(
+                    servicer.CompareSecret,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_secret__pb2.CompareSecretRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_secret__pb2.CompareSecretResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -172,6 +189,33 @@ class SecretService:
             '/cloudless.rpc.v1.SecretService/DeleteSecret',
             cloudless_dot_rpc_dot_v1_dot_secret__pb2.DeleteSecretRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_secret__pb2.DeleteSecretResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CompareSecret(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.SecretService/CompareSecret',
+            cloudless_dot_rpc_dot_v1_dot_secret__pb2.CompareSecretRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_secret__pb2.CompareSecretResponse.FromString,
             options,
             channel_credentials,
             insecure,

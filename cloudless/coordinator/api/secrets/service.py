@@ -1,4 +1,4 @@
-"""Set, list and delete secrets.
+"""Set, compare, list and delete secrets.
 
 A value is sealed before it is written. What the store remembers of a request says nothing of it either: the same
 request id with another value is taken for the same request.
@@ -51,6 +51,12 @@ class Secrets:
             workloads=done.workloads,
             outdated=done.outdated,
         )
+
+    async def CompareSecret(self, request: pb.CompareSecretRequest, context: Any) -> pb.CompareSecretResponse:
+        ref = self._versions.read_ref(request.namespace, request.name)
+        view = await self._access.settle(request.read, context)
+        equal = self._versions.compare(view, ref, bytes(request.value))
+        return pb.CompareSecretResponse(header=self._access.header(), equal=equal)
 
     async def ListSecrets(self, request: pb.ListSecretsRequest, context: Any) -> pb.ListSecretsResponse:
         view = await self._access.settle(request.read, context)

@@ -109,7 +109,7 @@ class Versions:
             require_readable(view, namespace, name, self._kind)
             held = self._find(view, ref)
             check_revision(held.mod_revision if held else 0, options, f"{self._word} {name}")
-            same = held is not None and hmac.compare_digest(self._unseal(held.record, held.newest), value)
+            same = held is not None and self._has_value(held, value)
             for workload in find_outdated(view, namespace, name, 0 if same else NEXT.number, self._kind):
                 self._require_allowed(view, workload, name)
             if held is not None and same:
@@ -161,6 +161,17 @@ class Versions:
             hint = f"see `cloudless {self._word} list -n {namespace}`"
             raise NotFound(f"there is no {self._word} {name} in namespace {namespace}", hint=hint)
         return held
+
+    def compare(self, view: View, ref: Ref, value: bytes) -> bool:
+        """Return whether the newest version has this value. Raises NotFound, or Denied if `set` would."""
+        namespace, name = ref
+        stored = self.get(view, ref)
+        for workload in find_outdated(view, namespace, name, NEXT.number, self._kind):
+            self._require_allowed(view, workload, name)
+        return self._has_value(stored, value)
+
+    def _has_value(self, stored: Held, value: bytes) -> bool:
+        return hmac.compare_digest(self._unseal(stored.record, stored.newest), value)
 
     def _find(self, view: View, ref: Ref) -> Held | None:
         return find_secret(view, *ref, self._kind)

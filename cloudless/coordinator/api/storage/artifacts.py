@@ -17,13 +17,15 @@ from cloudless.core.artifacts.uses import Uses, list_users, map_uses, may_fetch
 from cloudless.core.model import ArtifactHolder, ArtifactKind
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.state import View
-from cloudless.errors import CloudlessError, Conflict, Denied, InvalidSpec, NoSpace, Problem, Unavailable
+from cloudless.errors import CloudlessError, Conflict, Denied, InvalidSpec, NoSpace, NotFound, Problem, Unavailable
 from cloudless.rpc.v1 import artifact_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
 
 RECORDS_PER_REPORT_MAX = 16
 """Changed in one transaction; the next report goes on."""
+HEADS_MAX = 50
+HEAD_BYTES = 16
 _KINDS = {ArtifactKind.IMAGE: objects_pb2.ARTIFACT_KIND_IMAGE, ArtifactKind.FOLDER: objects_pb2.ARTIFACT_KIND_FOLDER}
 
 
@@ -64,6 +66,26 @@ class Artifacts:
 
         written = await self._access.write(request.options, content_of(request), decide, context, makes_room=True)
         return pb.DeleteArtifactResponse(header=self._access.header(written.revision))
+
+    async def InspectArtifact(
+        self, request: pb.InspectArtifactRequest, context: Any
+    ) -> AsyncGenerator[pb.ArtifactData, None]:
+        if len(request.heads) > HEADS_MAX:
+            raise InvalidSpec([Problem("heads", f"must have at most {HEADS_MAX} positions")])
+        ref = pb.ArtifactRef(namespace=request.namespace or "default", digest=request.digest)
+        view = await self._access.settle(request.read, context)
+        sources = list_sources(view, ref.namespace, ref.digest, "")
+        if not sources:
+            raise NotFound(f"no reachable node has version {ref.digest[:12]}", hint="see `cloudless folder list`")
+        if not request.heads:
+            async with aclosing(self._transfers.read(sources[0], pb.SendArtifactRequest(artifact=ref))) as chunks:
+                async for chunk in chunks:
+                    yield pb.ArtifactData(data=chunk)
+        for position in request.heads:
+            blob = pb.SendArtifactRequest(artifact=ref, blobs=pb.BlobList(positions=[position]))
+            async with aclosing(self._transfers.read(sources[0], blob)) as chunks:
+                first_chunk = await anext(chunks, b"")
+            yield pb.ArtifactData(data=first_chunk[:HEAD_BYTES])
 
     async def FetchArtifact(
         self, request: pb.FetchArtifactRequest, context: Any

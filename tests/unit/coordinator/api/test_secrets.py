@@ -378,3 +378,16 @@ async def test_a_replaced_cluster_key_seals_secrets_anew_before_the_old_one_goes
         assert new.name not in outworn_keys(api.service.view, api.issuer.key_names(), 10**15)
         assert open_version(api.issuer, api.held().record, api.held().newest) == PASSWORD
         assert plan_secret_resealing(api.service.view, api.issuer, new) is None
+
+
+@virtually
+async def test_comparing_a_value_stores_nothing(tmp_path):
+    async def compare(value, name="db"):
+        return (await served.secrets.CompareSecret(pb.CompareSecretRequest(name=name, value=value), context())).equal
+
+    async with serving(tmp_path) as served:
+        await served.set()
+        assert (await compare(PASSWORD), await compare(b"other")) == (True, False)
+        assert [secret.version for secret in await served.list()] == [1]
+        with pytest.raises(NotFound):
+            await compare(PASSWORD, "missing")
