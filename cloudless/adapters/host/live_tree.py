@@ -20,6 +20,7 @@ from typing import BinaryIO
 from cloudless.adapters.host.durable import remove_durably, sync_filesystem, write_durably
 from cloudless.adapters.host.trees import ReadContent, limit_mode, make_entry, staging
 from cloudless.core.artifacts.index import Entry, EntryKind, Index
+from cloudless.core.volumes.databases import SQLITE_HEADER
 from cloudless.core.volumes.folder_plan import Disk, FolderPlan, Versions, list_paths
 
 CHUNK_BYTES = 1 << 20
@@ -47,6 +48,13 @@ class LiveTree:
         with _unless_in_the_way(), self._above(path) as (above, name):
             found = os.lstat(name, dir_fd=above)
         return found is not None
+
+    def is_sqlite(self, path: str) -> bool:
+        """Return whether the path is a regular file that starts with the SQLite header."""
+        header = b""
+        with _unless_in_the_way(), self._above(path) as (above, name), _open_file(above, name, "rb") as file:
+            header = file.read(len(SQLITE_HEADER))
+        return header == SQLITE_HEADER
 
     def observe(self, changed: Versions, new: Index) -> Disk:
         """Return what is at the paths that have changed; only files of a size that a version has are read."""

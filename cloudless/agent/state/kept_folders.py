@@ -70,7 +70,7 @@ def follow(volume: Path, wanted: Applied, read: ReadContent, mounted: Collection
         )
         applied = replace(applied, index=(top,))
     tree = LiveTree(volume)
-    guarded = find_guarded(applied.index, applied.begun, new, tree.has)
+    guarded = find_guarded(applied.index, applied.begun, new, tree.has, tree.is_sqlite)
     new, *before = (tuple(e for e in index if e.path not in guarded) for index in (new, applied.index, *applied.begun))
     changed = find_changed(before, new)
     plan = plan_folder(changed, new, tree.observe(changed, new))

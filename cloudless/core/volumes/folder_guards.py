@@ -24,8 +24,13 @@ MANY_FILES = 5
 _BESIDE_SQLITE = ("-wal", "-shm", "-journal")
 
 
-def find_guarded(applied: Index, begun: Sequence[Index], new: Index, has: Callable[[str], bool]) -> dict[str, str]:
-    """Return the paths to leave alone, each with what it is part of. `has` says whether the volume has a path."""
+def find_guarded(
+    applied: Index, begun: Sequence[Index], new: Index, has: Callable[[str], bool], is_sqlite: Callable[[str], bool]
+) -> dict[str, str]:
+    """Map each path that must not change to the database or directory that it belongs to.
+
+    `has` returns whether the volume has a path, and `is_sqlite` whether that file starts with the SQLite header.
+    """
     whole, partly = {one.path for one in applied}, {one.path for index in begun for one in index}
     paths, changed = whole | partly | {one.path for one in new}, find_changed([applied], new)
 
@@ -38,9 +43,18 @@ def find_guarded(applied: Index, begun: Sequence[Index], new: Index, has: Callab
     directories = {one.path for one in (*applied, *new) if one.kind is EntryKind.DIRECTORY}
     for main in sorted({_name_sqlite_file(path) for path in changed} - directories):
         beside = [main + ending for ending in _BESIDE_SQLITE if main + ending not in directories]
-        if is_in_use(main) and any(one in paths or has(one) for one in beside):
+        if is_in_use(main) and (any(log in paths or has(log) for log in beside) or is_sqlite(main)):
             guarded |= dict.fromkeys((main, *beside), main)
     return guarded | {path: top for path in paths if databases for top in _list_tops(path) if top in databases}
+
+
+def predict_deletions(applied: Index, new: Index, is_sqlite: Callable[[str], bool]) -> list[str]:
+    """Return the files and symlinks that `new` deletes from a volume in which no task has changed anything."""
+    existing = {entry.path for entry in applied}
+    guarded = find_guarded(applied, (), new, existing.__contains__, is_sqlite)
+    kinds = {entry.path: entry.kind for entry in new}
+    removed = (entry for entry in applied if kinds.get(entry.path) is not entry.kind)
+    return [entry.path for entry in removed if entry.kind is not EntryKind.DIRECTORY and entry.path not in guarded]
 
 
 def _find_deleted_in_bulk(applied: Index, new: Index) -> dict[str, str]:

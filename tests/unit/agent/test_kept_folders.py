@@ -163,6 +163,13 @@ def test_sqlite_gets_no_log_of_another_database_and_none_beneath_its_log(volume)
     assert read(volume) == {"a.db": "T", "b.db": "1", "b.db-wal": "T", "seed.db": "2"}
 
 
+def test_sqlite_is_recognized_by_its_header_and_is_neither_deleted_nor_replaced(volume):
+    databases = {"app": "SQLite format 3\0rows", "d": None, "d/db.sqlite3": "SQLite format 3\0rows"}
+    bring(volume, databases | {"upload": "1"})
+    assert bring(volume, {"app": "SQLite format 3\0other"}) == ["app", "d", "d/db.sqlite3"]
+    assert read(volume) == databases
+
+
 def test_a_checkout_without_the_uploads_does_not_delete_them(volume):
     code = {f"{number}.py": "1" for number in range(9)} | {"up": None, "up/.gitkeep": ""}
     uploads = {f"up/{number}.png": "1" for number in range(5)}
