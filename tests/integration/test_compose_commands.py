@@ -203,6 +203,43 @@ def test_notes_that_a_service_has_changed_are_kept_and_named(shell):
     assert "keeps its own" not in shell.compose("up", "-d").stderr
 
 
+def test_uploads_that_another_checkout_lacks_are_named_before_they_are_deleted(shell):
+    shell.write("data/db.sqlite3", "SQLite format 3\0rows")
+    shell.write("data/photo.png", "photo")
+    shell.write("data/settings.json", "{}")
+    shell.write(
+        "compose.yaml",
+        f"services: {{app: {{image: '{IMAGE}', command: sleep 999, volumes: ['./data:/data'], {QUICK}}}}}",
+    )
+    shell.compose("up", "-d")
+    for name in ("db.sqlite3", "photo.png"):
+        (shell.folder / "data" / name).unlink()
+    for message in (shell.compose("plan", code=1).stderr, shell.compose("up", "-d").stderr):
+        assert "will be deleted in volume dir-data" in message
+        assert [line.strip() for line in message.splitlines() if line.startswith("    ")] == ["photo.png"]
+    assert shell.compose("exec", "app", "ls", "/data").stdout.split() == ["db.sqlite3", "settings.json"]
+
+
+def test_volumes_follow_their_name_and_anonymous_volumes_are_renewed(shell):
+    def deploy(key, name, *options):
+        service = f"{{image: '{IMAGE}', command: sleep 999, volumes: ['{key}:/data', /cache], {QUICK}}}"
+        shell.write("compose.yaml", f"services: {{db: {service}}}\nvolumes: {{{key}: {{name: {name}}}}}")
+        shell.compose("up", "-d", *options)
+        return shell.compose("exec", "db", "find", "/data", "/cache", "-type", "f").stdout.split()
+
+    deploy("db", "app_prod")
+    shell.compose("exec", "db", "touch", "/data/rows", "/cache/page")
+    assert deploy("db", "app_test") == ["/cache/page"]
+    assert deploy("pgdata", "app_prod") == ["/data/rows", "/cache/page"]
+    assert deploy("pgdata", "app_prod", "-V") == ["/data/rows"]
+    tasks = shell.tasks()
+    shell.compose("plan")
+    shell.compose("up", "-d")
+    assert shell.tasks() == tasks
+    shell.compose("down", "-v")
+    assert shell.volumes() == ["app-test"]
+
+
 def test_jobs_tell_their_output_and_how_they_end(shell):
     shell.write(
         "compose.yaml",

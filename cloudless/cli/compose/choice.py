@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True, kw_only=True)
 class Choice:
-    """The options of `compose`. `namespace` "": the project's name says it."""
+    """The options of `compose`. An empty `namespace` is derived from the project's name.
+
+    `same_project` skips the check that this checkout contains the project that is deployed under its name.
+    """
 
     files: tuple[str, ...] = ()
     name: str = ""
@@ -24,6 +27,7 @@ class Choice:
     ignored: tuple[str, ...] = ()
     moved_ports: dict[int, int] = field(default_factory=dict)
     namespace: str = ""
+    same_project: bool = False
 
     def load(self, services: Sequence[str] = ()) -> Project:
         """Return the project of the files, with the profiles of `services` switched on. Raises UserError."""

@@ -113,10 +113,23 @@ def has_ended(workload: Workload) -> bool:
 
 
 def mounts(workload: Workload, volume: str) -> bool:
-    """Return whether the persistent volume of that name is one that the workload's tasks get."""
-    kept = [one for one in workload.record.spec.volumes if one.persistent]
-    own = (f"{workload.record.name}.{one.name}" for one in kept if not one.claim)
-    return any(one.claim == volume for one in kept) or any(name in (volume, volume.rpartition(".")[0]) for name in own)
+    """Return whether the workload's tasks get the persistent volume of that name."""
+    return strip_slot(volume) in list_mounted(workload)
+
+
+def list_mounted(workload: Workload) -> set[str]:
+    """Return the names, without slot numbers, of the persistent volumes that the workload's tasks can get."""
+    from cloudless.core.volumes.names import IMAGE_VOLUME  # loads the model, which `ps` and `ls` do not need
+
+    record = workload.record
+    names = {mount.claim or f"{record.name}.{mount.name}" for mount in record.spec.volumes if mount.persistent}
+    return names | {f"{record.name}.{IMAGE_VOLUME}"}
+
+
+def strip_slot(volume: str) -> str:
+    """Return `db.data` for `db.data.0`. Names without a slot number are returned unchanged."""
+    name, _, slot = volume.rpartition(".")
+    return name if name and slot.isdecimal() else volume
 
 
 def list_workloads(client: Client, namespace: str) -> list[Workload]:

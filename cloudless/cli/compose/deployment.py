@@ -10,9 +10,13 @@ from cloudless.cli.client.paging import pages
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.compose import facts
 from cloudless.cli.compose.applying import apply_manifests, without_lacking
+from cloudless.cli.compose.checkout import detect_origin
 from cloudless.cli.compose.choice import Choice
-from cloudless.cli.compose.converted import Manifest, convert, narrow, require_accepted
+from cloudless.cli.compose.converted import Manifest, convert, list_values, narrow, require_accepted
 from cloudless.cli.compose.deployed import list_volumes, observe_project, require_own
+from cloudless.cli.compose.file_permissions import supports_file_permissions
+from cloudless.cli.compose.ownership import open_project, verify_record
+from cloudless.cli.compose.record import ProjectRecord, update_record
 from cloudless.cli.compose.supplies import (
     Values,
     build_images,
@@ -24,8 +28,11 @@ from cloudless.cli.compose.supplies import (
     store_values,
     tell_shadowed,
 )
+from cloudless.core.compose.claims import assign_claims
 from cloudless.core.compose.convert.values import Build, Conversion
+from cloudless.core.compose.identity import list_images
 from cloudless.core.model import ExecutorKind
+from cloudless.core.volumes.names import IMAGE_VOLUME
 from cloudless.errors import Conflict, InvalidSpec, NotFound, UserError
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.workload_pb2 import Workload
@@ -48,7 +55,10 @@ class Wish:
 
 
 class Deployment:
-    """`conversion` is of the services that are meant, `whole` of all. `deployed` and `stock` are as they were at first.
+    """`conversion` is of the services that are meant, `whole` of all.
+
+    `deployed`, `record`, `stock` and `volumes` describe the cluster before the deployment. `claims` maps the Docker
+    name of each named volume to its claim.
 
     Making one changes nothing. Raises InvalidSpec for refused lines, Conflict for workloads that are somebody else's.
     """
@@ -56,13 +66,21 @@ class Deployment:
     def __init__(self, client: Client, choice: Choice, wish: Wish) -> None:
         self.client = client
         self.wish = wish
+        self._choice = choice
         self.project = choice.load(wish.services)
         self.namespace = choice.name_namespace(self.project)
-        self.deployed = observe_project(client, self.namespace, self.project.name)
+        self.deployed, self.record = open_project(client, choice, self.project)
         self.stock = observe_stock(client, self.namespace)
         nodes = [one for page in pages(client, LIST_NODES, ListNodesRequest()) for one in page.nodes]
-        volumes = frozenset(list_volumes(client, self.namespace))
-        local = replace(facts.observe_files(choice, self.project), pushed_folders=self.stock.folders, volumes=volumes)
+        self.volumes = list_volumes(client, self.namespace)
+        self.claims = assign_claims(self.project, self.volumes, self.record.claims)
+        local = replace(
+            facts.observe_files(choice, self.project),
+            pushed_folders=self.stock.folders,
+            volumes=frozenset(self.volumes),
+            claims=self.record.claims,
+            sets_file_permissions=supports_file_permissions(client, self.project),
+        )
         self._nodes = nodes
         self.own_node = facts.find_own_node(nodes)
         self._facts = facts.add_nodes(local, self.project, self.deployed, nodes)
@@ -78,10 +96,11 @@ class Deployment:
         needed = any(one["spec"].get("executor", docker) == docker for one in self.conversion.manifests.values())
         return needed and bool(self._nodes) and not any(docker in one.info.executors for one in self._nodes)
 
-    def check(self, leaving: Sequence[Workload] = (), without: str = "") -> None:
+    def check(self, leaving: Sequence[Workload] = (), without: str = "") -> dict[str, list[str]]:
         """Raise what a coordinator would refuse or no node could run, before anything is stored or pushed.
 
         The ports and hosts of workloads that are `leaving` count as free. The service `without` is not applied.
+        Return the warnings of the dry run for each service.
         """
         if self.lacks_docker:
             raise UserError(NO_DOCKER, hint=DOCKER_CURE)
@@ -96,13 +115,43 @@ class Deployment:
         if busy := [name for name in deleted if name in manifests]:
             raise Conflict(f"{', '.join(busy)} is still being removed", hint="`cloudless compose down` waits for that")
         manifests |= {one.record.name: _build_idle(one) for one in leaving if not one.record.deleted_at_ms}
-        apply_manifests(self.client, self.conversion, manifests, dry_run=True)
+        results = apply_manifests(self.client, self.conversion, manifests, dry_run=True)
+        by_service = dict(zip(manifests, results, strict=False))
+        return {name: list(result.warnings) for name, result in by_service.items() if name in self.conversion.manifests}
+
+    def save_record(self) -> None:
+        """Record this checkout and the volumes that it is about to mount.
+
+        Raises Conflict if a conflicting deployment has happened in the meantime, for example during a build.
+        """
+        origin = detect_origin(self.client, self.project.directory)
+        manifests = self.conversion.manifests.values()
+        folders = set(list_values(manifests, "volumes", "folder")) & set(list_values(manifests, "volumes", "claim"))
+        volumes = {name for manifest in manifests for name in _name_volumes(manifest)} - folders
+        claims = {name: claim for name, claim in self.claims.items() if claim in volumes or claim in self.volumes}
+
+        def add_deployment(record: ProjectRecord) -> ProjectRecord:
+            deployed = observe_project(self.client, self.namespace, self.project.name)
+            record = verify_record(self.client, self._choice, self.project, deployed, record)
+            merged = {**record.claims, **claims}
+            if record.claims.items() - merged.items() or len(set(merged.values())) < len(merged):
+                raise Conflict("somebody else has deployed the project meanwhile", hint="run the command again")
+            return replace(
+                record.add_origin(origin),
+                name=self.project.name,
+                images=list_images(self.project),
+                claims=merged,
+                volumes=record.volumes | volumes,
+                folders=record.folders | folders,
+            )
+
+        update_record(self.client, self.namespace, add_deployment)
 
     def supply(self, values: Values, later: Collection[str] = ()) -> None:
         """Build, push and store all but the folders for `later`. What new images expose may change the manifests."""
         # Nobody has a new value yet: so a cluster that takes none can say so before the build, which may fail.
         new = {key: value for key, value in values.items() if not self.stock.has_value(*key)}
-        store_values(self.client, self.namespace, new)
+        store_values(self.client, self.namespace, new, self.stock)
         built = build_images(self.builds, self.project.variables)
         if built:
             self._convert_with_images(unbuilt=())
@@ -111,7 +160,8 @@ class Deployment:
         tell_shadowed(self.conversion, self.stock, images)
         folders = [one for name, one in self.conversion.needs.folders.items() if name not in later]
         push_folders(self.client, self.namespace, folders, self.stock)
-        store_values(self.client, self.namespace, {key: value for key, value in values.items() if key not in new})
+        existing = {key: value for key, value in values.items() if key not in new}
+        store_values(self.client, self.namespace, existing, self.stock)
 
     def _is_due(self, build: Build) -> bool:
         wanted = self.wish.build if self.wish.build is not None else build.always
@@ -127,6 +177,15 @@ class Deployment:
         for service, count in self.wish.scale.items():
             narrow(whole, [service]).manifests[service]["spec"]["replicas"] = count
         return whole, narrow(whole, self.wish.services, with_awaited=self.wish.with_awaited)
+
+
+def _name_volumes(manifest: Manifest) -> set[str]:
+    """Return what `list_mounted` returns for the workload of this manifest."""
+    workload = manifest["metadata"]["name"]
+    persistent = (mount for mount in manifest["spec"].get("volumes", ()) if mount.get("persistent"))
+    return {mount.get("claim") or f"{workload}.{mount['name']}" for mount in persistent} | {
+        f"{workload}.{IMAGE_VOLUME}"
+    }
 
 
 def _build_idle(workload: Workload) -> Manifest:

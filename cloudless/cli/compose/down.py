@@ -1,74 +1,74 @@
-"""`compose down`: remove a project's workloads, and only if asked its volumes.
+"""`compose down`: remove a project's workloads and, with `-v`, the volumes that the project has mounted.
 
 As in Compose, `-v` does not delete what was written to a mounted folder. Here that is in a volume, too.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 import click
 
-from cloudless.cli.client.methods import DELETE_VOLUME
 from cloudless.cli.client.sync_client import Client
+from cloudless.cli.compose.anonymous_volumes import name_anonymous_volumes
 from cloudless.cli.compose.choice import Choice
-from cloudless.cli.compose.converted import convert
-from cloudless.cli.compose.deployed import Deployed, list_volumes, mounts, observe_project, service_of
+from cloudless.cli.compose.converted import convert, list_values
+from cloudless.cli.compose.deployed import Deployed, list_mounted, list_volumes, mounts, service_of, strip_slot
 from cloudless.cli.compose.facts import observe_files
-from cloudless.cli.compose.orders import remove_workloads
+from cloudless.cli.compose.orders import delete_volume, remove_workloads
+from cloudless.cli.compose.ownership import open_project
+from cloudless.cli.compose.questions import confirm_deletion
+from cloudless.cli.compose.record import ProjectRecord, update_record
 from cloudless.cli.operations import left_volumes
-from cloudless.core.compose.names import name_object
+from cloudless.core.compose.claims import assign_claims
+from cloudless.core.compose.names import name_path
 from cloudless.core.compose.project import Project
-from cloudless.core.volumes.names import parse_name
-from cloudless.rpc.v1.volume_pb2 import DeleteVolumeRequest
+from cloudless.core.volumes.names import is_claim
+from cloudless.errors import NoSpace
+from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import Workload
-
-_OF_PATH = re.compile(r"[a-z0-9-]+-[0-9a-f]{6}")
-"""What `name_path` gives."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Removal:
-    """What is to go: the `services`, or all."""
+    """What to remove: the `services`, or all services. With `purge`, deleting the volumes cannot be undone."""
 
     timeout_s: float
     services: Sequence[str] = ()
     orphans: bool = False
     volumes: bool = False
+    purge: bool = False
     is_confirmed: bool = False
 
 
 def take_down(client: Client, choice: Choice, removal: Removal) -> list[tuple[str, str]]:
-    """Return kind and name of what was removed. Raises Abort if a person declines; nothing has changed then."""
+    """Return the kind and name of each removed object. Raises Abort, before any change, if the user declines."""
     project = choice.find_project()
-    namespace = choice.name_namespace(project)
-    deployed = observe_project(client, namespace, project.name if project else choice.name)
+    deployed, record = open_project(client, choice, project)
+    namespace = deployed.namespace
     going = _choose_workloads(deployed, project, removal)
-    staying = [one for one in deployed.workloads if one not in going]
+    staying = [workload for workload in deployed.workloads if workload not in going]
     volumes = list_volumes(client, namespace)
-    free = [name for name in volumes if not any(mounts(one, name) for one in staying)]
-    doomed = _choose_volumes(free, going, deployed, choice, project, removal) if removal.volumes else []
+    free = [name for name in volumes if not any(mounts(workload, name) for workload in staying)]
+    deletable = _find_deletable(choice, project, record, going, volumes)
+    selected = deletable & _list_data_volumes(going) if removal.services else deletable
+    doomed = [name for name in sorted(free) if removal.volumes and strip_slot(name) in selected]
     if doomed and not removal.is_confirmed and left_volumes.has_person():
-        click.confirm(f"Permanently delete the data of volume {', '.join(doomed)}?", abort=True, err=True)
+        _confirm(client, record, [volumes[name] for name in doomed], removal)
+    _record_volumes(client, namespace, project.name if project else choice.name, going)
     remove_workloads(client, going, removal.timeout_s)
     for name in doomed:
-        client.call(DELETE_VOLUME, DeleteVolumeRequest(namespace=namespace, name=name, id=volumes[name].id))
+        click.echo(f"volume {name} {delete_volume(client, volumes[name], purge=removal.purge)}", err=True)
+    remaining = {strip_slot(name) for name in volumes if name not in doomed}
+    _forget_volumes(client, namespace, {strip_slot(name) for name in doomed} - remaining)
     if not going and not doomed:
         click.echo(f"nothing of the project runs in namespace {namespace}", err=True)
-    kept = [name for name in free if name not in doomed]
-    # What `down -v` would delete from now on, when the workloads no longer say which volumes are theirs.
-    asks = kept and not removal.volumes
-    later = _choose_volumes(kept, [], deployed, choice, project, replace(removal, services=())) if asks else []
-    if later:
-        click.echo(f"volume {', '.join(later)} kept, with the data: see `cloudless compose down -v`", err=True)
-    if lasting := [name for name in kept if name not in later]:
-        cure = f"`cloudless volume delete -n {namespace} NAME` deletes one"
-        click.echo(f"volume {', '.join(lasting)} kept, with the data, even with -v: {cure}", err=True)
-    if not removal.services and (left := [name for name, one in deployed.services.items() if one in staying]):
+    _report_kept(namespace, [name for name in free if name not in doomed], deletable)
+    if not removal.services and (left := [name for name, workload in deployed.services.items() if workload in staying]):
         click.echo(f"warning: {', '.join(left)} left: name the profile, or say --remove-orphans", err=True)
-    return [*(("service", service_of(one)) for one in going), *(("volume", name) for name in doomed)]
+    return [*(("service", service_of(workload)) for workload in going), *(("volume", name) for name in doomed)]
 
 
 def _choose_workloads(deployed: Deployed, project: Project | None, removal: Removal) -> list[Workload]:
@@ -77,35 +77,71 @@ def _choose_workloads(deployed: Deployed, project: Project | None, removal: Remo
     if project is None or removal.orphans:
         return [*deployed.services.values(), *deployed.one_offs]
     known = project.document.get("services", {})
-    return [*(one for name, one in deployed.services.items() if name in known), *deployed.one_offs]
+    return [*(workload for name, workload in deployed.services.items() if name in known), *deployed.one_offs]
 
 
-def _choose_volumes(
-    free: list[str],
-    going: list[Workload],
-    deployed: Deployed,
-    choice: Choice,
-    project: Project | None,
-    removal: Removal,
-) -> list[str]:
-    """Return those of the `free` volumes that are surely the project's, and no folder's."""
-    folders = {each.claim for one in going for each in one.record.spec.volumes if each.folder}
-    own = {name for name in free if any(mounts(one, name) for one in going)} - folders
-    if project is not None:
-        declared = project.document.get("volumes", {})
-        named = {name_object(key) for key, one in declared.items() if not (one or {}).get("external")}
-        own = {name for name in own if name in named or _workload_of(name) or _OF_PATH.fullmatch(name)}
-    if removal.services:
-        return sorted(own)
-    if project is not None:
-        conversion = convert(project, observe_files(choice, project))
-        names = {one["metadata"]["name"] for one in conversion.manifests.values()}
-        own |= {name for name in free if name in conversion.needs.volumes or _workload_of(name) in names}
-    elif deployed.namespace == name_object(choice.name) != "default" and not deployed.foreign:
-        own |= {name for name in free if not _OF_PATH.fullmatch(name)}
-    return sorted(own)
+def _find_deletable(
+    choice: Choice, project: Project | None, record: ProjectRecord, going: Sequence[Workload], existing: Iterable[str]
+) -> set[str]:
+    """Return the volumes that `-v` deletes, without slot numbers.
+
+    The project must have mounted a volume, so imported volumes are safe. The files, if any, must still declare it.
+    """
+    mounted = _list_data_volumes(going) | record.volumes
+    if project is None:
+        return mounted
+    facts = replace(observe_files(choice, project), volumes=frozenset(existing), claims=record.claims)
+    conversion = convert(project, facts)
+    manifests = conversion.manifests.values()
+    named = set(assign_claims(project, facts.volumes, facts.claims).values())
+    workloads = {manifest["metadata"]["name"] for manifest in manifests} | {workload.record.name for workload in going}
+    anonymous = {name for name in mounted if not is_claim(name) and name.rpartition(".")[0] in workloads}
+    # An anonymous volume is a claim if another service borrows it with `volumes_from`.
+    paths = {*list_values(manifests, "volumes", "mountPath")}
+    paths.update(mount.mount_path for workload in going for mount in workload.record.spec.volumes)
+    borrowed = {name_path(f"{workload}{path}") for workload in workloads for path in paths}
+    # Only Compose generates the names of anonymous volumes, so they need no record.
+    return (mounted & (named | borrowed)).union(anonymous, *map(name_anonymous_volumes, manifests))
 
 
-def _workload_of(volume: str) -> str:
-    parsed = parse_name(volume)
-    return parsed.workload if parsed else ""
+def _list_data_volumes(workloads: Sequence[Workload]) -> set[str]:
+    return {name for workload in workloads for name in list_mounted(workload)} - _list_folder_volumes(workloads)
+
+
+def _list_folder_volumes(workloads: Sequence[Workload]) -> set[str]:
+    all_mounts = (mount for workload in workloads for mount in workload.record.spec.volumes)
+    return {mount.claim for mount in all_mounts if mount.folder and mount.claim}
+
+
+def _confirm(client: Client, record: ProjectRecord, volumes: Sequence[PersistentVolume], removal: Removal) -> None:
+    if record.origins:
+        latest = record.origins[0]
+        click.echo(f"Project:   {record.name}, deployed by {latest.user} from {latest}", err=True)
+    confirm_deletion(client, volumes, purge=removal.purge)
+
+
+def _record_volumes(client: Client, namespace: str, name: str, going: Sequence[Workload]) -> None:
+    """Record the volumes of workloads that a release before 0.4 deployed, so that a later `down -v` finds them."""
+
+    def add_volumes(record: ProjectRecord) -> ProjectRecord:
+        volumes, folders = record.volumes | _list_data_volumes(going), record.folders | _list_folder_volumes(going)
+        return replace(record, name=record.name or name, volumes=volumes, folders=folders)
+
+    if going:
+        with suppress(NoSpace):  # `down` must work when the cluster's store is full
+            update_record(client, namespace, add_volumes)
+
+
+def _forget_volumes(client: Client, namespace: str, names: set[str]) -> None:
+    """A volume that is later imported under one of these names does not belong to the project."""
+    if names:
+        with suppress(NoSpace):
+            update_record(client, namespace, lambda record: replace(record, volumes=record.volumes - names))
+
+
+def _report_kept(namespace: str, kept: Sequence[str], deletable: set[str]) -> None:
+    if later := [name for name in kept if strip_slot(name) in deletable]:
+        click.echo(f"volume {', '.join(later)} kept, with the data: see `cloudless compose down -v`", err=True)
+    if lasting := [name for name in kept if name not in later]:
+        command = f"`cloudless volume delete -n {namespace} NAME` deletes one"
+        click.echo(f"volume {', '.join(lasting)} kept, with the data, even with -v: {command}", err=True)

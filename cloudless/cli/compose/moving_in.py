@@ -20,21 +20,20 @@ from dataclasses import dataclass
 
 import click
 
-from cloudless.cli.client.methods import DELETE_VOLUME, SET_CONFIG
+from cloudless.cli.client.methods import SET_CONFIG
 from cloudless.cli.compose import old_project
 from cloudless.cli.compose.converted import list_values
-from cloudless.cli.compose.deployed import list_volumes, observe_project
+from cloudless.cli.compose.deployed import list_volumes, mounts, observe_project
 from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.homes import plan_homes
 from cloudless.cli.compose.interruptions import ending_in_order, undisturbed
 from cloudless.cli.compose.old_project import Container
-from cloudless.cli.compose.orders import delete_workload, wait_gone
+from cloudless.cli.compose.orders import delete_volume, delete_workload, wait_gone
 from cloudless.cli.compose.sharing import list_shared
 from cloudless.cli.operations.volume_import import import_volume
 from cloudless.cli.output.progress import Progress
 from cloudless.errors import CloudlessError, Conflict, Unavailable
 from cloudless.rpc.v1.secret_pb2 import SetConfigRequest
-from cloudless.rpc.v1.volume_pb2 import DeleteVolumeRequest
 from cloudless.rpc.v1.workload_pb2 import Workload
 
 NOTE = "compose.moved-in"
@@ -121,7 +120,7 @@ class Move:
             old_project.stop(stopped[:1])
         faults += old_project.start_again(stopped)
         try:
-            self._delete_copies()
+            self._delete_copies(made)
         except CloudlessError as error:
             faults.append(f"copies may be left, see `cloudless volume list -n {self.deployment.namespace}`: {error}")
         again = "Docker's containers run again, and the" if stopped else "the"
@@ -134,12 +133,13 @@ class Move:
         now = observe_project(deployment.client, deployment.namespace).services
         return [one for service, one in now.items() if service not in deployment.deployed.services]
 
-    def _delete_copies(self) -> None:
+    def _delete_copies(self, made: list[Workload]) -> None:
+        """Delete the imported volumes, and the anonymous volumes of the workloads that the move has created."""
         client, namespace = self.deployment.client, self.deployment.namespace
         claims = list_values(self.deployment.whole.manifests.values(), "volumes", "claim")
         for name, volume in list_volumes(client, namespace).items():
-            if name in claims and name not in self.held:
-                client.call(DELETE_VOLUME, DeleteVolumeRequest(namespace=namespace, name=name, id=volume.id))
+            if name not in self.held and (name in claims or any(mounts(workload, name) for workload in made)):
+                delete_volume(client, volume, purge=True)
 
     def _tell_no_way_back(self, serving: list[str], stopped: list[Container]) -> None:
         self._settle()

@@ -36,7 +36,7 @@ def find_move(deployment: Deployment, *, again: bool = False) -> Move | None:
         return None
     kept = {claim: one.docker_name for claim, one in deployment.whole.needs.volumes.items() if one.docker_name in names}
     if containers:
-        kept |= _find_closed_folders(deployment)
+        kept = _find_anonymous_sources(deployment, containers) | kept | _find_closed_folders(deployment)
     if not containers and not kept:
         return None
     held = {name: one.node_id for name, one in list_volumes(deployment.client, deployment.namespace).items()}
@@ -82,8 +82,9 @@ def describe_move(move: Move) -> Iterator[str]:
         yield f"  volumes to take over: {', '.join(move.volumes.values())}"
     for container in move.containers:
         for path, volume in container.anonymous:
-            if old_project.holds_data(container, path):
+            if volume not in move.volumes.values() and old_project.holds_data(container, path):
                 yield f"  not taken over: {path} of {container.name}, which has data in the anonymous volume {volume}"
+                yield f"    to take it over, mount a new named volume at {path} in the Compose file"
 
 
 def refuse_undecided(move: Move) -> UserError:
@@ -92,6 +93,17 @@ def refuse_undecided(move: Move) -> UserError:
         hint="`cloudless compose up --take-over` stops its containers and copies its volumes; "
         "with --no-take-over they stay as they are, and the volumes here begin empty",
     )
+
+
+def _find_anonymous_sources(deployment: Deployment, containers: list[old_project.Container]) -> dict[str, str]:
+    """Map claims to the anonymous Docker volumes that the old containers have at the claims' mount paths."""
+    sources: dict[str, str] = {}
+    for container in containers:
+        anonymous = dict(container.anonymous)
+        for mount in deployment.whole.manifests.get(container.service, {}).get("spec", {}).get("volumes", ()):
+            if "claim" in mount and not mount.keys() & {"folder", "subPath"} and mount.get("mountPath") in anonymous:
+                sources.setdefault(mount["claim"], anonymous[mount["mountPath"]])
+    return sources
 
 
 def _find_closed_folders(deployment: Deployment) -> dict[str, str]:

@@ -26,9 +26,11 @@ from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.interruptions import ending_in_order, undisturbed
 from cloudless.cli.compose.offer import find_move, refuse_undecided
 from cloudless.cli.compose.orders import delete_workload
+from cloudless.cli.compose.review import review_deployment
 from cloudless.cli.compose.sharing import (
     require_no_data_covered,
     require_no_orphan_beside,
+    require_no_second_server,
     require_no_twin,
     require_none_in_docker,
 )
@@ -39,7 +41,9 @@ from cloudless.cli.operations.logs import read_logs
 from cloudless.cli.operations.rollouts import refuse_blocked
 from cloudless.cli.operations.task_orders import ENDED
 from cloudless.cli.operations.waiting import wait_for
+from cloudless.core.compose.identity import list_images
 from cloudless.core.compose.names import NAME_LENGTH_MAX
+from cloudless.core.volumes.programs import find_started_servers
 from cloudless.errors import CloudlessError, Permanent
 from cloudless.rpc.v1.workload_pb2 import GetRolloutRequest, GetTaskRequest, ReadLogsRequest, Task
 
@@ -61,13 +65,16 @@ class Call:
     workdir: str = ""
     interactive: bool = True
     terminal: bool = True
+    assume_yes: bool = False
 
 
 def run_once(deployment: Deployment, call: Call, timeout_s: float) -> int:
     """Start what the service depends on, run the command, and return its exit code."""
-    if not call.command and call.entrypoint is None:
+    if _starts_server(deployment, call):
+        require_no_second_server(deployment, call.service)
+    elif not call.command and call.entrypoint is None:
         require_no_twin(deployment, call.service)
-    _prepare(deployment, call.service, timeout_s)
+    _prepare(deployment, call.service, timeout_s, assume_yes=call.assume_yes)
     manifest = build_one_off(deployment.conversion.manifests[call.service], call)
     if not deployment.wish.with_awaited:
         manifest["spec"].pop("after", None)
@@ -137,7 +144,17 @@ def removed_afterwards(client: Client, manifest: Manifest) -> Iterator[None]:
                     click.echo(f"warning: {name} may be left ({error.message}): {cure}", err=True)
 
 
-def _prepare(deployment: Deployment, service: str, timeout_s: float) -> None:
+def _starts_server(deployment: Deployment, call: Call) -> bool:
+    """Return whether the command starts a database server. The agent cannot detect one that is started by `exec`."""
+    words = (*(call.entrypoint or ()), *call.command)
+    if not words or not {"--version", "-V", "--help"}.isdisjoint(words):
+        return False
+    if call.entrypoint is None and words[0].startswith("-"):  # database images pass options to their server
+        words = (list_images(deployment.project).get(call.service, ""), *words)
+    return bool(find_started_servers(words))
+
+
+def _prepare(deployment: Deployment, service: str, timeout_s: float, *, assume_yes: bool) -> None:
     tell_differences(replace(deployment.conversion, warnings=deployment.project.warnings))
     values = read_values(deployment.conversion.needs)
     if (move := find_move(deployment)) is not None:
@@ -146,10 +163,12 @@ def _prepare(deployment: Deployment, service: str, timeout_s: float) -> None:
     require_no_orphan_beside(deployment, list_orphans(deployment), awaited)
     require_no_data_covered(deployment)
     require_none_in_docker(deployment)
-    deployment.check(without=service)
+    warnings = deployment.check(without=service)
+    values = review_deployment(deployment, values, warnings, assume_yes=assume_yes)
     deployment.supply(values)
+    deployment.save_record()
     if awaited:
-        apply_and_start(deployment, awaited, values, Manner(timeout_s=timeout_s))
+        apply_and_start(deployment, awaited, values, Manner(timeout_s=timeout_s), warnings)
 
 
 @contextmanager

@@ -10,15 +10,17 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 
 from cloudless.adapters.yaml_documents import load_documents
-from cloudless.cli.client.methods import APPLY_WORKLOAD, DELETE_WORKLOAD, GET_WORKLOAD, UPDATE_ROLLOUT
+from cloudless.cli.client.methods import APPLY_WORKLOAD, DELETE_VOLUME, DELETE_WORKLOAD, GET_WORKLOAD, UPDATE_ROLLOUT
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.compose.converted import Manifest, copy_manifest, write_manifests
 from cloudless.cli.compose.deployed import STOPPED_ANNOTATION, is_stopped, list_tasks, list_workloads
 from cloudless.cli.operations.task_orders import ENDED
+from cloudless.cli.operations.volume_prompts import describe_deletion
 from cloudless.cli.operations.waiting import wait_for
 from cloudless.errors import NotFound
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING
+from cloudless.rpc.v1.volume_pb2 import DeleteVolumeRequest, PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import (
     ROLLOUT_ACTION_RESTART,
     ApplyWorkloadRequest,
@@ -90,6 +92,12 @@ def remove_workloads(client: Client, workloads: Sequence[Workload], timeout_s: f
 def delete_workload(client: Client, namespace: str, name: str) -> None:
     with suppress(NotFound):
         client.call(DELETE_WORKLOAD, DeleteWorkloadRequest(namespace=namespace, name=name))
+
+
+def delete_volume(client: Client, volume: PersistentVolume, *, purge: bool = False) -> str:
+    """Delete a volume. Return a description of the result, which explains how to undo the deletion."""
+    request = DeleteVolumeRequest(namespace=volume.namespace, name=volume.name, id=volume.id, purge=purge)
+    return describe_deletion(volume.namespace, volume.name, client.call(DELETE_VOLUME, request))
 
 
 def wait_gone(client: Client, workloads: Sequence[Workload], timeout_s: float) -> None:

@@ -12,8 +12,11 @@ from cloudless.cli.compose.converted import tell_differences
 from cloudless.cli.compose.deployed import has_ended
 from cloudless.cli.compose.deployment import DOCKER_CURE, NO_DOCKER, Deployment
 from cloudless.cli.compose.offer import describe_move, find_move
+from cloudless.cli.compose.replacements import check_foreign_values
+from cloudless.cli.compose.review import describe_effects
 from cloudless.cli.compose.supplies import list_lacking, list_outdated, read_values
 from cloudless.cli.compose.up import list_orphans
+from cloudless.cli.compose.volume_changes import find_stranded_data
 from cloudless.rpc.v1.workload_pb2 import PlannedWorkload
 
 MAY_CHANGE = "may change"
@@ -24,7 +27,7 @@ def plan_up(deployment: Deployment) -> tuple[list[str], Sequence[PlannedWorkload
     """Return what would be done beside the apply, and the plans of that; their fields lack what is yet to be sent."""
     conversion, stock = deployment.conversion, deployment.stock
     tell_differences(conversion)
-    values = read_values(conversion.needs)
+    values = check_foreign_values(deployment, read_values(conversion.needs))
     planned = plan_manifests(deployment.client, conversion, without_lacking(conversion, stock))
     move = find_move(deployment)
     notes = [
@@ -32,6 +35,8 @@ def plan_up(deployment: Deployment) -> tuple[list[str], Sequence[PlannedWorkload
         *([f"warning: {NO_DOCKER}: {DOCKER_CURE}"] if deployment.lacks_docker else ()),
         *(f"warning: {one}" for one in list_lacking(conversion, stock)),
         *(f"note: {one.record.name} is no longer in the project" for one in list_orphans(deployment)),
+        *describe_effects(deployment),
+        *(f"warning: {data}" for data in find_stranded_data(deployment)),
     ]
     for note in notes:
         click.echo(note, err=True)

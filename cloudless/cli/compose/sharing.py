@@ -35,10 +35,22 @@ def require_no_twin(deployment: Deployment, service: str) -> None:
     workload = deployment.deployed.services.get(service)
     if workload is None or is_stopped(workload) or has_ended(workload) or workload.record.spec.replicas > 1:
         return
-    if shared := _list_written(deployment.conversion.manifests[service]) & _list_held(workload):
+    if shared := _list_written(deployment.conversion.manifests[service], with_shared=False) & _list_held(workload):
         raise Conflict(
             f"{service} runs, and would run a second time on {min(shared)}",
             hint=f"name the command to run, or `cloudless compose stop {service}` first",
+        )
+
+
+def require_no_second_server(deployment: Deployment, service: str) -> None:
+    """Raise Conflict if a service runs and writes to a volume that is not marked as shared."""
+    workload = deployment.deployed.services.get(service)
+    if workload is None or not workload.record.spec.replicas or has_ended(workload):
+        return
+    if claims := _list_written(deployment.conversion.manifests[service], with_shared=False) & _list_held(workload):
+        raise Conflict(
+            f"{service} runs, and the command would start a second database server on {min(claims)}",
+            hint=f"run a client instead, or run `cloudless compose stop {service}` first",
         )
 
 
@@ -85,9 +97,10 @@ def list_shared(deployment: Deployment, container: Container) -> set[str]:
     return {one for one in container.written & places if not is_of_system(one)}
 
 
-def _list_written(manifest: Manifest) -> set[str]:
+def _list_written(manifest: Manifest, *, with_shared: bool = True) -> set[str]:
     """Return in words the places that outlive a service and that it may write to."""
     volumes = (one for one in manifest["spec"].get("volumes", ()) if not one.get("readOnly"))
+    volumes = (mount for mount in volumes if with_shared or not (mount.get("shared") and "claim" in mount))
     return {name for one in volumes for name in _name(*(one.get(key) for key in ("claim", "volumeName", "hostPath")))}
 
 

@@ -19,6 +19,7 @@ from cloudless.cli.client.sync_client import Client
 from cloudless.cli.compose import docker
 from cloudless.cli.compose.deployed import list_volumes
 from cloudless.cli.compose.origins import is_only_local
+from cloudless.cli.compose.record import RECORD_CONFIG
 from cloudless.cli.operations.pushing import Pushed, list_pushed, push_folder, push_image
 from cloudless.cli.output.progress import Progress
 from cloudless.core.artifacts.names import normalise_image
@@ -27,7 +28,14 @@ from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind
 from cloudless.core.secrets import LIMITS
 from cloudless.errors import InvalidSpec, Problem
-from cloudless.rpc.v1.secret_pb2 import ListConfigsRequest, ListSecretsRequest, SetConfigRequest, SetSecretRequest
+from cloudless.rpc.v1.secret_pb2 import (
+    ListConfigsRequest,
+    ListSecretsRequest,
+    SetConfigRequest,
+    SetConfigResponse,
+    SetSecretRequest,
+    SetSecretResponse,
+)
 
 Values = Mapping[tuple[Kind, str], bytes]
 
@@ -53,8 +61,8 @@ def observe_stock(client: Client, namespace: str) -> Stock:
     return Stock(
         images=frozenset(one.name for one in pushed if one.kind is ArtifactKind.IMAGE),
         folders=frozenset(one.name for one in pushed if one.kind is ArtifactKind.FOLDER),
-        secrets=frozenset(one.name for one in _list_stored(client, namespace, Kind.SECRET)),
-        configs=frozenset(one.name for one in _list_stored(client, namespace, Kind.CONFIG)),
+        secrets=frozenset(one.name for one in list_stored(client, namespace, Kind.SECRET)),
+        configs=frozenset(one.name for one in list_stored(client, namespace, Kind.CONFIG)),
     )
 
 
@@ -86,21 +94,23 @@ def read_values(needs: Needs) -> Values:
     return values
 
 
-def store_values(client: Client, namespace: str, values: Values) -> None:
+def store_values(client: Client, namespace: str, values: Values, stock: Stock) -> None:
     for (kind, name), value in values.items():
         fields: dict[str, Any] = {"namespace": namespace, "name": name, "value": value, "no_rollout": True}
+        response: SetSecretResponse | SetConfigResponse
         if kind is Kind.SECRET:
-            is_new = client.call(SET_SECRET, SetSecretRequest(**fields)).created
+            response = client.call(SET_SECRET, SetSecretRequest(**fields))
         else:
-            is_new = client.call(SET_CONFIG, SetConfigRequest(**fields)).created
-        if is_new:
-            click.echo(f"{kind.value} {name} stored", err=True)
+            response = client.call(SET_CONFIG, SetConfigRequest(**fields))
+        if response.created:
+            result = f"replaced (version {response.version})" if stock.has_value(kind, name) else "stored"
+            click.echo(f"{kind.value} {name} {result}", err=True)
 
 
 def list_outdated(client: Client, namespace: str, values: Values) -> set[str]:
     """Return the workloads whose tasks get an older version of one of these values than the newest."""
     kinds = {kind for kind, _ in values}
-    stored = (one for kind in kinds for one in _list_stored(client, namespace, kind) if (kind, one.name) in values)
+    stored = (one for kind in kinds for one in list_stored(client, namespace, kind) if (kind, one.name) in values)
     return {user.workload for one in stored for user in one.used_by if user.version != one.version}
 
 
@@ -174,6 +184,8 @@ def _tell_remarks(pushed: Pushed) -> None:
 
 
 def _read_value(content: Content, bytes_max: int) -> bytes:
+    if content.name == RECORD_CONFIG:
+        raise ValueError("has a name that is reserved for the project record: rename it")
     value = content.text.encode(errors="surrogateescape")
     if content.file:
         with open(content.file, "rb") as file:
@@ -184,7 +196,7 @@ def _read_value(content: Content, bytes_max: int) -> bytes:
     return value
 
 
-def _list_stored(client: Client, namespace: str, kind: Kind) -> Sequence[Any]:
+def list_stored(client: Client, namespace: str, kind: Kind) -> Sequence[Any]:
     if kind is Kind.SECRET:
         return client.call(LIST_SECRETS, ListSecretsRequest(namespace=namespace)).secrets
     return client.call(LIST_CONFIGS, ListConfigsRequest(namespace=namespace)).configs

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 
 import click
 
+from cloudless.cli.compose.anonymous_volumes import confirm_renewal, delete_anonymous_volumes
 from cloudless.cli.compose.applying import apply_manifests
 from cloudless.cli.compose.converted import Manifest, list_awaited, list_values, tell_differences
 from cloudless.cli.compose.deployed import (
@@ -31,6 +32,7 @@ from cloudless.cli.compose.deployed import (
 from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.offer import decide_move
 from cloudless.cli.compose.orders import as_stopped, remove_workloads, restart_workload
+from cloudless.cli.compose.review import NEW_VALUES_FLAG, review_deployment
 from cloudless.cli.compose.sharing import require_no_data_covered, require_no_orphan_beside, require_none_in_docker
 from cloudless.cli.compose.starting import run_services, tell_started_again
 from cloudless.cli.compose.supplies import Values, list_outdated, push_folders, read_values
@@ -42,12 +44,17 @@ from cloudless.rpc.v1.workload_pb2 import ApplyResult, Workload
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Manner:
-    """How `up` goes about it. `take_over` None: a person is asked."""
+    """How `up` goes about it. `take_over` None: a person is asked.
+
+    `renew_volumes` recreates the selected services with empty anonymous volumes. `assume_yes` skips confirmations.
+    """
 
     timeout_s: float
     take_over: bool | None = None
     remove_orphans: bool = False
     recreate: bool = False
+    renew_volumes: bool = False
+    assume_yes: bool = False
 
 
 def bring_up(deployment: Deployment, manner: Manner) -> dict[str, ApplyResult]:
@@ -59,7 +66,10 @@ def bring_up(deployment: Deployment, manner: Manner) -> dict[str, ApplyResult]:
     if not manner.remove_orphans:
         require_no_orphan_beside(deployment, list_orphans(deployment), deployment.conversion.manifests)
     require_no_data_covered(deployment)
-    deployment.check(leaving=orphans)
+    warnings = deployment.check(leaving=orphans)
+    values = review_deployment(deployment, values, warnings, assume_yes=manner.assume_yes)
+    if not manner.assume_yes:
+        confirm_renewal(deployment, _list_renewing(deployment, manner))
     move = decide_move(deployment, manner.take_over)
     if move is None or not move.is_wanted:
         require_none_in_docker(deployment)
@@ -70,8 +80,11 @@ def bring_up(deployment: Deployment, manner: Manner) -> dict[str, ApplyResult]:
         click.echo(f"removed {_name(orphans)}", err=True)
     folders = deployment.conversion.needs.folders
     with move.made() if move is not None else nullcontext(), _telling_kept_files(deployment):
+        deployment.save_record()
         push_folders(client, namespace, [one for name, one in folders.items() if name in written], deployment.stock)
-        results = apply_and_start(deployment, list(deployment.conversion.manifests), values, manner)
+        if renewing := _list_renewing(deployment, manner):
+            delete_anonymous_volumes(deployment, renewing, manner.timeout_s)
+        results = apply_and_start(deployment, list(deployment.conversion.manifests), values, manner, warnings)
     for result in results.values():
         if result.HasField("exposure"):
             result.exposure.CopyFrom(wait_exposed(client, result, manner.timeout_s))
@@ -80,9 +93,16 @@ def bring_up(deployment: Deployment, manner: Manner) -> dict[str, ApplyResult]:
 
 
 def apply_and_start(
-    deployment: Deployment, services: Sequence[str], values: Values, manner: Manner
+    deployment: Deployment,
+    services: Sequence[str],
+    values: Values,
+    manner: Manner,
+    reported: Mapping[str, Sequence[str]],
 ) -> dict[str, ApplyResult]:
-    """Apply the manifests of services whose images, folders and values are there, and wait until they run."""
+    """Apply the manifests of services whose images, folders and values are there, and wait until they run.
+
+    `reported` contains the warnings of each service's dry run, which are not printed again.
+    """
     client = deployment.client
     before = observe_project(client, deployment.namespace).services  # a job may have ended while images were built
     manifests = {service: deployment.conversion.manifests[service] for service in services}
@@ -91,10 +111,11 @@ def apply_and_start(
     now = observe_project(client, deployment.namespace)
     chosen = {service: one for service, one in now.services.items() if service in manifests}
     outdated = list_outdated(client, deployment.namespace, values)
-    renewed = _renew(deployment, now, outdated, list(chosen) if manner.recreate else [], list(chosen), held)
+    forced = list(chosen) if manner.recreate else _list_renewing(deployment, manner)
+    renewed = _renew(deployment, now, outdated, forced, list(chosen), held)
     for service, result in results.items():
         result.action = "changed" if result.action == "unchanged" and service in renewed else result.action
-        _tell_result(service, result, outdated=result.name in outdated)
+        _tell_result(service, result, reported.get(service, ()), outdated=result.name in outdated)
     dependents = {service: one for service, one in now.services.items() if service in chosen or service in renewed}
     for service in held:
         if service not in renewed:
@@ -103,6 +124,11 @@ def apply_and_start(
     under_way = {service for service, one in before.items() if not has_ended(one)}
     run_services(client, dependents, manner.timeout_s, renewed | under_way)
     return results
+
+
+def _list_renewing(deployment: Deployment, manner: Manner) -> list[str]:
+    """Return the services that `-V` applies to: the named services or all, but not their dependencies."""
+    return list(deployment.wish.services or deployment.conversion.manifests) if manner.renew_volumes else []
 
 
 def _list_held(before: Mapping[str, Workload], manifests: Mapping[str, Manifest], outdated: set[str]) -> list[str]:
@@ -170,14 +196,15 @@ def _has_new_template(before: Mapping[str, Workload], service: str, workload: Wo
     return service in before and before[service].record.rollout_generation != workload.record.rollout_generation
 
 
-def _tell_result(service: str, result: ApplyResult, *, outdated: bool) -> None:
+def _tell_result(service: str, result: ApplyResult, reported: Sequence[str], *, outdated: bool) -> None:
     if result.action != "unchanged":
         fields = ", ".join((*result.changed_fields, *(["secrets or configs"] if outdated else [])))
         click.echo(f"{service} {result.action}{f': {fields}' if fields else ''}", err=True)
     if outdated:  # that advice has just been followed
-        result.warnings[:] = [one for one in result.warnings if "--new-values" not in one]
+        result.warnings[:] = [one for one in result.warnings if NEW_VALUES_FLAG not in one]
     for warning in result.warnings:
-        click.echo(f"warning: {service}: {warning}", err=True)
+        if warning not in reported or NEW_VALUES_FLAG in warning:
+            click.echo(f"warning: {service}: {warning}", err=True)
 
 
 @contextmanager

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING
 
 from cloudless.cli.client.methods import GET_WORKLOAD
@@ -21,6 +21,7 @@ from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest, Task, Workload
 
 if TYPE_CHECKING:
+    from cloudless.cli.compose.record import ProjectRecord
     from cloudless.core.compose.convert.ledger import Verdict
     from cloudless.core.compose.convert.values import Content, Conversion
 
@@ -49,6 +50,8 @@ class Listed:
     namespace: str
     services: int
     running: int
+    origin: str = ""
+    deployed_by: str = ""
 
 
 ROWS: Listing[Row] = Listing(
@@ -77,6 +80,8 @@ PROJECTS: Listing[Listed] = Listing(
         Column("NAMESPACE", lambda one: one.namespace),
         Column("SERVICES", lambda one: str(one.services)),
         Column("RUNNING", lambda one: str(one.running)),
+        Column("DEPLOYED BY", lambda project: project.deployed_by or "-"),
+        Column("ORIGIN", lambda project: project.origin or "-"),
     ],
 )
 VERDICTS: Listing[Verdict] = Listing(
@@ -125,7 +130,7 @@ def list_addresses(exposure: Exposure, tasks: Iterable[Task]) -> tuple[str, ...]
     return tuple(dict.fromkeys((*(one.address for one in exposure.entries if one.kind != "name"), *fixed)))
 
 
-def list_projects(workloads: Iterable[Workload]) -> Iterator[Listed]:
+def list_projects(workloads: Iterable[Workload], records: Mapping[str, ProjectRecord]) -> Iterator[Listed]:
     found: dict[str, list[Workload]] = {}
     for one in workloads:
         record = one.record
@@ -134,7 +139,9 @@ def list_projects(workloads: Iterable[Workload]) -> Iterator[Listed]:
     for namespace, own in sorted(found.items()):
         name = own[0].record.annotations.get(NAME_ANNOTATION, namespace)
         running = sum(one.summary.running > 0 for one in own)
-        yield Listed(name=name, namespace=namespace, services=len(own), running=running)
+        project = Listed(name=name, namespace=namespace, services=len(own), running=running)
+        origins = records[namespace].origins if namespace in records else ()
+        yield replace(project, origin=str(origins[0]), deployed_by=origins[0].user) if origins else project
 
 
 def list_first_steps(conversion: Conversion) -> Iterator[str]:

@@ -50,6 +50,22 @@ class Project:
         return next((self.places[one] for one in around if one in self.places), Place(self.files[0], 0))
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Origin:
+    """A checkout and the user who deploys from it. `path` is the project directory relative to the repository."""
+
+    host: str
+    directory: str
+    user: str = ""
+    remotes: tuple[str, ...] = ()
+    path: str = ""
+
+    def __str__(self) -> str:
+        if not self.remotes:
+            return f"{self.host}:{self.directory}"
+        return self.remotes[0] if self.path == "." else f"{self.remotes[0]}//{self.path}"
+
+
 def format_path(path: KeyPath) -> str:
     """Return a path as messages have it: `services.web.ports[0].target`."""
     return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in path).removeprefix(".")

@@ -38,7 +38,7 @@ TASK_COMMANDS = {"task get", "task logs", "task restart", "task stop"}
 """They compare the task's namespace with `-n` locally; see test_option_effects.py."""
 ALWAYS_LINEARIZABLE = {"compose ls", "compose plan", "compose ps", "workload explain", "workload wait"}
 """Read-only commands that ignore --consistency in some requests. Their result is never older than requested."""
-FIXED_OUTPUT = {"completion", "compose config", "compose convert"}
+FIXED_OUTPUT = {"completion"}
 """Its output is a shell script, whatever format a wrapper selects."""
 COMPATIBILITY_FLAGS = {"--yes", "--rm", "--tty", "--all"}
 """Flags that request what the command does anyway."""

@@ -8,7 +8,15 @@ from typing import Any
 
 import click
 
-from cloudless.cli.commands.compose.options import ProjectCommand, chosen, observe_chosen, read_variables, wait_option
+from cloudless.cli.commands.compose.options import (
+    ProjectCommand,
+    chosen,
+    open_chosen,
+    read_variables,
+    same_project_option,
+    wait_option,
+    yes_option,
+)
 from cloudless.cli.options.global_options import current
 
 _REST_IS_THE_COMMAND = {"allow_interspersed_args": False}
@@ -30,6 +38,7 @@ def _call_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @_call_options
 @click.option("--index", type=click.IntRange(min=1), help="Which replica, from 1. Default: the first that runs.")
 @click.option("--user", "-u", hidden=True)
+@same_project_option
 @click.argument("service")
 @click.argument("command", nargs=-1, required=True, metavar="COMMAND…")
 @click.pass_context
@@ -53,7 +62,7 @@ def exec_(ctx: click.Context, /, service: str, command: tuple[str, ...], index: 
         command = ("sh", "-c", 'cd "$0" && exec "$@"', given["workdir"], *command)
     terminal = not given["no_tty"] and sys.stdin.isatty() and sys.stdout.isatty()
     with current().client() as client:
-        record = observe_chosen(client).choose([service])[service].record
+        record = open_chosen(client).choose([service])[service].record
         task_id = find_running(client, record.namespace, record.name, index - 1 if index else None)
         ctx.exit(run_command(client, task_id, command, stdin=given["interactive"], terminal=terminal))
 
@@ -65,6 +74,8 @@ def exec_(ctx: click.Context, /, service: str, command: tuple[str, ...], index: 
 @click.option("--no-deps", is_flag=True, help="Do not start the services that it depends on.")
 @click.option("--build", is_flag=True, help="Build the images, also if the cluster has them.")
 @click.option("--rm", is_flag=True, expose_value=False, help="The task is always removed.")
+@yes_option
+@same_project_option
 @wait_option
 @click.argument("service")
 @click.argument("command", nargs=-1, metavar="[COMMAND]…")
@@ -88,6 +99,7 @@ def run(ctx: click.Context, /, service: str, command: tuple[str, ...], **given: 
         workdir=given["workdir"],
         interactive=given["interactive"],
         terminal=not given["no_tty"],
+        assume_yes=given["yes"],
     )
     with current().client() as client:
         ctx.exit(run_once(Deployment(client, chosen(), wish), call, given["wait_timeout"]))

@@ -7,7 +7,14 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from cloudless.cli.commands.compose.options import ProjectCommand, chosen, services_argument, wait_option
+from cloudless.cli.commands.compose.options import (
+    ProjectCommand,
+    chosen,
+    same_project_option,
+    services_argument,
+    wait_option,
+    yes_option,
+)
 from cloudless.cli.options.global_options import current
 
 if TYPE_CHECKING:
@@ -27,6 +34,7 @@ def _wish_options(command: Callable[..., Any]) -> Callable[..., Any]:
         click.option("--scale", multiple=True, callback=_read_scale, metavar="SERVICE=N", help="Number of replicas."),
         click.option("--no-deps", is_flag=True, help="Not the services that those named depend on."),
         click.option("--build/--no-build", default=None, help="Build all images, or none. Default: those not pushed."),
+        same_project_option,
         services_argument,
     ):
         command = option(command)
@@ -39,12 +47,14 @@ def _wish_options(command: Callable[..., Any]) -> Callable[..., Any]:
     "--detach", "-d", "--wait", is_flag=True, help="Return when the services run; do not follow their output."
 )
 @click.option("--force-recreate", is_flag=True, help="Replace the tasks also if nothing has changed.")
+@click.option("--renew-anon-volumes", "-V", is_flag=True, help="Recreate the services with empty anonymous volumes.")
 @click.option("--remove-orphans", is_flag=True, help="Remove services that the files no longer have.")
 @click.option(
     "--take-over/--no-take-over",
     default=None,
     help="If this machine's Docker has the project: stop it there and copy its volumes, or leave it. Default: ask.",
 )
+@yes_option
 @wait_option
 def up(services: tuple[str, ...], detach: bool, **given: Any) -> None:
     """Build, push and start the services, or update those that have changed; then follow their output.
@@ -61,6 +71,8 @@ def up(services: tuple[str, ...], detach: bool, **given: Any) -> None:
         take_over=given["take_over"],
         remove_orphans=given["remove_orphans"],
         recreate=given["force_recreate"],
+        renew_volumes=given["renew_anon_volumes"],
+        assume_yes=given["yes"],
     )
     with current().client() as client:
         results = bring_up(Deployment(client, chosen(), wish), manner)
@@ -122,7 +134,7 @@ def plan(services: tuple[str, ...], no_deps: bool, build: bool | None, scale: di
     with current().client() as client:
         steps, planned = plan_up(Deployment(client, chosen(), wish))
     for step in steps:
-        click.echo(step, err=current().output in ("json", "yaml"))
+        click.echo(step, err=current().output in ("json", "yaml", "name"))
     for one in planned:
         if one.action == "created" and current().output == "table":  # its file says the same
             del one.fields[:]
@@ -133,16 +145,28 @@ def plan(services: tuple[str, ...], no_deps: bool, build: bool | None, scale: di
 @click.command("down", cls=ProjectCommand)
 @services_argument
 @click.option("--volumes", "-v", is_flag=True, help="Also delete named and anonymous volumes, with their data.")
+@click.option("--purge", is_flag=True, help="With --volumes: delete the data immediately. This cannot be undone.")
 @click.option("--remove-orphans", is_flag=True, help="Also services that the files do not have, or do not start.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
+@same_project_option
 @wait_option
-def down(services: tuple[str, ...], volumes: bool, remove_orphans: bool, yes: bool, wait_timeout: float) -> None:
-    """Stop and remove the services. Volumes, secrets and configuration files stay."""
+def down(services: tuple[str, ...], volumes: bool, purge: bool, **given: Any) -> None:
+    """Stop and remove the services. Volumes, secrets and configuration files stay.
+
+    `cloudless volume undelete` restores a volume for 24 hours after --volumes has deleted it.
+    """
     from cloudless.cli.compose.down import Removal, take_down
     from cloudless.cli.output.formats import show_done
 
+    if purge and not volumes:
+        raise click.UsageError("--purge requires --volumes")
     removal = Removal(
-        timeout_s=wait_timeout, services=services, orphans=remove_orphans, volumes=volumes, is_confirmed=yes
+        timeout_s=given["wait_timeout"],
+        services=services,
+        orphans=given["remove_orphans"],
+        volumes=volumes,
+        purge=purge,
+        is_confirmed=given["yes"],
     )
     with current().client() as client:
         for kind, name in take_down(client, chosen(), removal):

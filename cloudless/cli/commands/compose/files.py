@@ -5,6 +5,7 @@ from __future__ import annotations
 import click
 
 from cloudless.cli.commands.compose.options import ProjectCommand, chosen, services_argument
+from cloudless.cli.options.applicability import no_names
 from cloudless.cli.options.values import Options
 
 
@@ -19,14 +20,24 @@ def convert(ctx: click.Context, services: tuple[str, ...], explain: bool) -> Non
     from cloudless.cli.compose.views import VERDICTS, list_first_steps
     from cloudless.cli.output.formats import show_list, show_plain
     from cloudless.cli.output.terminal import echo_lines
+    from cloudless.core.compose.claims import list_volume_names
+    from cloudless.core.compose.names import name_object
 
-    options, project = ctx.ensure_object(Options), chosen().load(services)
+    options = ctx.ensure_object(Options)
+    if options.output == "name" and not explain:
+        raise click.UsageError("--output name cannot be used with this command: it prints manifests. Omit the option.")
+    project = chosen().load(services)
     conversion = converted.narrow(converted.convert(project, observe_files(chosen(), project)), services)
     if explain:
         show_list(options, VERDICTS, conversion.verdicts)
         return converted.require_accepted(conversion)
     converted.require_accepted(conversion)
     converted.tell_differences(conversion)
+    for key, name in list_volume_names(project).items():
+        claim = next((kept.claim for kept in conversion.needs.volumes.values() if kept.docker_name == name), "")
+        if claim not in ("", name_object(key)):
+            advice = f"if the project already has a volume {name_object(key)}, keep that as the claim"
+            click.echo(f"note: volumes.{key}: its `name:` makes it the claim {claim}; {advice}", err=True)
     for step in list_first_steps(conversion):
         click.echo(f"first: {step}", err=True)
     if options.output != "json":
@@ -40,6 +51,7 @@ def convert(ctx: click.Context, services: tuple[str, ...], explain: bool) -> Non
 @click.option("--volumes", "part", flag_value="volumes", help="Only the names of the volumes.")
 @click.option("--quiet", "-q", is_flag=True, help="Only say whether the files can be read.")
 @click.pass_context
+@no_names
 def config(ctx: click.Context, part: str | None, quiet: bool) -> None:
     """Print the files as one, with variables filled in and short forms written long."""
     import json

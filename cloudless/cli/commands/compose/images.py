@@ -6,7 +6,13 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cloudless.cli.commands.compose.options import ProjectCommand, chosen, services_argument, wait_option
+from cloudless.cli.commands.compose.options import (
+    ProjectCommand,
+    chosen,
+    same_project_option,
+    services_argument,
+    wait_option,
+)
 from cloudless.cli.options.global_options import current
 
 if TYPE_CHECKING:
@@ -22,8 +28,10 @@ _OF_IMAGES = ("build", "image", "platform", "pull_policy")
 @click.option("--pull", is_flag=True, help="Fetch the base images anew.")
 @click.option("--build-arg", "arguments", multiple=True, metavar="NAME=VALUE", help="May be repeated.")
 @click.option("--push/--no-push", default=True, help="Push them to the cluster, not to a registry. Default: yes.")
+@same_project_option
 def build(services: tuple[str, ...], no_cache: bool, pull: bool, arguments: tuple[str, ...], push: bool) -> None:
     """Build the images of the services with this machine's Docker, and push them. The next `up` rolls them out."""
+    from cloudless.cli.compose.ownership import open_project
     from cloudless.cli.compose.supplies import build_images, push_images
     from cloudless.cli.output.formats import show_done
 
@@ -34,6 +42,7 @@ def build(services: tuple[str, ...], no_cache: bool, pull: bool, arguments: tupl
         return click.echo("nothing to build: no service has `build`", err=True)
     if push:
         with current().client() as client:
+            open_project(client, chosen(), project)
             push_images(client, conversion.namespace, images)
     for image in images:
         show_done(current(), "image", image, "built and pushed" if push else "built")
@@ -41,16 +50,17 @@ def build(services: tuple[str, ...], no_cache: bool, pull: bool, arguments: tupl
 
 @click.command("pull", cls=ProjectCommand)
 @services_argument
+@same_project_option
 @wait_option
 def pull(services: tuple[str, ...], wait_timeout: float) -> None:
     """Have every node that may run a service fetch its image anew. `restart` then starts tasks of the new one."""
-    from cloudless.cli.compose.deployed import observe_project
+    from cloudless.cli.compose.ownership import open_project
     from cloudless.cli.compose.pulling import pull_images
     from cloudless.cli.compose.supplies import observe_stock
 
     project, conversion = _convert_images(services)
     with current().client() as client:
-        observe_project(client, conversion.namespace, project.name)
+        open_project(client, chosen(), project)
         pull_images(client, conversion, observe_stock(client, conversion.namespace), wait_timeout)
 
 

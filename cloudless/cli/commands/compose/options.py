@@ -73,6 +73,25 @@ def observe_chosen(client: Client) -> Deployed:
     return observe_project(client, choice.name_namespace(project), project.name if project else choice.name)
 
 
+def open_chosen(client: Client) -> Deployed:
+    """Like `observe_chosen`, for a command that changes the project. Raises Conflict if it is a different project."""
+    from cloudless.cli.compose.ownership import open_project
+
+    return open_project(client, chosen(), chosen().find_project())[0]
+
+
+def same_project_option(command: Callable[..., Any]) -> Callable[..., Any]:
+    def store(ctx: click.Context, parameter: click.Parameter, value: bool) -> None:
+        _choice_of(ctx).same_project = value
+
+    text = "Treat this directory as the deployed project, although its origin differs."
+    return click.option("--same-project", is_flag=True, expose_value=False, callback=store, help=text)(command)
+
+
+def yes_option(command: Callable[..., Any]) -> Callable[..., Any]:
+    return click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")(command)
+
+
 def services_argument(command: Callable[..., Any]) -> Callable[..., Any]:
     return click.argument("services", nargs=-1, metavar="[SERVICE]…")(command)
 

@@ -11,14 +11,16 @@ from cloudless.cli.commands.compose.options import (
     ProjectCommand,
     chosen,
     observe_chosen,
+    open_chosen,
+    same_project_option,
     services_argument,
     wait_option,
 )
+from cloudless.cli.options.applicability import text_only
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 
 _ALL = -1
-_JUST_NOW_S = 0.001
 
 
 @click.command("ps", cls=ProjectCommand)
@@ -55,14 +57,17 @@ def ps(services: tuple[str, ...], ended_too: bool, quiet: bool, only_names: bool
 @click.command("ls", cls=Command)
 @click.option("--all", "-a", is_flag=True, expose_value=False, hidden=True)
 def ls() -> None:
-    """List the projects of all namespaces, or of --namespace."""
+    """List the projects of all namespaces, or of --namespace, with who last deployed them and from where."""
     from cloudless.cli.compose.deployed import list_workloads
+    from cloudless.cli.compose.record import list_records
     from cloudless.cli.compose.views import PROJECTS, list_projects
     from cloudless.cli.output.formats import show_list
 
     options = current()
     with options.client() as client:
-        show_list(options, PROJECTS, list_projects(list_workloads(client, options.namespace)))
+        workloads = list_workloads(client, options.namespace)
+        records = dict(list_records(client, options.namespace)) if workloads else {}
+        show_list(options, PROJECTS, list_projects(workloads, records))
 
 
 def _read_tail(ctx: click.Context, parameter: click.Parameter, given: str) -> int:
@@ -81,6 +86,7 @@ def _read_tail(ctx: click.Context, parameter: click.Parameter, given: str) -> in
 @click.option("--timestamps", "-t", is_flag=True, help="Prefix each line with its time (UTC).")
 @click.option("--previous", is_flag=True, help="Output from before the last restart, such as the reason of a crash.")
 @click.option("--no-log-prefix", is_flag=True, help="Do not prefix lines with their service.")
+@text_only
 def logs(services: tuple[str, ...], no_log_prefix: bool, **wanted: Any) -> None:
     """Print the output of the services. --follow continues through updates."""
     from cloudless.cli.compose.logs import print_services
@@ -88,8 +94,6 @@ def logs(services: tuple[str, ...], no_log_prefix: bool, **wanted: Any) -> None:
 
     with current().client() as client:
         deployed = observe_chosen(client)
-    if wanted["tail"] == 0:  # a request cannot say so
-        wanted["since"] = _JUST_NOW_S
     requests = {
         service: build_request(namespace=deployed.namespace, workload=one.record.name, **wanted)
         for service, one in deployed.choose(services).items()
@@ -99,26 +103,28 @@ def logs(services: tuple[str, ...], no_log_prefix: bool, **wanted: Any) -> None:
 
 @click.command("stop", cls=ProjectCommand)
 @services_argument
+@same_project_option
 @wait_option
 def stop(services: tuple[str, ...], wait_timeout: float) -> None:
     """Stop the services, first those that depend on others. `start` and `up` bring as many replicas back."""
     from cloudless.cli.compose.orders import stop_workloads
 
     with current().client() as client:
-        found = observe_chosen(client).choose(services)
+        found = open_chosen(client).choose(services)
         stop_workloads(client, list(found.values()), wait_timeout)
     _show_done(found, "stopped")
 
 
 @click.command("start", cls=ProjectCommand)
 @services_argument
+@same_project_option
 @wait_option
 def start(services: tuple[str, ...], wait_timeout: float) -> None:
     """Start services that are stopped or have ended, and those that they depend on. The files are not applied."""
     from cloudless.cli.compose.starting import run_services, with_awaited
 
     with current().client() as client:
-        deployed = observe_chosen(client)
+        deployed = open_chosen(client)
         found = with_awaited(deployed.services, deployed.choose(services))
         run_services(client, found, wait_timeout, renewed=())
     _show_done(found, "started")
@@ -127,6 +133,7 @@ def start(services: tuple[str, ...], wait_timeout: float) -> None:
 @click.command("restart", cls=ProjectCommand)
 @services_argument
 @click.option("--no-deps", is_flag=True, help="Not the services that depend on them with `restart: true`.")
+@same_project_option
 @wait_option
 def restart(services: tuple[str, ...], no_deps: bool, wait_timeout: float) -> None:
     """Replace the tasks of the services by new ones, as an update does. The files are not applied."""
@@ -134,7 +141,7 @@ def restart(services: tuple[str, ...], no_deps: bool, wait_timeout: float) -> No
 
     project = None if no_deps or not services else chosen().find_project()
     with current().client() as client:
-        found = restart_services(client, observe_chosen(client), services, project, wait_timeout)
+        found = restart_services(client, open_chosen(client), services, project, wait_timeout)
     _show_done(found, "restarted")
 
 

@@ -2,7 +2,7 @@
 
 ::
 
-    named volume                 a claim of the namespace, on the node of all that mount it
+    named volume                 a claim of the namespace, on the node of all that mount it; see `claims`
     anonymous volume             a persistent volume of each replica, as Compose keeps it over an update
     local path, read-only        a pushed folder, on any node
     local path, writable         a claim that is filled from a pushed folder
@@ -15,6 +15,7 @@ from collections.abc import Mapping
 from posixpath import basename, normpath
 from typing import Any
 
+from cloudless.core.compose.claims import assign_claims
 from cloudless.core.compose.convert.draft import Draft
 from cloudless.core.compose.convert.ledger import Line
 from cloudless.core.compose.convert.local_paths import LocalPaths, find_bound_path, is_of_system
@@ -36,6 +37,7 @@ class Mounts:
         self._facts = facts
         self._needs = needs
         self._paths = LocalPaths(top.ledger.project, facts)
+        self._claims = assign_claims(top.ledger.project, facts.volumes, facts.claims)
         self._used: set[str] = set()
         lenders = (one for service in top["services"] for one in service["volumes_from"])
         self._lenders = {one.value.partition(":")[0] for one in lenders}
@@ -69,8 +71,10 @@ class Mounts:
         self._used.add(declared.key)
         driver, options, external, name = (declared[key] for key in ("driver", "driver_opts", "external", "name"))
         declared["labels"].pass_over("concerns only Docker's own list of volumes")
-        for line in (driver, options, external, name):
+        for line in (driver, options, external):
             line.honour("says where the volume's data are")
+        in_project = "identifies the volume within the project; other projects cannot share it"
+        name.honour("is the name of Docker's volume" if external.value else in_project)
         if path := find_bound_path(declared.value):
             return self._convert_path(draft, mount, normpath(path))
         if external.value:
@@ -81,8 +85,10 @@ class Mounts:
             return None
         if options.value or driver.value not in (None, "local"):
             return {"driver": driver.value or "local", "driverOptions": options.value or {}, "shared": True}
-        claim = name_object(declared.key)
-        kept = KeptVolume(claim=claim, docker_name=name.value or declared.key)
+        # With --ignore, the volume is identified by its key.
+        docker_name = name.value or declared.key
+        claim = self._claims.get(name.value) or name_object(declared.key)
+        kept = KeptVolume(claim=claim, docker_name=docker_name)
         if self._needs.volumes.setdefault(claim, kept) != kept:
             declared.refuse(f"would be called {claim}, as another volume is: rename one")
         return {"persistent": True, "claim": claim}
@@ -164,6 +170,7 @@ def _add_volume(draft: Draft, mount: Line, fields: Fields) -> None:
         "subPath": volume["subpath"].value,
         "noCopy": volume["nocopy"].value,
         "propagation": propagation,
+        "shared": _read_shared(mount, fields),
     }
     entry = {"name": name_path(target, PART_LENGTH_MAX), "mountPath": target, **fields}
     entry = {key: value for key, value in (entry | {k: v for k, v in optional.items() if v}).items() if value}
@@ -172,6 +179,22 @@ def _add_volume(draft: Draft, mount: Line, fields: Fields) -> None:
     bind["propagation"].honour("holds for a path of the node; a folder that is sent has no mounts within it")
     mount["consistency"].pass_over("has none on Linux")
     bind["selinux"].differ("relabels nothing: on a node with SELinux, label the agent's data directory")
+
+
+def _read_shared(mount: Line, fields: Fields) -> bool:
+    """Return whether `x-cloudless: {shared: true}` allows several tasks to write to a persistent volume."""
+    extension = mount["x-cloudless"]
+    shared = extension["shared"]
+    if extension and not isinstance(extension.value, Mapping):
+        extension.refuse("must be a mapping, as in {shared: true}")
+    elif shared and not isinstance(shared.value, bool):
+        shared.refuse("must be true or false")
+    elif fields.get("persistent"):
+        shared.honour("allows several tasks to write to the volume")
+        return bool(shared.value)
+    else:
+        shared.pass_over("applies only to volumes that the cluster stores")
+    return False
 
 
 def _convert_tmpfs(draft: Draft, mount: Line) -> None:

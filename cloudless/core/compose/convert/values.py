@@ -24,6 +24,7 @@ class Facts:
     `paths`: what is at each of `list_local_paths`; a missing one is left out. `home`: the user's directory.
     `pushed_folders`, `volumes`: those that the namespace has. `image_ports`: the TCP ports that a service's image
     exposes, where that is known.
+    `claims`: maps the Docker name of each volume that the project has deployed to its claim.
     `nodes`: by service, the node on which the absolute paths of its mounts are; None without a cluster.
     `publishes`: some node can publish ports. `moved_ports`: published numbers that the user replaces by others.
     `sets_file_permissions`: the cluster's feature level supports the `mode`, `uid` and `gid` of secrets and configs.
@@ -35,6 +36,7 @@ class Facts:
     home: str = ""
     pushed_folders: frozenset[str] = frozenset()
     volumes: frozenset[str] = frozenset()
+    claims: Mapping[str, str] = field(default_factory=dict)
     image_ports: Mapping[str, tuple[int, ...]] = field(default_factory=dict)
     nodes: Mapping[str, str] | None = None
     publishes: bool = True

@@ -3,7 +3,11 @@
 import pytest
 
 from cloudless.cli.client import methods
+from cloudless.cli.compose import up
+from cloudless.cli.operations import left_volumes
+from tests.unit.cli.compose.projects import Cluster, has_written
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
+from tests.unit.cli.test_commands import run
 
 
 @pytest.fixture(autouse=True)
@@ -26,3 +30,29 @@ def coordinator():
         made.answer(method, method.response())
     yield made
     made.stop()
+
+
+@pytest.fixture
+def cluster(coordinator, monkeypatch):
+    """A coordinator that remembers what is deployed. `up` does not wait for tasks."""
+    monkeypatch.setattr(up, "run_services", lambda *_: None)
+    return Cluster(coordinator)
+
+
+@pytest.fixture
+def compose(coordinator):
+    """Run a `compose` command and check its exit code. A rejected command must not have written anything."""
+
+    def run_command(*words, code=0, stdin=None):
+        coordinator.requests.clear()
+        done = run(coordinator, "compose", *words, stdin=stdin)
+        assert done.exit_code == code, (done.output, done.exception)
+        assert code == 0 or not has_written(coordinator)
+        return done
+
+    return run_command
+
+
+@pytest.fixture
+def terminal(monkeypatch):
+    monkeypatch.setattr(left_volumes, "has_person", lambda: True)

@@ -1,13 +1,15 @@
 """Compose files, and workloads as a coordinator lists them."""
 
+import uuid
 from pathlib import Path
 
 import yaml
+from google.protobuf.json_format import ParseDict
 
 from cloudless.cli.client import methods
 from cloudless.cli.compose.deployed import NAME_ANNOTATION
 from cloudless.core.compose.names import PROJECT_LABEL, SERVICE_ANNOTATION
-from cloudless.rpc.v1 import objects_pb2, volume_pb2, workload_pb2
+from cloudless.rpc.v1 import objects_pb2, secret_pb2, volume_pb2, workload_pb2
 
 
 def write(services, **rest):
@@ -52,3 +54,105 @@ def has_written(coordinator):
 
 def specs(text):
     return {one["metadata"]["name"]: one["spec"] for one in yaml.safe_load_all(text)}
+
+
+class Cluster:
+    """Makes a fake coordinator remember applied workloads, their volumes, secrets and configuration files."""
+
+    def __init__(self, coordinator):
+        self.workloads, self.volumes, self.configs, self.secrets = {}, {}, {}, {}
+        self.warnings = []
+        self.user = "ann"
+        answers = {
+            methods.APPLY_WORKLOAD: self._apply,
+            methods.PLAN_WORKLOAD: lambda _: workload_pb2.PlanWorkloadResponse(),
+            methods.GET_WORKLOAD: self._get_workload,
+            methods.LIST_WORKLOADS: self._list_workloads,
+            methods.DELETE_WORKLOAD: self._delete_workload,
+            methods.UPDATE_ROLLOUT: methods.UPDATE_ROLLOUT.response(),
+            methods.LIST_VOLUMES: self._list_volumes,
+            methods.DELETE_VOLUME: self._delete_volume,
+            methods.SET_CONFIG: lambda request: self._set(self.configs, request, secret_pb2.SetConfigResponse),
+            methods.SET_SECRET: lambda request: self._set(self.secrets, request, secret_pb2.SetSecretResponse),
+            methods.LIST_CONFIGS: lambda r: secret_pb2.ListConfigsResponse(configs=self._list(self.configs, r)),
+            methods.LIST_SECRETS: lambda r: secret_pb2.ListSecretsResponse(secrets=self._list(self.secrets, r)),
+            methods.GET_CONFIG: lambda r: secret_pb2.GetConfigResponse(value=self.configs[r.namespace, r.name][-1]),
+            methods.COMPARE_SECRET: self._compare_secret,
+            methods.WHO_AM_I: lambda _: methods.WHO_AM_I.response(name=self.user),
+        }
+        for method, answer in answers.items():
+            coordinator.answer(method, answer)
+
+    def add_volume(self, name, namespace="shop"):
+        volume = volume_pb2.PersistentVolume(namespace=namespace, name=name, id=uuid.uuid4().hex, node_id="n1")
+        self.volumes.setdefault((namespace, name), volume)
+
+    def volume_names(self):
+        return sorted(name for _, name in self.volumes)
+
+    def claims(self, name, namespace="shop"):
+        return [mount.get("claim") for mount in self.workloads[namespace, name]["spec"]["volumes"]]
+
+    def _apply(self, request):
+        manifests = list(yaml.safe_load_all(request.manifest))
+        for manifest in () if request.dry_run else manifests:
+            namespace, name = manifest["metadata"]["namespace"], manifest["metadata"]["name"]
+            self.workloads[namespace, name] = manifest
+            for mount in manifest["spec"].get("volumes", ()):
+                if mount.get("persistent") and manifest["spec"].get("replicas", 1):
+                    self.add_volume(mount.get("claim") or f"{name}.{mount['name']}.0", namespace)
+        results = [
+            {"namespace": m["metadata"]["namespace"], "name": m["metadata"]["name"], "warnings": self.warnings}
+            for m in manifests
+        ]
+        return workload_pb2.ApplyWorkloadResponse(results=results)
+
+    def _to_workload(self, manifest):
+        spec, metadata = manifest["spec"], manifest["metadata"]
+        workload = workload_pb2.Workload(record={**metadata, "uid": metadata["name"]})
+        ParseDict({"replicas": spec.get("replicas", 1), "volumes": spec.get("volumes", [])}, workload.record.spec)
+        return workload
+
+    def _get_workload(self, request):
+        manifest = self.workloads[request.namespace, request.name]
+        return workload_pb2.GetWorkloadResponse(workload=self._to_workload(manifest), manifest=yaml.safe_dump(manifest))
+
+    def _list_workloads(self, request):
+        found = [manifest for key, manifest in self.workloads.items() if request.namespace in ("", key[0])]
+        return workload_pb2.ListWorkloadsResponse(workloads=map(self._to_workload, found))
+
+    def _delete_workload(self, request):
+        del self.workloads[request.namespace, request.name]
+        return workload_pb2.DeleteWorkloadResponse()
+
+    def _list_volumes(self, request):
+        found = [volume for volume in self.volumes.values() if volume.namespace == request.namespace]
+        return volume_pb2.ListVolumesResponse(volumes=found)
+
+    def _delete_volume(self, request):
+        del self.volumes[request.namespace, request.name]
+        return volume_pb2.DeleteVolumeResponse(node_ids=["n1"], undoable=not request.purge)
+
+    def _compare_secret(self, request):
+        return secret_pb2.CompareSecretResponse(
+            equal=self.secrets[request.namespace, request.name][-1] == request.value
+        )
+
+    def _set(self, store, request, response):
+        versions = store.setdefault((request.namespace, request.name), [])
+        created = versions[-1:] != [request.value]
+        versions += [request.value] * created
+        return response(version=len(versions), created=created)
+
+    def _list(self, store, request):
+        def list_users(name, version):
+            used = {key[1]: (*m["spec"].get("secrets", ()), *m["spec"].get("files", ())) for key, m in workloads}
+            users = (user for user, items in used.items() if any(name in item.values() for item in items))
+            return [{"workload": user, "version": version} for user in users]
+
+        workloads = list(self.workloads.items())
+        return [
+            {"namespace": namespace, "name": name, "version": len(versions), "used_by": list_users(name, len(versions))}
+            for (namespace, name), versions in store.items()
+            if request.namespace in ("", namespace)
+        ]

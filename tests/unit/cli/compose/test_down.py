@@ -44,14 +44,13 @@ def test_a_volume_that_the_file_calls_external_or_does_not_have_stays(coordinato
         assert "volume data, lent kept" in run(coordinator, "compose", "down", "-v", *services).stderr
 
 
-def test_by_name_alone_volumes_go_only_from_a_namespace_that_is_all_the_projects(coordinator):
+def test_by_name_alone_no_volume_is_deleted_from_a_namespace_that_never_had_the_project(coordinator):
     hold(coordinator, service("other", project=""), volumes=VOLUMES)
     run(coordinator, "compose", "-p", "shop", "down", "-v")
     hold(coordinator, volumes=VOLUMES)
     run(coordinator, "compose", "-p", "blog", "-n", "shop", "down", "-v")
+    assert run(coordinator, "compose", "-p", "shop", "down", "-v").exit_code == 0
     assert not has_written(coordinator)
-    run(coordinator, "compose", "-p", "shop", "down", "-v")
-    assert deleted(coordinator, methods.DELETE_VOLUME) == ["data", "db.b.0", "renamed"]
 
 
 def test_a_person_is_asked_before_anything_goes(coordinator, monkeypatch):

@@ -175,3 +175,13 @@ def test_nothing_is_stopped_for_a_service_that_no_node_can_run(coordinator, orde
     coordinator.answer(methods.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse(workloads=plans))
     assert "db: no node has Docker" in run(coordinator, *UP, "--take-over").stderr
     assert orders() == []
+
+
+def test_an_anonymous_volume_is_taken_over_by_a_named_volume_at_its_path(coordinator, orders, tmp_path):
+    script = tmp_path / "bin/docker"
+    anonymous = json.dumps({"Type": "volume", "Name": "f" * 64, "Destination": "/pg"})
+    script.write_text(script.read_text().replace(json.dumps(container("db")["Mounts"][0]), anonymous))
+    write({"db": {"image": "x", "volumes": ["pg:/pg"]}}, volumes={"pg": None})
+    message = run(coordinator, *UP).stderr
+    assert f"volumes to take over: {'f' * 64}" in message
+    assert "not taken over" not in message

@@ -33,3 +33,10 @@ def test_an_outer_folder_does_not_take_the_place_of_an_inner_ones_volume(coordin
     inner = {**DATA, "mount_path": "/app/data", "folder": "data"}
     hold(coordinator, service("web", volumes=[inner]), volumes=["data"])
     assert "this machine's files at /app/data" in refusal(coordinator, "up", "-d")
+
+
+@pytest.mark.parametrize("command", [("postgres",), ("-c", "fsync=off")])
+def test_run_starts_no_second_database_server(coordinator, command):
+    write({"db": {**DB, "image": "postgres:17"}}, volumes={"data": None})
+    hold(coordinator, service("db", replicas=2, volumes=[DATA]), volumes=["data"])
+    assert "a second database server on volume data" in refusal(coordinator, "run", "db", *command)

@@ -125,3 +125,11 @@ def test_data_below_a_folder_of_the_system_keep_their_service_on_one_node_whatev
 def test_a_person_is_told_that_a_writable_folder_is_a_copy(convert):
     assert "are copies" in "".join(convert(web("'./in:/in'"), ["in/a"]).conversion.warnings)
     assert "are copies" not in "".join(convert(web("'./in:/in:ro'"), ["in/a"]).conversion.warnings)
+
+
+def test_a_mount_can_allow_several_writers(convert):
+    mount = "{type: volume, source: data, target: /data, x-cloudless: %s}"
+    made = convert(web(mount % "{shared: true}", rest="volumes: {data: }"))
+    assert mounts(made) == {"/data": {"persistent": True, "claim": "data", "shared": True}}
+    for wrong in ("{shared: 1}", "{shard: true}", "true"):
+        assert convert(web(mount % wrong, rest="volumes: {data: }")).conversion.refused

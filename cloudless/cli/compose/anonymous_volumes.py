@@ -1,0 +1,67 @@
+"""Find a service's anonymous volumes, and renew them for `up --renew-anon-volumes`.
+
+Renewal stops the services and deletes the volumes. The regular steps of `up` then start the services, and the cluster
+creates empty volumes. After an interruption the services are merely stopped, so any `up` starts them again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import click
+
+from cloudless.cli.compose.converted import Manifest
+from cloudless.cli.compose.deployed import list_volumes, strip_slot
+from cloudless.cli.compose.deployment import Deployment
+from cloudless.cli.compose.orders import delete_volume, stop_workloads
+from cloudless.cli.compose.questions import confirm_deletion
+from cloudless.cli.operations import left_volumes
+from cloudless.core.compose.names import PART_LENGTH_MAX, name_path
+from cloudless.core.volumes.names import IMAGE_VOLUME
+from cloudless.rpc.v1.volume_pb2 import PersistentVolume
+
+
+def name_anonymous_volumes(manifest: Manifest) -> set[str]:
+    """Return the names, without slot numbers, of the anonymous volumes that a service can have."""
+    mounts = [
+        mount for mount in manifest["spec"].get("volumes", ()) if mount.get("persistent") and "claim" not in mount
+    ]
+    # A volume with another name comes from `x-cloudless`, where it was named deliberately.
+    names = [
+        mount["name"] for mount in mounts if mount["name"] == name_path(mount.get("mountPath", ""), PART_LENGTH_MAX)
+    ]
+    return {f"{manifest['metadata']['name']}.{name}" for name in (*names, IMAGE_VOLUME)}
+
+
+def confirm_renewal(deployment: Deployment, services: Sequence[str]) -> None:
+    """Ask a user at a terminal before the volumes are deleted. Raises Abort."""
+    volumes = [volume for found in _find_volumes(deployment, services).values() for volume in found]
+    if volumes and left_volumes.has_person():
+        confirm_deletion(deployment.client, volumes)
+
+
+def delete_anonymous_volumes(deployment: Deployment, services: Sequence[str], timeout_s: float) -> None:
+    """Stop the services that have anonymous volumes, and delete those volumes."""
+    for service in services:
+        _report_borrowed(service, deployment.conversion.manifests[service])
+    volumes = _find_volumes(deployment, services)
+    workloads = [workload for service, workload in deployment.deployed.services.items() if volumes.get(service)]
+    stop_workloads(deployment.client, workloads, timeout_s)
+    for volume in (volume for found in volumes.values() for volume in found):
+        click.echo(f"volume {volume.name} {delete_volume(deployment.client, volume)}", err=True)
+
+
+def _report_borrowed(service: str, manifest: Manifest) -> None:
+    for mount in manifest["spec"].get("volumes", ()):
+        if mount.get("claim") == name_path(f"{manifest['metadata']['name']}{mount.get('mountPath')}"):
+            reason = "other services mount it with volumes_from"
+            click.echo(f"warning: {service}: volume {mount['claim']} is not renewed because {reason}", err=True)
+
+
+def _find_volumes(deployment: Deployment, services: Sequence[str]) -> dict[str, list[PersistentVolume]]:
+    existing = list_volumes(deployment.client, deployment.namespace)
+    names = {service: name_anonymous_volumes(deployment.conversion.manifests[service]) for service in services}
+    return {
+        service: [volume for name, volume in existing.items() if strip_slot(name) in names[service]]
+        for service in services
+    }

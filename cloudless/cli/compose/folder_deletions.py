@@ -1,0 +1,86 @@
+"""Name the files that a deployment deletes from the volumes of writable folders.
+
+The node decides when the task starts. This module predicts the decision from the deployed and the local version of the
+folder, so it cannot detect files that a task has changed. Those files are kept.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from cloudless.cli.client.methods import INSPECT_ARTIFACT
+from cloudless.cli.compose.converted import list_values
+from cloudless.cli.compose.deployment import Deployment
+from cloudless.cli.compose.supplies import is_closed
+from cloudless.cli.operations.pushing import list_pushed
+from cloudless.cli.operations.trees import read_folder
+from cloudless.core.artifacts.encoding import Blob, decode_index, digest_of, encode_index, list_blobs
+from cloudless.core.artifacts.index import Index
+from cloudless.core.compose.convert.values import Folder
+from cloudless.core.model import ArtifactKind
+from cloudless.core.volumes.databases import SQLITE_HEADER
+from cloudless.core.volumes.folder_guards import predict_deletions
+from cloudless.errors import CloudlessError, WrongVerb
+from cloudless.rpc.v1.artifact_pb2 import InspectArtifactRequest
+
+NAMED_MAX = 50
+_HEADS_MAX = 50
+_SQLITE_PAGE_BYTES_MIN = 512
+_TIMEOUT_S = 60.0
+
+
+def describe_folder_deletions(deployment: Deployment) -> Iterator[str]:
+    """Yield a warning for each volume from which `up` would delete files."""
+    claims = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
+    for name, folder in deployment.conversion.needs.folders.items():
+        if name not in claims or name not in deployment.volumes or folder.missing or is_closed(folder):
+            continue
+        try:
+            paths = _list_deletions(deployment, folder)
+        except CloudlessError as error:
+            reason = "the cluster is older than 0.4" if isinstance(error, WrongVerb) else error.message
+            yield f"cannot list the files that {folder.path} would delete in volume {name}: {reason}"
+            continue
+        if paths:
+            lines = [f"  {repr(path)[1:-1]}" for path in paths[:NAMED_MAX]]
+            lines += [f"  and {len(paths) - NAMED_MAX} more"] if len(paths) > NAMED_MAX else []
+            heading = f"these files are missing from {folder.path} and will be deleted in volume {name}"
+            yield "\n".join((f"{heading}, unless a task has changed them:", *lines))
+
+
+def _list_deletions(deployment: Deployment, folder: Folder) -> list[str]:
+    digest = _find_deployed_digest(deployment, folder.name)
+    if not digest:
+        return []
+    local = read_folder(Path(folder.path)).index
+    if digest == digest_of(encode_index(local)):
+        return []
+    deployed = decode_index(b"".join(_inspect(deployment, digest)))
+    candidates = predict_deletions(deployed, local, lambda path: False)
+    databases = _find_sqlite_files(deployment, digest, deployed, set(candidates))
+    return [path for path in candidates if path not in databases]
+
+
+def _find_deployed_digest(deployment: Deployment, name: str) -> str:
+    """Return the version of a folder that its volume contains. After `down`, that is the latest pushed version."""
+    workloads = sorted(deployment.deployed.services.values(), key=lambda workload: -workload.record.updated_at_ms)
+    mounted = (mount.folder_digest for w in workloads for mount in w.record.spec.volumes if mount.claim == name)
+    pushed = list_pushed(deployment.client, deployment.namespace)
+    latest = (artifact.digest for artifact in pushed if (artifact.kind, artifact.name) == (ArtifactKind.FOLDER, name))
+    return next(filter(None, (*mounted, *latest)), "")
+
+
+def _find_sqlite_files(deployment: Deployment, digest: str, index: Index, paths: set[str]) -> set[str]:
+    """Return the SQLite databases among `paths`. Files whose size is a whole number of pages are checked first."""
+    files = [entry for entry in index if entry.path in paths and entry.size_bytes >= len(SQLITE_HEADER)]
+    files = sorted(files, key=lambda entry: entry.size_bytes % _SQLITE_PAGE_BYTES_MIN != 0)[:_HEADS_MAX]
+    positions = {blob: position for position, blob in enumerate(list_blobs(index))}
+    wanted = [positions[Blob(entry.sha256, entry.size_bytes)] for entry in files]
+    heads = _inspect(deployment, digest, wanted) if wanted else []
+    return {entry.path for entry, head in zip(files, heads, strict=True) if head == SQLITE_HEADER}
+
+
+def _inspect(deployment: Deployment, digest: str, heads: list[int] | None = None) -> list[bytes]:
+    request = InspectArtifactRequest(namespace=deployment.namespace, digest=digest, heads=heads)
+    return [part.data for part in deployment.client.stream(INSPECT_ARTIFACT, request, timeout_s=_TIMEOUT_S)]

@@ -1,0 +1,65 @@
+"""Prevent a project from changing a different project that has the same name."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from cloudless.cli.client.sync_client import Client
+from cloudless.cli.compose.checkout import detect_origin
+from cloudless.cli.compose.choice import Choice
+from cloudless.cli.compose.deployed import Deployed, list_volumes, observe_project, strip_slot
+from cloudless.cli.compose.record import ProjectRecord, read_record
+from cloudless.core.compose.identity import find_mismatch, list_images
+from cloudless.core.compose.project import Project
+from cloudless.errors import Conflict, UserError
+
+
+def open_project(client: Client, choice: Choice, project: Project | None) -> tuple[Deployed, ProjectRecord]:
+    """Return the deployed project for a command that changes it. Raises Conflict if it is a different project."""
+    namespace = choice.name_namespace(project)
+    deployed = observe_project(client, namespace, project.name if project else choice.name)
+    return deployed, verify_record(client, choice, project, deployed, read_record(client, namespace))
+
+
+def verify_record(
+    client: Client, choice: Choice, project: Project | None, deployed: Deployed, record: ProjectRecord
+) -> ProjectRecord:
+    """Return the record that applies to `project`. Raises Conflict if `record` belongs to a different project.
+
+    A project that has neither services nor volumes left no longer reserves its name: the result is an empty record.
+    """
+    name = project.name if project else choice.name or record.name
+    mismatch = "" if choice.same_project else _find_mismatch(client, choice, project, deployed, record)
+    if not mismatch:
+        return record.rename(name) if record.name else record
+    volumes = {strip_slot(volume) for volume in list_volumes(client, deployed.namespace)}
+    if not deployed.services and volumes.isdisjoint(record.volumes | record.folders):
+        return ProjectRecord()
+    source = f", deployed by {record.origins[0].user} from {record.origins[0]}" if record.origins else ""
+    raise Conflict(
+        f"namespace {deployed.namespace} contains a different project {record.name}{source}: {mismatch}",
+        hint="give your project another name with `name:` in the Compose file or with -p; "
+        "if it is the same project, repeat the command with --same-project",
+    )
+
+
+def _find_mismatch(
+    client: Client, choice: Choice, project: Project | None, deployed: Deployed, record: ProjectRecord
+) -> str:
+    name = project.name if project else choice.name
+    if record.name and name and name != record.name:
+        return f"your project is named {name}"
+    project = project or _find_local_namesake(choice, record.name)
+    if project is None or not record.origins:
+        return ""
+    # A client older than 0.4 may have removed services without updating the record.
+    images = {name: image for name, image in record.images.items() if name in (deployed.services or record.images)}
+    return find_mismatch(detect_origin(client, project.directory), list_images(project), record.origins, images)
+
+
+def _find_local_namesake(choice: Choice, name: str) -> Project | None:
+    """Return the project in the working directory if `-p` only repeats its name, as scripts often do."""
+    with suppress(UserError):
+        project = Choice(directory=choice.directory, env_files=choice.env_files, profiles=choice.profiles).load()
+        return project if project.name == name else None
+    return None

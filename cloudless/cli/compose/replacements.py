@@ -1,0 +1,104 @@
+"""Check which stored secrets and configuration files a deployment would replace, before anything is stored."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+import click
+
+from cloudless.cli.client.methods import COMPARE_SECRET, GET_CONFIG
+from cloudless.cli.compose.deployment import Deployment
+from cloudless.cli.compose.questions import confirm
+from cloudless.cli.compose.supplies import Values, list_stored
+from cloudless.cli.operations import left_volumes
+from cloudless.core.keys import Kind
+from cloudless.errors import Conflict, Denied, WrongVerb
+from cloudless.rpc.v1.secret_pb2 import CompareSecretRequest, GetConfigRequest
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Replacement:
+    """A stored value that differs from the project's value, or that cannot be compared with it.
+
+    `foreign_users` lists the workloads that use the value and do not belong to the project.
+    """
+
+    kind: Kind
+    name: str
+    version: int
+    updated_by: str
+    foreign_users: tuple[str, ...]
+    is_certain: bool
+
+
+def review_values(deployment: Deployment, values: Values, *, assume_yes: bool) -> Values:
+    """Return the values to store. Raises Conflict if other workloads use a replaced value, and Abort.
+
+    A user at a terminal confirms the replacement of secrets, because a checkout often contains development values.
+    """
+    replacements = list(_find_replacements(deployment, values))
+    storable = _drop_foreign(deployment, values, replacements)
+    secrets = [found for found in replacements if found.kind is Kind.SECRET and found.is_certain]
+    for secret in secrets:
+        author = f", set by {secret.updated_by}" if secret.updated_by else ""
+        stored = f"the value in the cluster (version {secret.version}{author})"
+        click.echo(f"warning: secret {secret.name} in this checkout differs from {stored}", err=True)
+    if secrets and not assume_yes and left_volumes.has_person():
+        names = ", ".join(secret.name for secret in secrets)
+        confirm(
+            deployment.client, deployment.namespace, f"Replace secret {names} and restart the services that use it?"
+        )
+    return storable
+
+
+def check_foreign_values(deployment: Deployment, values: Values) -> Values:
+    """Return the values that `up` would store. Raises Conflict if other workloads use a value that it would replace."""
+    return _drop_foreign(deployment, values, list(_find_replacements(deployment, values, only_foreign=True)))
+
+
+def _drop_foreign(deployment: Deployment, values: Values, replacements: list[Replacement]) -> Values:
+    storable = dict(values)
+    for found in (found for found in replacements if found.foreign_users):
+        subject, users = f"{found.kind.value} {found.name}", ", ".join(found.foreign_users)
+        command = f"`cloudless {found.kind.value} set {found.name} -n {deployment.namespace} -f FILE`"
+        if found.is_certain:
+            raise Conflict(
+                f"cannot replace {subject}: workload {users} uses it and does not belong to this project",
+                hint="rename it in the Compose file, or declare it with `external: true` to use the stored value; "
+                f"to change it for all workloads, run {command}",
+            )
+        reason = f"workload {users} also uses it, and the values cannot be compared"
+        click.echo(f"warning: {subject} keeps its stored value because {reason}; {command} changes it", err=True)
+        del storable[found.kind, found.name]
+    return storable
+
+
+def _find_replacements(deployment: Deployment, values: Values, *, only_foreign: bool = False) -> Iterator[Replacement]:
+    foreign = {workload.record.name for workload in deployment.deployed.foreign}
+    for kind in dict.fromkeys(kind for kind, _ in values):
+        for stored in list_stored(deployment.client, deployment.namespace, kind):
+            users = tuple(user.workload for user in stored.used_by if user.workload in foreign)
+            if (kind, stored.name) not in values or not (users or (kind is Kind.SECRET and not only_foreign)):
+                continue
+            is_equal = _compare(deployment, kind, stored.name, values[kind, stored.name])
+            if not is_equal:
+                yield Replacement(
+                    kind=kind,
+                    name=stored.name,
+                    version=stored.version,
+                    updated_by=stored.updated_by,
+                    foreign_users=users,
+                    is_certain=is_equal is not None,
+                )
+
+
+def _compare(deployment: Deployment, kind: Kind, name: str, value: bytes) -> bool | None:
+    """Return whether the stored value equals `value`, or None if the cluster is older than 0.4 or denies the check."""
+    client, namespace = deployment.client, deployment.namespace
+    if kind is Kind.CONFIG:
+        return client.call(GET_CONFIG, GetConfigRequest(namespace=namespace, name=name)).value == value
+    try:
+        return client.call(COMPARE_SECRET, CompareSecretRequest(namespace=namespace, name=name, value=value)).equal
+    except (WrongVerb, Denied):
+        return None

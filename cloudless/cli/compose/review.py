@@ -1,0 +1,41 @@
+"""Report the consequences of a deployment, and ask for confirmation, before anything is changed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+import click
+
+from cloudless.cli.compose.checkout import detect_origin
+from cloudless.cli.compose.deployment import Deployment
+from cloudless.cli.compose.folder_deletions import describe_folder_deletions
+from cloudless.cli.compose.replacements import review_values
+from cloudless.cli.compose.supplies import Values
+from cloudless.cli.compose.volume_changes import describe_adoptions, review_volumes
+
+NEW_VALUES_FLAG = "--new-values"
+"""Part of the coordinator's warning about outdated secrets, which `up` resolves itself."""
+
+
+def review_deployment(
+    deployment: Deployment, values: Values, warnings: Mapping[str, Sequence[str]], *, assume_yes: bool
+) -> Values:
+    """Print the dry run's `warnings` and the effects on data. Return the values to store. Raises Conflict, Abort."""
+    for service, messages in warnings.items():
+        for message in messages:
+            if NEW_VALUES_FLAG not in message:
+                click.echo(f"warning: {service}: {message}", err=True)
+    for line in describe_effects(deployment):
+        click.echo(line, err=True)
+    review_volumes(deployment, assume_yes=assume_yes)
+    return review_values(deployment, values, assume_yes=assume_yes)
+
+
+def describe_effects(deployment: Deployment) -> Iterator[str]:
+    """Yield the notes and warnings that `plan` and `up` have in common."""
+    if deployment.record.origins:
+        latest = deployment.record.origins[0]
+        if latest != detect_origin(deployment.client, deployment.project.directory):
+            yield f"note: project {deployment.project.name} was last deployed by {latest.user} from {latest}"
+    yield from (f"note: {note}" for note in describe_adoptions(deployment))
+    yield from (f"warning: {warning}" for warning in describe_folder_deletions(deployment))

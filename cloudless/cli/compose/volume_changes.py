@@ -1,0 +1,173 @@
+"""Detect deployments that would start a service on an empty volume where Docker Compose would keep the data."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+
+import click
+
+from cloudless.cli.compose import docker
+from cloudless.cli.compose.converted import Manifest, list_values
+from cloudless.cli.compose.deployed import list_volumes, mounts, strip_slot
+from cloudless.cli.compose.deployment import Deployment
+from cloudless.cli.compose.questions import confirm
+from cloudless.cli.compose.record import list_records
+from cloudless.cli.operations import left_volumes
+from cloudless.core.compose.claims import list_volume_names
+from cloudless.core.compose.names import PART_LENGTH_MAX, name_path
+from cloudless.core.volumes.names import IMAGE_VOLUME, is_claim
+from cloudless.errors import Conflict, Denied
+from cloudless.rpc.v1.volume_pb2 import PersistentVolume
+
+
+@dataclass(frozen=True, slots=True)
+class StrandedData:
+    """Data that a service would no longer see. `remedy` explains how to keep using them."""
+
+    problem: str
+    remedy: str
+    volumes: tuple[PersistentVolume, ...] = ()
+
+    def __str__(self) -> str:
+        return f"{self.problem}; {self.remedy}"
+
+
+def review_volumes(deployment: Deployment, *, assume_yes: bool) -> None:
+    """Require confirmation if data would be left behind. Raises Conflict without a terminal, and Abort."""
+    stranded = find_stranded_data(deployment)
+    if stranded and not assume_yes and not left_volumes.has_person():
+        remedies = "; ".join(dict.fromkeys(data.remedy for data in stranded))
+        hint = f"{remedies}; to continue without the data, add --yes"
+        raise Conflict("\n".join(data.problem for data in stranded), hint=hint)
+    for data in stranded:
+        click.echo(f"warning: {data}", err=True)
+    if stranded and not assume_yes:
+        volumes = [volume for data in stranded for volume in data.volumes]
+        confirm(deployment.client, deployment.namespace, "Continue without these data? They are not deleted.", volumes)
+
+
+def find_stranded_data(deployment: Deployment) -> list[StrandedData]:
+    found = [*_find_unrecorded_renames(deployment), *_find_volumes_of_other_projects(deployment)]
+    for service, manifest in deployment.conversion.manifests.items():
+        found += _find_changed_mounts(deployment, service, manifest)
+    return found
+
+
+def describe_adoptions(deployment: Deployment) -> Iterator[str]:
+    """Yield a note for each existing volume that is assigned to a custom `name:` for the first time."""
+    for name, claim in deployment.claims.items():
+        if (
+            name in _list_custom_names(deployment)
+            and name not in deployment.record.claims
+            and claim in deployment.volumes
+        ):
+            yield f"the existing volume {claim} is used for `name: {name}`; another name will select another volume"
+
+
+def _find_unrecorded_renames(deployment: Deployment) -> Iterator[StrandedData]:
+    """Releases before 0.4 did not record `name:`, so a renamed key cannot be told from a renamed volume."""
+    record, deployed = deployment.record, deployment.deployed
+    created = [name for name in _list_created(deployment) if name in _list_custom_names(deployment)]
+    assigned = {*record.claims.values(), *deployment.claims.values(), *record.folders}
+    assigned.update(list_values(deployment.whole.manifests.values(), "volumes", "claim"))
+    assigned.update(mount.claim for w in deployed.workloads for mount in w.record.spec.volumes if mount.folder)
+
+    def was_mounted(claim: str) -> bool:
+        if record.name or deployed.services:
+            return claim in record.volumes or any(mounts(workload, claim) for workload in deployed.services.values())
+        return not any(mounts(workload, claim) for workload in deployed.foreign)
+
+    unused = [name for name in deployment.volumes if is_claim(name) and name not in assigned and was_mounted(name)]
+    if created and unused:
+        yield StrandedData(
+            f"volume {', '.join(created)} would start empty; the unused volume {', '.join(unused)} may hold its data",
+            "if you renamed the volume's key, run `up` once with the old key, which records the volume's `name:`",
+            tuple(deployment.volumes[name] for name in unused),
+        )
+
+
+def _find_volumes_of_other_projects(deployment: Deployment) -> Iterator[StrandedData]:
+    """Docker shares a volume among all projects that use its name. A claim is visible only in its namespace."""
+    mounted = {mount.volume_name for w in deployment.deployed.services.values() for mount in w.record.spec.volumes}
+    external = set(list_values(deployment.conversion.manifests.values(), "volumes", "volumeName")) - mounted
+    created = set(_list_created(deployment))
+    for name in sorted(created & mounted):
+        yield StrandedData(
+            f"volume {name} would start empty: its data are in the external Docker volume of that name",
+            f"keep `external: true`, or copy the data with `cloudless volume import` into {deployment.claims[name]}",
+        )
+    records = []
+    with suppress(Denied):
+        records = list(list_records(deployment.client)) if created or external else []
+    for namespace, record in records:
+        # The same project in another namespace is a separate environment, which must not share volumes.
+        wanted = external | (created if record.name != deployment.project.name else set())
+        for name in sorted(wanted & record.claims.keys()):
+            if volume := list_volumes(deployment.client, namespace).get(record.claims[name]):
+                yield StrandedData(
+                    f"volume {name} would not contain the data of volume {namespace}/{volume.name}, "
+                    f"which has that name in project {record.name}",
+                    "a volume is shared only within one project, and only if it is not `external`",
+                    (volume,),
+                )
+
+
+def _find_changed_mounts(deployment: Deployment, service: str, manifest: Manifest) -> Iterator[StrandedData]:
+    """Docker Compose keeps an anonymous volume as long as the file or the image declares its path."""
+    workload = deployment.deployed.services.get(service)
+    if workload is None:
+        return
+    name, image_volume = workload.record.name, f"{workload.record.name}.{IMAGE_VOLUME}"
+    before = {
+        mount.mount_path: (mount.claim or f"{name}.{mount.name}", mount.shared and not mount.claim)
+        for mount in workload.record.spec.volumes
+        if mount.persistent and _is_anonymous(name, mount.mount_path, mount.name, mount.claim)
+    }
+    all_mounts = {mount.get("mountPath", ""): mount for mount in manifest["spec"].get("volumes", ())}
+    after = {
+        path: (mount.get("claim") or f"{name}.{mount['name']}", bool(mount.get("shared")) and "claim" not in mount)
+        for path, mount in all_mounts.items()
+        if mount.get("persistent") and _is_anonymous(name, path, mount["name"], mount.get("claim", ""))
+    }
+    for path in sorted(path for path in {*before, *after} if before.get(path) != after.get(path)):
+        source = before[path][0] if path in before else image_volume
+        volumes = tuple(volume for key, volume in deployment.volumes.items() if strip_slot(key) == source)
+        if not volumes or (path in all_mounts and path not in after):
+            continue
+        if path not in before and _image_declares(manifest, path) is False:
+            continue
+        if path not in after and not _image_declares(manifest, path):
+            continue
+        yield StrandedData(
+            f"{service} would get an empty volume at {path} instead of its anonymous volume {volumes[0].name}",
+            f"to keep the data, undo the change to the mount at {path}",
+            volumes,
+        )
+
+
+def _is_anonymous(workload: str, path: str, volume: str, claim: str) -> bool:
+    """An anonymous volume is a claim if another service borrows it with `volumes_from`."""
+    return claim == name_path(f"{workload}{path}") if claim else volume == name_path(path, PART_LENGTH_MAX)
+
+
+def _image_declares(manifest: Manifest, path: str) -> bool | None:
+    """Return whether the service's image has a `VOLUME` at `path`, or None if this machine lacks the image."""
+    image = docker.find_image(manifest["spec"].get("image", ""))
+    return None if image is None else path in {key.rstrip("/") for key in image["Config"].get("Volumes") or ()}
+
+
+def _list_created(deployment: Deployment) -> list[str]:
+    """Return the Docker names of the named volumes that this deployment mounts for the first time."""
+    mounted = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
+    return [
+        name
+        for name, claim in deployment.claims.items()
+        if claim in mounted and claim not in deployment.volumes and name not in deployment.record.claims
+    ]
+
+
+def _list_custom_names(deployment: Deployment) -> set[str]:
+    project = deployment.project
+    return {name for key, name in list_volume_names(project).items() if name != f"{project.name}_{key}"}

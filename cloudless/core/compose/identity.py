@@ -1,0 +1,65 @@
+"""Decide whether a checkout contains the project that is deployed under its name.
+
+Project names default to the directory name, so unrelated projects often share a name such as `deploy`. Git remotes are
+the best evidence. Without them, a checkout counts as the same project unless its services indicate otherwise.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+
+from cloudless.core.compose.project import Origin, Project
+
+_URL = re.compile(r"(?!file:)[a-z][a-z0-9+.-]*://(?:.*@)?(?P<host>\[[^]]+]|[^/:]+)(?::\d*)?/(?P<path>[^?#]+).*", re.I)
+_SCP = re.compile(r"(?:[^/]*@)?(?P<host>[^/:@]+):(?!//|:)(?P<path>[^@]+)")
+
+
+def normalize_remote(url: str) -> str:
+    """Return HOST/PATH without scheme, credentials, port and `.git`. Return "" for a path on the local machine."""
+    match = _URL.fullmatch(url) or _SCP.fullmatch(url)
+    if match is None:
+        return ""
+    return f"{match['host']}/{match['path'].strip('/').removesuffix('.git')}".lower()
+
+
+def list_images(project: Project) -> dict[str, str]:
+    """Map each service to the name of its image without registry and tag, or to "" if it is built or disabled."""
+    images = dict.fromkeys(project.disabled, "")
+    for name, service in project.document.get("services", {}).items():
+        image = "" if "build" in service else service.get("image", "")
+        images[name] = image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+    return images
+
+
+def find_mismatch(
+    origin: Origin, images: Mapping[str, str], known: Sequence[Origin], deployed_images: Mapping[str, str]
+) -> str:
+    """Return why the checkout at `origin` seems to contain another project, or "" if it contains the deployed project.
+
+    `known` lists the origins of earlier deployments. Both mappings come from `list_images`.
+    """
+    repositories = [other for other in known if other.remotes and origin.remotes]
+    if not known or any(other.path == origin.path and {*other.remotes} & {*origin.remotes} for other in repositories):
+        return ""
+    if repositories and not any(_may_be_mirror(origin, other) for other in repositories):
+        return f"this directory belongs to {origin}"
+    if any(_is_same_directory(origin, other) for other in known):
+        return ""
+    if missing := sorted(deployed_images.keys() - images.keys()):
+        return f"this directory does not define its service {', '.join(missing)}"
+    comparable = sorted(name for name, image in deployed_images.items() if image and images[name])
+    if comparable and all(images[name] != deployed_images[name] for name in comparable):
+        return f"this directory uses a different image for {', '.join(comparable)}"
+    return ""
+
+
+def _may_be_mirror(origin: Origin, other: Origin) -> bool:
+    """Return whether only the host of the remote differs, as it does with a mirror or an SSH host alias."""
+    own, others = ({remote.partition("/")[2] for remote in checkout.remotes} for checkout in (origin, other))
+    return origin.path == other.path and bool(own & others)
+
+
+def _is_same_directory(origin: Origin, other: Origin) -> bool:
+    """CI runners often get a new host name for each job, so the same user also counts."""
+    return origin.directory == other.directory and (origin.host == other.host or origin.user == other.user)

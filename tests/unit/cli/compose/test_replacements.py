@@ -1,0 +1,63 @@
+"""Secrets and configuration files are not replaced by accident."""
+
+import pytest
+
+from cloudless.cli.client import methods
+from cloudless.errors import WrongVerb
+from tests.unit.cli.compose.projects import write
+
+KEY = ("shop", "pw")
+
+
+def write_project(folder, kind, value):
+    (folder / "pw").write_text(value)
+    write({"web": {"image": "x", kind: ["pw"]}}, **{kind: {"pw": {"file": "pw"}}})
+
+
+def add_foreign_user(cluster, kind):
+    getattr(cluster, kind)[KEY] = [b"production"]
+    spec = {"secrets": [{"name": "pw"}]} if kind == "secrets" else {"files": [{"config": "pw"}]}
+    cluster.workloads["shop", "postgres"] = {"metadata": {"namespace": "shop", "name": "postgres"}, "spec": spec}
+
+
+@pytest.mark.parametrize("kind", ["secrets", "configs"])
+def test_a_value_that_a_foreign_workload_uses_is_not_replaced(compose, cluster, folder, kind):
+    add_foreign_user(cluster, kind)
+    write_project(folder, kind, "dev")
+    for command in (("up", "-d", "--yes"), ("plan",), ("run", "web", "true")):
+        assert "workload postgres uses it" in compose(*command, code=5).stderr
+    write_project(folder, kind, "production")
+    compose("up", "-d")
+    assert getattr(cluster, kind)[KEY] == [b"production"]
+
+
+def test_an_older_cluster_keeps_a_secret_that_a_foreign_workload_uses(compose, cluster, coordinator, folder):
+    coordinator.answer(methods.COMPARE_SECRET, WrongVerb("not implemented"))
+    add_foreign_user(cluster, "secrets")
+    write_project(folder, "secrets", "dev")
+    assert "secret pw keeps its stored value" in compose("up", "-d").stderr
+    assert cluster.secrets[KEY] == [b"production"]
+
+
+@pytest.mark.parametrize("kind", ["secrets", "configs"])
+def test_a_replacement_names_the_new_version(compose, cluster, folder, kind):
+    write_project(folder, kind, "first")
+    assert f"{kind[:-1]} pw stored" in compose("up", "-d").stderr
+    assert "pw" not in compose("up", "-d").stderr
+    write_project(folder, kind, "second")
+    assert f"{kind[:-1]} pw replaced (version 2)" in compose("up", "-d").stderr
+
+
+def test_a_user_at_a_terminal_confirms_the_replacement_of_a_secret(compose, cluster, folder, terminal):
+    write_project(folder, "secrets", "production")
+    compose("up", "-d")
+    compose("up", "-d")
+    write_project(folder, "secrets", "dev")
+    assert "Namespace: shop\nReplace secret pw" in compose("up", "-d", stdin="n\n", code=130).stderr
+    compose("up", "-d", "--yes")
+    assert cluster.secrets[KEY] == [b"production", b"dev"]
+
+
+def test_a_config_cannot_overwrite_the_project_record(compose, cluster):
+    write({"web": {"image": "x", "configs": ["compose.project"]}}, configs={"compose.project": {"content": "x"}})
+    assert "reserved for the project record" in compose("up", "-d", code=2).stderr

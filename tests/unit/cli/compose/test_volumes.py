@@ -1,0 +1,184 @@
+"""Volumes are identified by their name, and only the project's own volumes are deleted or renewed."""
+
+import pytest
+
+from cloudless.cli.client import methods
+from cloudless.errors import NoSpace
+from tests.unit.cli.compose.projects import asked, write
+from tests.unit.cli.test_commands import run
+
+pytestmark = pytest.mark.usefixtures("cluster")
+UP = ("up", "-d")
+
+
+def write_db(key, name=None, **volume):
+    write(
+        {"db": {"image": "x", "volumes": [f"{key}:/data"]}}, volumes={key: {"name": name, **volume} if name else None}
+    )
+
+
+def deploy_with_0_3(compose, cluster, key):
+    """Release 0.3 named each claim after its key and stored no record."""
+    write_db(key)
+    compose(*UP)
+    cluster.configs.clear()
+
+
+def test_another_name_is_another_volume_and_down_deletes_only_the_current_volume(compose, cluster):
+    for name, claim in (("app_prod", "app-prod"), ("app_test", "app-test"), ("app_prod", "app-prod")):
+        write_db("db", name)
+        compose(*UP)
+        assert cluster.claims("db") == [claim]
+    compose("down", "-v")
+    assert cluster.volume_names() == ["app-test"]
+
+
+@pytest.mark.parametrize(("before", "after"), [("app_db", "app_db"), (None, "shop_db"), ("shop_pgdata", None)])
+def test_a_renamed_key_with_the_same_name_keeps_the_volume(compose, cluster, before, after):
+    write_db("db", before)
+    compose(*UP)
+    claims = cluster.claims("db")
+    write_db("pgdata", after)
+    compose(*UP)
+    assert cluster.claims("db") == cluster.volume_names() == claims
+
+
+def test_a_name_that_resembles_an_earlier_key_is_another_volume(compose, cluster):
+    for name in (None, "db"):
+        write_db("db", name)
+        compose(*UP)
+    assert len(cluster.volume_names()) == 2
+
+
+def test_an_existing_project_keeps_its_volume_and_then_follows_the_name(compose, cluster):
+    deploy_with_0_3(compose, cluster, "db")
+    write_db("db", "app_prod")
+    assert "the existing volume db is used for `name: app_prod`" in compose(*UP).stderr
+    for key, name, claim in (("db", "app_prod", "db"), ("db", "app_test", "app-test"), ("pgdata", "app_prod", "db")):
+        write_db(key, name)
+        compose(*UP)
+        assert cluster.claims("db") == [claim]
+
+
+def test_an_existing_project_keeps_its_volume_under_the_default_name(compose, cluster):
+    deploy_with_0_3(compose, cluster, "db")
+    write_db("pgdata", "shop_db")
+    compose(*UP)
+    assert cluster.claims("db") == ["db"]
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+def test_a_renamed_key_whose_name_was_never_recorded_is_refused(compose, cluster, is_down):
+    deploy_with_0_3(compose, cluster, "db")
+    if is_down:
+        cluster.workloads.clear()
+    write_db("pgdata", "app_db")
+    assert "the unused volume db may hold its data" in compose("plan").stderr
+    assert "once with the old key" in compose(*UP, code=5).stderr
+    compose(*UP, "--yes")
+    assert cluster.volume_names() == ["app-db", "db"]
+
+
+@pytest.mark.parametrize("options", [{}, {"external": True}])
+def test_a_volume_of_another_project_is_not_silently_replaced_by_an_empty_volume(compose, cluster, options):
+    write_db("db", "common")
+    compose("-p", "blog", *UP)
+    placed = {"image": "x", "volumes": ["db:/data"], "deploy": {"placement": {"constraints": ["node.id == n1"]}}}
+    write({"db": placed}, volumes={"db": {"name": "common", **options}})
+    assert "would not contain the data of volume blog/common" in compose(*UP, code=5).stderr
+    compose(*UP, "-y")
+    compose(*UP)
+
+
+def test_the_same_project_in_another_namespace_gets_its_own_volumes(compose, cluster):
+    write_db("db")
+    compose(*UP)
+    compose(*UP, "-n", "staging")
+    assert sorted(cluster.volumes) == [("shop", "db"), ("staging", "db")]
+
+
+def test_an_anonymous_volume_is_not_left_behind_when_another_service_borrows_it(compose):
+    db = {"image": "x", "volumes": ["/data"]}
+    write({"db": db})
+    compose(*UP)
+    write({"db": db, "backup": {"image": "x", "volumes_from": ["db"]}})
+    assert "db would get an empty volume at /data" in compose(*UP, code=5).stderr
+
+
+def test_a_new_anonymous_mount_does_not_silently_hide_a_path_that_the_image_declares(compose, cluster):
+    write({"db": {"image": "x"}})
+    compose(*UP)
+    cluster.add_volume("db.image-volumes.0")
+    assert "mounted by no service" not in compose(*UP).stderr
+    write({"db": {"image": "x", "volumes": ["/data"]}})
+    assert "instead of its anonymous volume db.image-volumes.0" in compose(*UP, code=5).stderr
+
+
+@pytest.mark.parametrize("selection", [(), ("-p", "shop")])
+@pytest.mark.parametrize("is_down", [False, True])
+def test_down_deletes_the_volumes_that_the_project_has_mounted_and_no_others(compose, cluster, selection, is_down):
+    write({"db": {"image": "x", "volumes": ["data:/data", "/cache"]}}, volumes={"data": None, "unused": None})
+    compose(*UP)
+    for name in ("db.image-volumes.0", "imported", "unused", "pg.data.0"):
+        cluster.add_volume(name)
+    if is_down:
+        compose(*selection, "down")
+    message = compose(*selection, "down", "-v").stderr
+    assert cluster.volume_names() == ["imported", "pg.data.0", "unused"]
+    assert "`cloudless volume undelete shop/data`" in message
+    cluster.add_volume("data")
+    compose(*selection, "down", "-v")
+    assert "data" in cluster.volume_names()
+
+
+def test_purge_is_permanent_and_requires_volumes(compose, coordinator):
+    write_db("db")
+    compose(*UP)
+    compose("down", "--purge", code=2)
+    assert "deleted permanently" in compose("down", "-v", "--purge").stderr
+    assert [request.purge for request in asked(coordinator, methods.DELETE_VOLUME)] == [True]
+
+
+def test_down_works_when_the_store_is_full(compose, cluster, coordinator):
+    deploy_with_0_3(compose, cluster, "db")
+    coordinator.answer(methods.SET_CONFIG, NoSpace("the store is full"))
+    compose("down", "-v")
+    assert (cluster.workloads, cluster.volumes) == ({}, {})
+
+
+@pytest.mark.parametrize("command", [("down", "-v"), (*UP, "-V")])
+def test_the_prompt_names_the_cluster_the_namespace_and_the_size(compose, coordinator, terminal, command):
+    def inspect(request):
+        return methods.INSPECT_VOLUMES.response(
+            volumes=[{"id": request.ids[0], "node_id": "n1", "size_bytes": 5_000_000}]
+        )
+
+    write({"db": {"image": "x", "volumes": ["/data"]}})
+    compose(*UP)
+    coordinator.answer(methods.INSPECT_VOLUMES, inspect)
+    prompt = compose(*command, stdin="n\n", code=130).stderr
+    assert all(part in prompt for part in (coordinator.address, "Namespace: shop", " MB"))
+
+
+def test_renewal_stops_the_named_service_and_deletes_only_its_anonymous_volumes(compose, cluster, coordinator):
+    web = {"image": "x", "volumes": ["data:/data", "/cache"], "depends_on": ["db"]}
+    write({"web": web, "db": {"image": "x", "volumes": ["/db"]}}, volumes={"data": None})
+    compose(*UP)
+    cluster.add_volume("web.image-volumes.0")
+    before = cluster.volume_names()
+    assert "cloudless volume undelete shop/web.image-volumes.0" in compose(*UP, "-V", "web").stderr
+    deletions = asked(coordinator, methods.DELETE_VOLUME)
+    assert sorted(request.name for request in deletions) == [name for name in before if name.startswith("web.")]
+    stop = next(request for request in asked(coordinator, methods.APPLY_WORKLOAD) if not request.dry_run)
+    assert "replicas: 0" in stop.manifest
+    assert coordinator.requests.index(stop) < coordinator.requests.index(deletions[0])
+    assert [request.name for request in asked(coordinator, methods.UPDATE_ROLLOUT)] == ["web"]
+
+
+def test_warnings_of_the_dry_run_are_printed_once_and_before_any_change(compose, cluster, coordinator):
+    write_db("db")
+    cluster.warnings = ["volume db gets a second writer"]
+    assert compose(*UP, "--scale", "db=2").stderr.count("warning: db: volume db gets a second writer") == 1
+    cluster.configs.clear()
+    coordinator.answer(methods.SET_CONFIG, NoSpace("the first write fails"))
+    assert "second writer" in run(coordinator, "compose", *UP).stderr
