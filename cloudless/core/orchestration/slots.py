@@ -51,12 +51,13 @@ def by_merit(occupant: Occupant) -> tuple[bool, bool, bool, bool, bool, int, str
 
 
 def _keep_first(slot: Slot) -> tuple[int, bool, int, int]:
+    # A blocked second server is removed before the first server, even while the first server is restarting.
     newest = max((occupant.task.desired_create_revision for occupant in slot.occupants), default=0)
-    return -_worth(slot), _is_second_server(slot), newest, slot.number
+    return -_worth(slot), is_second_server(slot), newest, slot.number
 
 
-def _is_second_server(slot: Slot) -> bool:
-    """Return whether the slot's task is blocked. It is removed before the first server, even if that is restarting."""
+def is_second_server(slot: Slot) -> bool:
+    """Return whether the agent blocks the slot's task as a second database server."""
     reports = (occupant.task.observed for occupant in slot.occupants)
     return any(report is not None and parse_block(report.message) is not None for report in reports)
 

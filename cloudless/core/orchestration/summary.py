@@ -21,6 +21,7 @@ from cloudless.core.orchestration.replicas import plan_workload
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.rollout import find_rollback_in_s
 from cloudless.core.orchestration.second_server import find_second_server
+from cloudless.core.orchestration.slots import is_second_server
 from cloudless.core.orchestration.start_order.conditions import find_failed
 from cloudless.core.orchestration.unhealthy_reasons import (
     tell_crashing,
@@ -49,7 +50,7 @@ class WorkloadState(Enum):
     STARTING        some run, the others are on their way, or not ready yet
     PENDING         none runs yet
     DEGRADED        fewer run than are wanted, because some have failed, are unknown or have no node; or some that run
-                    are no longer ready; or one only crashes
+                    are no longer ready; or one only crashes, or is blocked as a second database server
     """
 
     DELETING = "DELETING"
@@ -239,7 +240,7 @@ def _state_of(workload: Workload, census: Census, counts: Mapping[str, int]) -> 
         return WorkloadState.RUNNING
     if counts["unknown"] or counts["ended_failed"] or any(_lost_readiness(slot) for slot in census.slots.values()):
         return WorkloadState.DEGRADED
-    if tell_crashing(census):
+    if tell_crashing(census) or any(map(is_second_server, census.slots.values())):
         return WorkloadState.DEGRADED
     if not running:
         return WorkloadState.PENDING

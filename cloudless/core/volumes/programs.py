@@ -17,9 +17,10 @@ from cloudless.core.volumes.databases import SERVER_EXECUTABLES
 _SHELLS = frozenset({"sh", "bash", "ash", "dash", "zsh"})
 _INTERPRETER = re.compile(r"(?:python|java|node|ruby|perl|php)[\d.]*")
 _WRAPPERS = frozenset({"exec", "env", "nice", "nohup", "tini", "dumb-init", "busybox", "then", "else", "do"})
+_ENTRYPOINT = re.compile(r"entrypoint|\bentry\b")
 _USER_SWITCHES = frozenset({"gosu", "su-exec", "chpst", "setuidgid", "s6-setuidgid"})
 """Wrappers whose first argument is a user name, which is often the name of the server."""
-_SEPARATORS = re.compile(r"[;&|\n()]+")
+_SHELL_TOKEN = re.compile(r"""(?P<word>(?:"[^"]*"|'[^']*'|\\\n|[^\s;&|()"'])+)|[;&|()\n]""")
 _INFORMATIONAL = frozenset({"--version", "-V", "--help"})
 
 
@@ -74,11 +75,21 @@ def _list_executables(words: Sequence[str]) -> Iterator[str]:
         return
     name, *arguments = command
     if name in _SHELLS:
-        script = " ".join(dropwhile(_is_option, arguments))
-        lines = (_strip_wrappers(line.split()) for line in _SEPARATORS.split(re.sub("[\"']", "", script)))
+        lines = map(_strip_wrappers, _split_script(" ".join(dropwhile(_is_option, arguments))))
         yield from (line[0] for line in lines if line and _INFORMATIONAL.isdisjoint(line))
     elif _INFORMATIONAL.isdisjoint(arguments):
         yield name
+
+
+def _split_script(script: str) -> list[list[str]]:
+    """Return the words of each simple command in a shell script."""
+    commands: list[list[str]] = [[]]
+    for token in _SHELL_TOKEN.finditer(script):
+        if token["word"]:
+            commands[-1].append(token["word"].strip("\"'"))
+        else:
+            commands.append([])
+    return commands
 
 
 def _strip_wrappers(words: Sequence[str]) -> tuple[str, ...]:
@@ -88,7 +99,7 @@ def _strip_wrappers(words: Sequence[str]) -> tuple[str, ...]:
         name = word.rpartition("/")[2]
         if name in _USER_SWITCHES:
             next(dropwhile(_is_option, remaining), "")
-        elif not (name in _WRAPPERS or "entrypoint" in name or _is_option(word) or "=" in word):
+        elif not (name in _WRAPPERS or _ENTRYPOINT.search(name) or _is_option(word) or "=" in word):
             return (name, *remaining)
     return ()
 

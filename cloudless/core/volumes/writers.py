@@ -46,8 +46,8 @@ def describe_block(holder: Holder, kind: str) -> str:
     """Return the message of a task that is blocked. Coordinators parse it with `parse_block`: keep its beginning."""
     return (
         f"not started: volume {holder.claim} contains {kind} data that slot {holder.slot} of workload "
-        f"{holder.workload} uses, and a second server would corrupt it. Stop one of the two or give each its own "
-        "volume; if they can safely share the data, set `shared: true` on the mount"
+        f"{holder.workload} uses, and a second server would corrupt it. This task starts after that server has "
+        "ended. To run both, give each its own volume, or set `shared: true` on the mount if that is safe"
     )
 
 

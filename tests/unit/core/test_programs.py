@@ -43,6 +43,7 @@ def identify(text):
         ("postgres:17", "postgres:17 postgres --version", False),
         ("postgres:17", "postgres-backup:17", False),
         ("postgres:17", "busybox", False),
+        ("postgres:17", """busybox sh -c 'tar -c /data; echo "done; postgres is saved"'""", False),
         ("custom:1", "custom:1 backup", False),
         ("custom:1 serve", "custom:1 backup", False),
         ("busybox sh -c 'sleep 9'", "busybox sh -c 'tar -c /data'", False),

@@ -3,7 +3,7 @@
 import pytest
 
 from cloudless.core.model import TaskState
-from cloudless.core.orchestration import explain_workload
+from cloudless.core.orchestration import explain_workload, summarise_workload
 from cloudless.core.volumes.writers import Holder, describe_block
 from tests.unit.core.orchestration.test_claims import Project, claim
 
@@ -31,6 +31,7 @@ def test_scaling_down_removes_the_blocked_task_even_while_the_first_restarts(ser
     (first,) = [task for task in project.active() if task.desired.slot == serving]
     project.cluster.report(first.id, state)
     assert explain(project, "pg") == message
+    assert summarise_workload(project.cluster.machine, "default", "pg").state.value == "DEGRADED"
     project.cluster.update_workload("pg", replicas=1)
     assert explain(project, "pg") == ""
     project.plan()

@@ -1,0 +1,251 @@
+"""The agent starts no second database server on a claim, and only warns about other writers."""
+
+import asyncio
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import pytest
+
+from cloudless.agent.config import AgentLimits
+from cloudless.agent.state.claim_contents import Contents
+from cloudless.agent.state.journal import _from_entry, _to_entry
+from cloudless.agent.tasks.claim_writers import RESERVATION_S
+from cloudless.agent.tasks.reports import ReportBook
+from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.core.model import Desired, RestartPolicy, TaskState, Volume
+from cloudless.core.volumes.writers import Holder, parse_block
+from cloudless.errors import Temporary
+from cloudless.settings import AgentSettings
+from cloudless.testing.fake_executor import FakeExecutor, FakeMachine
+from cloudless.testing.virtual_time import VirtualClock, eventually, virtually
+from tests.unit.agent.test_probes import build_task
+from tests.unit.agent.test_task_starts import NoDisk
+
+CLAIM = Volume(name="data", mount_path="/data", persistent=True, claim="pgdata")
+SIDECAR = ("stubborn",)
+LONG_S = 300
+"""Virtual seconds after which every timer of the guard has expired."""
+
+
+class Executor(FakeExecutor):
+    async def find_image_command(self, spec):
+        return ("docker-entrypoint.sh", "postgres") if spec.image.startswith("postgres") else ()
+
+    async def start(self, request):
+        return await super().start(
+            replace(request, spec=replace(request.spec, command=request.spec.command or ("run",)))
+        )
+
+
+class Journal(NoDisk):
+    async def delete(self, task_id):
+        return
+
+
+class Node:
+    """An agent with one claim. `databases` is the content of the claim."""
+
+    def __init__(self, databases):
+        self.databases = databases
+        self.machine = FakeMachine(VirtualClock())
+        self.runner = None
+
+    async def inspect(self, volume_id, sub_path):
+        return Contents(not self.databases, self.databases)
+
+    async def boot(self):
+        """Start the agent, with the journal of the previous agent process if there was one."""
+        journal = [_from_entry(task.id, _to_entry(task)) for task in self.runner.tasks.values()] if self.runner else []
+        settings = AgentSettings(node_id="n1", advertise_address="127.0.0.1:1")
+        executors = {"process": Executor(self.machine)}
+        self.runner = TaskRunner(
+            settings, AgentLimits(), executors, Journal(), ReportBook(), VirtualClock(), inspect_claim=self.inspect
+        )
+        await self.runner.recover(reversed(journal), incarnation=1)
+        self.loop = asyncio.create_task(self.runner.run())
+
+    def leave(self):
+        self.runner.leave()
+        if not self.loop.cancel():
+            self.loop.result()
+
+    def assign(self, task_id, workload="pg", slot=0, generation=1, mount=CLAIM, **spec):
+        spec = {"volumes": (mount,), "restart_policy": RestartPolicy(backoff_s=30.0), **spec}
+        desired = replace(
+            build_task(task_id, **spec),
+            workload=workload,
+            slot=slot,
+            task_generation=generation,
+            volume_ids={"data": "v1"},
+            created_at_ms=len(self.runner.tasks),
+        )
+        self.runner.assign(desired)
+
+    async def start(self, task_id, **options):
+        self.assign(task_id, **options)
+        await eventually(lambda: task_id in self.running)
+
+    async def block(self, task_id, **options):
+        self.assign(task_id, **options)
+        await eventually(lambda: parse_block(self.message(task_id)) is not None)
+
+    async def stop(self, task_id):
+        self.runner.assign(replace(self.runner.tasks[task_id].desired, desired=Desired.STOPPED))
+        await eventually(lambda: self.runner.tasks[task_id].state is TaskState.STOPPED)
+        self.runner.unlist(task_id)
+
+    def message(self, task_id):
+        return self.runner.tasks[task_id].message
+
+    @property
+    def running(self):
+        return {task.id for task in self.runner.tasks.values() if task.state is TaskState.RUNNING}
+
+    @property
+    def started(self):
+        return {task_id for task_id, _ in self.machine.attempts}
+
+
+@asynccontextmanager
+async def open_node(*databases):
+    node = Node(databases)
+    await node.boot()
+    try:
+        yield node
+    finally:
+        node.leave()
+
+
+@pytest.mark.parametrize("second", [{"slot": 1}, {"workload": "renamed"}])
+@virtually
+async def test_a_second_server_is_blocked_until_the_first_has_ended(second):
+    async with open_node("PostgreSQL") as node:
+        await node.start("first")
+        await node.block("second", **second)
+        await asyncio.sleep(LONG_S)
+        assert node.started == {"first"}
+        assert parse_block(node.message("second")) == Holder("pgdata", "pg", 0)
+        assert "PostgreSQL" in node.message("second")
+        assert (node.runner.tasks["second"].restarts, node.message("first")) == (0, "")
+        await node.stop("first")
+        await eventually(lambda: node.running == {"second"}, within_s=RESERVATION_S + 5)
+
+
+@virtually
+async def test_the_image_identifies_a_server_in_another_repository():
+    async with open_node("PostgreSQL") as node:
+        await node.start("first", image="postgres:16", command=())
+        await node.block("second", workload="renamed", image="postgres-with-extensions:17", command=())
+        await node.start("backup", workload="backup", image="backup:17", command=())
+
+
+@pytest.mark.parametrize(
+    ("database", "first", "second", "warns"),
+    [
+        ("PostgreSQL", CLAIM, {"slot": 1, "mount": replace(CLAIM, shared=True)}, False),
+        ("PostgreSQL", CLAIM, {"slot": 1, "mount": replace(CLAIM, read_only=True)}, False),
+        ("PostgreSQL", replace(CLAIM, read_only=True), {"slot": 1}, False),
+        ("PostgreSQL", replace(CLAIM, sub_path="a"), {"slot": 1, "mount": replace(CLAIM, sub_path="b")}, False),
+        ("PostgreSQL", CLAIM, {"workload": "backup", "command": SIDECAR}, True),
+        ("SQLite", CLAIM, {"slot": 1}, True),
+    ],
+)
+@virtually
+async def test_other_tasks_start_and_get_at_most_a_warning(database, first, second, warns):
+    async with open_node(database) as node:
+        await node.start("first", mount=first)
+        await node.start("second", **second)
+        await asyncio.sleep(LONG_S)
+        assert (node.running, node.message("first")) == ({"first", "second"}, "")
+        assert (f"contains {database} data, and task first writes to it too" in node.message("second")) == warns
+        await node.stop("first")
+        await eventually(lambda: not node.message("second"))
+
+
+@virtually
+async def test_a_sidecar_of_a_recognised_server_may_have_replicas():
+    async with open_node("PostgreSQL") as node:
+        await node.start("backup-0", workload="backup", command=SIDECAR)
+        await node.start("server", image="postgres", command=())
+        await node.start("backup-1", workload="backup", slot=1, command=SIDECAR)
+
+
+@pytest.mark.parametrize(("spec", "startup_s"), [({}, 3), ({"image": "postgres", "command": ()}, 25)])
+@virtually
+async def test_only_one_of_several_replicas_starts_on_a_new_volume(spec, startup_s):
+    async with open_node() as node:
+        for slot in range(3):
+            node.assign(f"t{slot}", slot=slot, **spec)
+        await asyncio.sleep(startup_s)
+        node.databases = ("PostgreSQL",)
+        await asyncio.sleep(LONG_S)
+        assert len(node.started) == 1
+        assert sum(parse_block(task.message) is not None for task in node.runner.tasks.values()) == 2
+
+
+@virtually
+async def test_replicas_that_create_no_database_are_delayed_only_once():
+    async with open_node() as node:
+        for slot in range(5):
+            node.assign(f"t{slot}", slot=slot)
+        await eventually(lambda: len(node.running) == 5, within_s=7)
+        assert not any(task.message for task in node.runner.tasks.values())
+
+
+@virtually
+async def test_the_first_server_keeps_the_volume_through_a_crash_and_an_update():
+    async with open_node("PostgreSQL") as node:
+        await node.start("first")
+        await node.block("second", workload="renamed")
+        node.machine.end("first", 1, exit_code=1)
+        await eventually(lambda: ("first", 2) in node.machine.attempts, within_s=LONG_S)
+        await node.stop("first")
+        await asyncio.sleep(RESERVATION_S / 2)
+        node.machine.refuse += [Temporary("the registry is slow")] * 2
+        node.assign("updated", generation=2)
+        await asyncio.sleep(LONG_S)
+        assert (node.running, node.started) == ({"updated"}, {"updated"})
+
+
+@virtually
+async def test_a_new_workload_starts_at_once_after_the_old_one_was_stopped():
+    async with open_node("PostgreSQL") as node:
+        await node.start("first")
+        await node.stop("first")
+        node.assign("second", workload="renamed")
+        await eventually(lambda: node.running == {"second"}, within_s=1)
+
+
+@pytest.mark.parametrize("reboot", [False, True])
+@virtually
+async def test_a_blocked_task_stays_blocked_when_the_agent_restarts(reboot):
+    async with open_node("PostgreSQL") as node:
+        await node.start("first")
+        await node.block("second", slot=1)
+        node.leave()
+        if reboot:
+            node.machine = FakeMachine(VirtualClock())
+        await node.boot()
+        await asyncio.sleep(LONG_S)
+        assert (node.running, node.started) == ({"first"}, {"first"})
+
+
+@pytest.mark.parametrize("reboot", [False, True])
+@virtually
+async def test_writers_that_already_run_are_restarted_and_updated_with_a_warning(reboot):
+    async with open_node() as node:  # an agent of 0.3 finds no database either
+        await node.start("a")
+        await node.start("b", slot=1)
+        node.leave()
+        node.databases = ("PostgreSQL",)
+        if reboot:
+            node.machine = FakeMachine(VirtualClock())
+        await node.boot()
+        await eventually(lambda: "task a writes to it too" in node.message("b"), within_s=LONG_S)
+        node.machine.end("b", node.runner.tasks["b"].attempt, exit_code=1)
+        await asyncio.sleep(LONG_S)
+        assert node.running == {"a", "b"}
+        await node.stop("a")
+        await node.start("a2", generation=2)
+        await node.stop("b")
+        await node.block("scaled-up-again", slot=1)
