@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from cloudless.coordinator.api.access import Access, deadline_s
-from cloudless.coordinator.api.viewer_digest import format_digest
 from cloudless.coordinator.election.leadership import Leadership
 from cloudless.coordinator.identity.caller import bound_to, may_see
+from cloudless.coordinator.identity.viewer_digest import format_digest
 from cloudless.coordinator.maintenance.quota import QuotaMonitor
 from cloudless.coordinator.membership.members import Members
 from cloudless.coordinator.peers.links import Peers

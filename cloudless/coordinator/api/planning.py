@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from cloudless.coordinator.api.change_warnings import find_spec_warnings
+from cloudless.coordinator.api.storage.change_warnings import find_spec_warnings
 from cloudless.coordinator.identity.caller import may_see
 from cloudless.core.exposure.changes import diff_defaults, tell_interruptions
 from cloudless.core.manifest import WorkloadManifest, diff_fields, diff_values

@@ -18,10 +18,10 @@ from cloudless.coordinator.api.access import (
     read_selector,
     with_puts,
 )
-from cloudless.coordinator.api.change_warnings import find_scale_warnings, find_spec_warnings
 from cloudless.coordinator.api.network.claim_turns import ClaimTurns
 from cloudless.coordinator.api.network.exposure import Exposures
 from cloudless.coordinator.api.planning import Wanted, plan_manifests, to_diagnoses
+from cloudless.coordinator.api.storage.change_warnings import find_scale_warnings, find_spec_warnings
 from cloudless.coordinator.api.workload_messages import WorkloadMessages, to_workload
 from cloudless.coordinator.identity.caller import current_actor, may_see, only_looks, require_allowed
 from cloudless.coordinator.workers.manifests import Manifests, ReadManifests, read_here, read_once

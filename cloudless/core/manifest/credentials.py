@@ -20,7 +20,9 @@ _HARMLESS_ENDINGS = frozenset(
     "enabled port host user username timeout algorithm".split()
 )
 _PUBLIC_WORDS = frozenset({"public", "publishable"})
-_IDENTIFIER_ENDINGS = frozenset("id uuid sha commit revision version digest image tag host hostname name".split())
+_IDENTIFIER_ENDINGS = frozenset(
+    "id uuid sha commit revision version digest image tag host hostname name service".split()
+)
 _SWITCHES = frozenset("true false yes no on off none null 0 1".split())
 _NAME_WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 _PATH = re.compile(r"\.{0,2}(?:/[a-z0-9_.-]++)++")

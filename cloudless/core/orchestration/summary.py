@@ -20,7 +20,6 @@ from cloudless.core.orchestration.per_node import count_wanted
 from cloudless.core.orchestration.replicas import plan_workload
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.rollout import find_rollback_in_s
-from cloudless.core.orchestration.second_server import find_second_server
 from cloudless.core.orchestration.slots import is_second_server
 from cloudless.core.orchestration.start_order.conditions import find_failed
 from cloudless.core.orchestration.unhealthy_reasons import (
@@ -29,6 +28,7 @@ from cloudless.core.orchestration.unhealthy_reasons import (
     tell_unhealthy_reasons,
     tell_unplaced,
 )
+from cloudless.core.orchestration.volumes.second_server import find_second_server
 from cloudless.core.scheduling import Diagnosis, FreeCapacity
 from cloudless.core.state.view import Task, View, Workload
 from cloudless.core.text.controls import show_controls

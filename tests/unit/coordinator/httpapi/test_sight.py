@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.coordinator.api.viewer_digest import format_digest
 from cloudless.coordinator.identity.caller import Presence, set_presence
+from cloudless.coordinator.identity.viewer_digest import format_digest
 from cloudless.core import keys
 from cloudless.core.identity.access import Caller
 from cloudless.core.model import (
