@@ -59,6 +59,11 @@ from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.docker import DockerSupply
 from cloudless.agent.tasks.files import TaskFiles
 from cloudless.agent.tasks.folders import TaskFolders
+from cloudless.agent.tasks.image_volumes.ledger import Ledger
+from cloudless.agent.tasks.image_volumes.mounts import ImageVolumeMounts
+from cloudless.agent.tasks.image_volumes.state import ImageVolumeState
+from cloudless.agent.tasks.image_volumes.store import ImageVolumeStore
+from cloudless.agent.tasks.image_volumes.upkeep import ImageVolumeUpkeep
 from cloudless.agent.tasks.mounts import TaskMounts
 from cloudless.agent.tasks.reports import ReportBook
 from cloudless.agent.tasks.runner import TaskRunner
@@ -128,6 +133,7 @@ class Components:
             self._contact.run(self._links.ask),
             self._disk_space.run(),
             self._trash.run(),
+            self._image_upkeep.run(),
             self._devices.run(),
             self._drives.run(),
             self._artifact_reporter.run(),
@@ -152,8 +158,15 @@ class Components:
         )
         self._artifacts = ArtifactStore(data_dir, self._settings.disk_reserve_mb)
         folders = TaskFolders(data_dir, self._artifacts, lambda: [task.desired for task in self.runner.tasks.values()])
-        self._mounts = TaskMounts(data_dir, folders)
+        self._mounts = TaskMounts(data_dir, folders, self._build_image_volumes())
         self._logins = RegistryLogins(data_dir / "registry-logins")
+
+    def _build_image_volumes(self) -> ImageVolumeMounts:
+        data_dir = self._settings.data_dir
+        store = ImageVolumeStore(data_dir, self._volumes)
+        state = self._image_volumes = ImageVolumeState(Ledger(data_dir), store, lambda: self.runner.tasks)
+        self._image_upkeep = ImageVolumeUpkeep(state, self._volumes, lambda task_id: self.runner.report_again(task_id))
+        return ImageVolumeMounts(state, self._settings.disk_reserve_mb << 20, lambda *note: self.runner.tell(*note))
 
     def _build_runner(self) -> None:
         settings = self._settings
@@ -187,7 +200,9 @@ class Components:
 
     async def _serve(self) -> None:
         settings, credentials = self._settings, self._credentials
-        copies = AgentVolumes(settings.data_dir, settings.disk_reserve_mb, self._volumes, self.runner, self._trash)
+        copies = AgentVolumes(
+            settings.data_dir, settings.disk_reserve_mb, self._volumes, self.runner, self._trash, self._image_volumes
+        )
         pushed = AgentArtifacts(self._artifacts, lambda: self._agent_id, self._limits.artifact_copies_max)
         server, port = await start_server(
             settings.listen_address,
@@ -217,6 +232,7 @@ class Components:
         await self._volumes.load(head.agent_id)
         await self._trash.load()
         await self._mounts.load()
+        await self._image_volumes.ledger.load()
         await self._artifacts.load()
         self._agent_id = head.agent_id
         parts = await build_parts(
@@ -229,8 +245,11 @@ class Components:
 
     async def _recover(self, head: Head, tasks: Sequence[LocalTask]) -> None:
         settings = self._settings
-        self._docker = DockerSupply(settings, head.agent_id, self.runner, self._on_changed, self._artifacts)
+        self._docker = DockerSupply(
+            settings, head.agent_id, self.runner, self._on_changed, self._artifacts, self._image_volumes
+        )
         self._gate = Gate(head, self._journal, settings.node_id)
+        self._gate.on_feature_level = self._image_upkeep.set_feature_level
         self._door.find_enrolled = lambda: self._gate.head.enrolled
         watchdog = Watchdog(settings.data_dir / "tasks", settings.docker_host, head.agent_id)
         self._stack.callback(watchdog.close)
@@ -239,6 +258,7 @@ class Components:
         await self.runner.recover(tasks, incarnation=head.incarnation, awaited=awaited, on_known=self._contact.look)
         await self._files.store.sweep()
         await self._docker.look_first()
+        await self._image_upkeep.databases.scan()  # the first report must not deny a database that the cluster knows
 
     async def _describe(self, head: Head) -> NodeDescription:
         features = {

@@ -21,10 +21,12 @@ class AgentProcess:
     """One agent on one data directory, over several lives.
 
     `alone`: it is started as users do, with this process's limits and no more memory than it needs itself.
+    `release`: the unpacked earlier release to run instead of this one.
     """
 
     def __init__(self, data_dir: Path) -> None:
         self.alone = False
+        self.release: Path | None = None
         self.data_dir = data_dir
         self.log = data_dir.with_name("agent.log")
         self.process: Started | subprocess.Popen[bytes] | None = None
@@ -43,9 +45,11 @@ class AgentProcess:
             **environment,
         }
         with self.log.open("ab") as log:
-            if self.alone:
+            if self.alone or self.release:
                 command = [sys.executable, "-m", "cloudless.agent.main"]
-                self.process = subprocess.Popen(command, env=variables, cwd=ROOT, stdout=log, stderr=log)
+                self.process = subprocess.Popen(
+                    command, env=variables, cwd=self.release or ROOT, stdout=log, stderr=log
+                )
             else:
                 self.process = Started([], variables, log, module="cloudless.agent.main")
 

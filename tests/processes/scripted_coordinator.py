@@ -60,6 +60,7 @@ class AgentStream:
         term: int = 1,
         skip: int = 0,
         removed: tuple[str, ...] = (),
+        feature_level: str = "",
     ) -> None:
         """Send assignments; `skip` leaves a gap in the sequence."""
         self.sequence += 1 + skip
@@ -72,6 +73,7 @@ class AgentStream:
                 term=term,
                 tasks=[to_message(task, objects_pb2.TaskDesired) for task in tasks],
                 removed_task_ids=removed,
+                feature_level=feature_level,
             )
         )
 

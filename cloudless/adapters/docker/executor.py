@@ -34,6 +34,7 @@ from cloudless.adapters.docker.filling import make_volumes
 from cloudless.adapters.docker.given_files import write_given_files
 from cloudless.adapters.docker.healthcheck import read_healthcheck, require_healthcheck
 from cloudless.adapters.docker.host_paths import HostPaths
+from cloudless.adapters.docker.image_volumes import AnonymousVolumes
 from cloudless.adapters.docker.images import Images, Say, inspect_image
 from cloudless.adapters.docker.instance import Container, read_container, read_row, row_name, row_names
 from cloudless.adapters.docker.measuring import measure
@@ -88,6 +89,7 @@ class DockerExecutor:
         self._tell = tell
         self._images = Images(engine)
         self._pushed = PushedImages(engine, agent_id, artifacts) if artifacts is not None else None
+        self.anonymous_volumes = AnonymousVolumes(engine, agent_id, self._as_loaded)
         self._abilities = Abilities(engine)
         self._host_paths = HostPaths(engine)
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -200,7 +202,7 @@ class DockerExecutor:
             if any(row["State"] in LIVING and not self._is_doomed(row) for row in rows):
                 raise Temporary(f"task {task_id} still runs")
             for row in rows:
-                await self._remove(row_name(row), row["Id"])
+                await self._remove(row_name(row), row["Id"], keep_volumes=row["State"] != "created")
             filters = {"label": [f"{LABEL_AGENT}={self._agent_id}", f"{LABEL_TASK}={task_id}"]}
             volumes = await self._engine.call(lambda client: client.volumes(filters=filters))
             for volume in volumes.get("Volumes") or ():
@@ -362,7 +364,7 @@ class DockerExecutor:
             attempt = int(row["Labels"][LABEL_ATTEMPT])
             lives = row["State"] not in ("exited", "dead")
             if attempt < request.attempt and (lives or attempt <= request.attempt - ATTEMPTS_KEPT):
-                await self._remove(row_name(row), row["Id"])
+                await self._remove(row_name(row), row["Id"], keep_volumes=row["State"] != "created")
 
     async def _require_unused(self, request: StartRequest) -> None:
         """Raise Temporary while the container of another task may have one of the persistent volumes.
@@ -419,11 +421,14 @@ class DockerExecutor:
         )
         return [row for row in found if LABEL_TASK in row["Labels"] and row["Labels"].get(LABEL_ATTEMPT, "").isdigit()]
 
-    async def _remove(self, name: str, container_id: str = "") -> None:
-        """Remove a container with its anonymous volumes, running or not. Raises Unanswered or Refused."""
-        which = container_id or name
+    async def _remove(self, name: str, container_id: str = "", *, keep_volumes: bool = False) -> None:
+        """Remove a container, running or not. Raises Unanswered or Refused.
+
+        A container that has run keeps its anonymous volumes: the agent decides when their data is no longer needed.
+        """
+        which, volumes = container_id or name, not keep_volumes
         try:
-            await self._engine.call(lambda client: client.remove_container(which, v=True, force=True), about=name)
+            await self._engine.call(lambda client: client.remove_container(which, v=volumes, force=True), about=name)
         except Refused as refused:
             # Gone, or being removed already.
             if refused.status not in (404, 409):

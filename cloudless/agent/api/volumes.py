@@ -23,6 +23,7 @@ from cloudless.adapters.host.durable import sync_filesystem
 from cloudless.adapters.host.foreign_archive import unpack_foreign
 from cloudless.agent.state.trash import VolumeTrash
 from cloudless.agent.state.volumes import CLAIM_DATA, VolumeStore, volume_path
+from cloudless.agent.tasks.image_volumes.state import ImageVolumeState
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume
@@ -40,13 +41,20 @@ class AgentVolumes:
     """Implements AgentVolumeService on the volumes in `data_dir`, whose disk keeps `reserve_mb` free."""
 
     def __init__(
-        self, data_dir: Path, reserve_mb: int, volumes: VolumeStore, runner: TaskRunner, trash: VolumeTrash
+        self,
+        data_dir: Path,
+        reserve_mb: int,
+        volumes: VolumeStore,
+        runner: TaskRunner,
+        trash: VolumeTrash,
+        images: ImageVolumeState | None = None,
     ) -> None:
         self._data_dir = data_dir
         self._reserve_bytes = reserve_mb << 20
         self._volumes = volumes
         self._runner = runner
         self._trash = trash
+        self._images = images
         self._receiving: dict[str, asyncio.Task[Any]] = {}
         self._measuring: dict[str, asyncio.Task[int]] = {}
 
@@ -74,6 +82,8 @@ class AgentVolumes:
         if not keys.NAME_PATTERN.fullmatch(restored.id) or not is_valid_name(restored.name):
             raise InvalidSpec([Problem("restored", "must have the id and the name of a volume")])
         try:
+            if self._images is not None and self._trash.has(request.volume_id):
+                await self._images.ledger.redirect(request.volume_id, restored.id)
             # A cancelled call must not interrupt the restore between its changes on disk and in memory.
             await asyncio.shield(self._trash.restore(request.volume_id, restored))
         except OSError as error:
@@ -88,6 +98,8 @@ class AgentVolumes:
             raise NotFound(f"there is no volume {volume_id} on this node")
         if not path.is_dir():
             raise Conflict(f"the directory of volume {volume_id} is missing: {path}")
+        if self._images is not None:
+            self._images.require_complete(volume_id)
         with self._runner.lend_volume(volume_id), _locked(path):
             checksum = hashlib.sha256()
             async with aclosing(pack(path)) as archive:

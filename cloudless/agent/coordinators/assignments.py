@@ -8,7 +8,7 @@ costs nothing, because each session begins with a complete list.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from typing import Protocol
 
@@ -69,6 +69,7 @@ class Gate:
         self.head = head
         self._journal = journal
         self._node_id = node_id
+        self.on_feature_level: Callable[[str], None] = lambda level: None
 
     def check_cluster(self, cluster_id: str) -> None:
         """Raise Refused if a coordinator belongs to another cluster than this agent."""
@@ -103,6 +104,7 @@ class Gate:
         await self._remember(
             replace(self.head, term_seen=max(message.term, self.head.term_seen), revision_seen=message.revision)
         )
+        self.on_feature_level(message.feature_level)
         listed = set()
         for item in message.tasks:
             listed.add(item.id)

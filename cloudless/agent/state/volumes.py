@@ -76,6 +76,7 @@ class VolumeStore:
         self._on_change = on_change
         self._notes: dict[str, Note] = {}
         self._deleting: set[str] = set()
+        self._databases: dict[str, str] = {}
         self._reserved = 0
         self._noting = asyncio.Lock()
         self.unwanted: set[str] = set()
@@ -85,6 +86,10 @@ class VolumeStore:
     def held(self) -> tuple[HeldVolume, ...]:
         """Every volume on this disk, by name."""
         held = [note.held for note in self._notes.values()]
+        held = [
+            replace(volume, database=self._databases[volume.id]) if volume.id in self._databases else volume
+            for volume in held
+        ]
         return tuple(sorted(held, key=lambda one: (one.namespace, one.name, one.id)))
 
     async def load(self, agent_id: str) -> None:
@@ -100,35 +105,52 @@ class VolumeStore:
             raise Permanent(f"no directory was assigned for volume {missing[0]}")
         if not named:
             return
-        if desired.agent_id != self._agent_id:
+        self.require_own_disk(desired.agent_id)
+        for volume in (volume for volume in desired.spec.volumes if volume.name in desired.volume_ids):
+            volume_id, name = desired.volume_ids[volume.name], name_volume(desired.workload, volume, desired.slot)
+            await self.open_volume(
+                HeldVolume(id=volume_id, namespace=desired.namespace, name=name, created_at_ms=desired.created_at_ms)
+            )
+            if volume.claim or volume.sub_path:
+                await self._provide(volume_id, volume)
+
+    def require_own_disk(self, agent_id: str) -> None:
+        """Raise Permanent if a task's volumes were assigned to another agent of this node."""
+        if agent_id != self._agent_id:
             raise Permanent(
                 "its volumes are on the disk that this node had before",
                 hint="`cloudless volume release` starts with empty ones",
             )
-        for volume in desired.spec.volumes:
-            volume_id = desired.volume_ids.get(volume.name, "")
-            if volume_id in self._deleting or volume_id in self.unwanted:
-                raise Permanent(
-                    f"volume {volume.name} was deleted on this node, or moved to another",
-                    hint="look for its data with `cloudless volume list` and `cloudless volume list --deleted`, or "
-                    "start with an empty volume with `cloudless volume release`",
-                )
-            if volume_id and volume_id not in self._notes:
-                if self._is_full():
-                    raise Permanent(
-                        f"this node holds {len(self._notes)} persistent volumes, and no more can be reported",
-                        hint="`cloudless volume delete` makes room",
-                    )
-                name = name_volume(desired.workload, volume, desired.slot)
-                held = HeldVolume(
-                    id=volume_id, namespace=desired.namespace, name=name, created_at_ms=desired.created_at_ms
-                )
-                await self._note(Note(held))
-                self._on_change()
-            elif volume_id:
-                await self._require_there(self._notes[volume_id])
-            if volume_id and (volume.claim or volume.sub_path):
-                await self._provide(volume_id, volume)
+
+    async def open_volume(self, held: HeldVolume) -> None:
+        """Record a new volume, or check that the directory of a known one exists. Raises ExecutorError, OSError."""
+        if held.id in self._deleting or held.id in self.unwanted:
+            raise Permanent(
+                f"volume {held.name} was deleted on this node, or moved to another",
+                hint="look for its data with `cloudless volume list` and `cloudless volume list --deleted`, or "
+                "start with an empty volume with `cloudless volume release`",
+            )
+        if held.id in self._notes:
+            await self._require_there(self._notes[held.id])
+            return
+        if self._is_full():
+            raise Permanent(
+                f"this node holds {len(self._notes)} persistent volumes, and no more can be reported",
+                hint="`cloudless volume delete` makes room",
+            )
+        await self._note(Note(held))
+        self._on_change()
+
+    def set_database(self, volume_id: str, database: str) -> None:
+        """Report the kind of database that a volume contains; "" means none. It is not stored on disk."""
+        if self._databases.get(volume_id, "") != database:
+            self._databases[volume_id] = database
+            self._on_change()
+
+    async def was_purged(self, volume_id: str) -> bool:
+        """Return whether a volume has been deleted on this node and can no longer be restored."""
+        gone = self._data_dir / NOTES / f"{volume_id}{GONE}"
+        return volume_id in self.unwanted and await asyncio.to_thread(gone.exists)
 
     async def settle(self) -> None:
         """Note of new volumes that they are there; to be asked again, as the disk may refuse it just now.

@@ -22,6 +22,7 @@ from loguru import logger
 
 from cloudless.adapters.docker import DockerExecutor, Engine
 from cloudless.adapters.docker.drives import find_drivers
+from cloudless.agent.tasks.image_volumes.state import ImageVolumeState
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.errors import ExecutorError
@@ -49,6 +50,7 @@ class DockerSupply:
         runner: TaskRunner,
         on_change: Callable[[], None],
         artifacts: Artifacts | None = None,
+        image_volumes: ImageVolumeState | None = None,
     ) -> None:
         self.offered = False
         self.runtimes: frozenset[str] = frozenset()
@@ -59,6 +61,7 @@ class DockerSupply:
         self._agent_id = agent_id
         self._runner = runner
         self._artifacts = artifacts
+        self._image_volumes = image_volumes
         self._on_change = on_change
         self._engine: Engine | None = None
         self._executor: DockerExecutor | None = None
@@ -109,6 +112,8 @@ class DockerSupply:
         executor = DockerExecutor(engine, self._agent_id, tell=self._runner.tell, artifacts=self._artifacts)
         running = asyncio.create_task(executor.run(), name="docker-executor")
         try:
+            if self._image_volumes is not None:
+                await self._image_volumes.attach(executor.anonymous_volumes)
             await self._runner.add_executor(executor)
         except BaseException as error:
             running.cancel()

@@ -51,6 +51,7 @@ from cloudless.core.tasks.gpus import Gpu
 from cloudless.core.tasks.local_task import (
     Action,
     Adopted,
+    Annotated,
     Assigned,
     BackoffOver,
     Event,
@@ -224,6 +225,10 @@ class TaskRunner:
     def tell(self, task_id: str, attempt: int, words: str) -> None:
         """Say what an executor has to say of a living attempt ("": nothing any more)."""
         self._tell(task_id, Noted(attempt, words))
+
+    def report_again(self, task_id: str) -> None:
+        """Send a new report of a running task, because the details that `TaskMounts` adds to it have changed."""
+        self._tell(task_id, Annotated())
 
     def _adopt(self, instances: Iterable[Instance], executors: Collection[str]) -> None:
         """Tell the tasks of `executors` what was found of them; what belongs to no task is a stray."""
@@ -427,8 +432,8 @@ class TaskRunner:
     def _report(self, task: LocalTask) -> None:
         host = self._settings.advertise_address.rpartition(":")[0]
         seen = observe(task, node_id=self._settings.node_id, host=host)
-        if self._mounts is not None and task.id in self._mounts.remarks:
-            seen = replace(seen, message="; ".join(filter(None, (seen.message, self._mounts.remarks[task.id]))))
+        if self._mounts is not None:
+            seen = self._mounts.annotate(seen)
         self._reports.put(replace(seen, gpus=self._gpus.held_by(task)))
 
     # --- actions --------------------------------------------------------------------------------

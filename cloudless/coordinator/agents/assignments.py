@@ -9,6 +9,8 @@ from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.model import Desired, TaskDesired
 from cloudless.core.state import Task, View
+from cloudless.core.state.view import feature_level_of
+from cloudless.core.volumes.image_volumes import keeps_image_volumes
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
@@ -27,7 +29,7 @@ def build_assignments(view: View, session: AgentSession) -> pb.Assignments:
     for task_id in wanted:
         task = view.tasks.get(task_id)
         if task is not None and task.desired.node_id == session.node_id:
-            tasks.append(codec.to_message(_as_assigned(task), objects_pb2.TaskDesired))
+            tasks.append(codec.to_message(_as_assigned(view, task), objects_pb2.TaskDesired))
         else:
             removed.append(task_id)
     return pb.Assignments(
@@ -35,6 +37,7 @@ def build_assignments(view: View, session: AgentSession) -> pb.Assignments:
         sequence=session.sequence,
         revision=view.revision,
         term=_find_leaders_term(view),
+        feature_level=feature_level_of(view),
         tasks=tasks,
         removed_task_ids=removed,
         unreadable_task_ids=_unreadable_tasks(view) if complete else [],
@@ -53,9 +56,12 @@ def _find_leaders_term(view: View) -> int:
     return queue[0].term if queue else 0
 
 
-def _as_assigned(task: Task) -> TaskDesired:
+def _as_assigned(view: View, task: Task) -> TaskDesired:
     """An ended task is never to run again, not even by an agent that has lost its memory of it."""
-    return replace(task.desired, desired=Desired.STOPPED) if task.ended else task.desired
+    desired = replace(task.desired, desired=Desired.STOPPED) if task.ended else task.desired
+    workload = view.workloads.get((desired.namespace, desired.workload))
+    keeps = workload is not None and keeps_image_volumes(workload.record)
+    return replace(desired, keeps_image_volumes=True) if keeps else desired
 
 
 def _unreadable_tasks(view: View) -> list[str]:

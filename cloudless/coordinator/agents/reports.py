@@ -24,6 +24,7 @@ from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import Task
 from cloudless.core.state.view import feature_level_of
 from cloudless.core.versions import has_reached
+from cloudless.core.volumes import image_volumes
 from cloudless.errors import CloudlessError, Stale
 from cloudless.observability import tracing
 from cloudless.ports import Clock
@@ -161,6 +162,8 @@ class ReportWriter:
             report = replace(report, retries=None)
         if report.gpus and not has_reached(level, GPUS_LEVEL):
             report = replace(report, gpus=())
+        if report.ephemeral_paths and not has_reached(level, image_volumes.LEVEL):
+            report = replace(report, ephemeral_paths=())
         return Change(
             puts=(PutRecord(key, report),),
             preconditions=(

@@ -170,6 +170,8 @@ class Sessions:
                         session.wake.set()
             elif transition.kind is Kind.NODE_SPEC:
                 self._tell_deleted_volumes(transition)
+            elif transition.kind is Kind.CLUSTER:
+                self._send_feature_level()
             elif transition.kind is Kind.REGISTRY_LOGIN:
                 self._tell_logins()
             elif isinstance(transition.after, NodeInfo):
@@ -178,6 +180,12 @@ class Sessions:
                 self.tell_coordinators()
             elif transition.kind is Kind.IDENTITY and transition.key.startswith(_COORDINATOR_IDENTITIES):
                 self._tell_enrolled()
+
+    def _send_feature_level(self) -> None:
+        """Send assignments to every agent, even if no task has changed: they carry the feature level."""
+        for session in self._sessions.values():
+            session.volumes_due = True
+            session.wake.set()
 
     def _tell_deleted_volumes(self, transition: Transition) -> None:
         """Have the node's agent told which volumes it is to delete, if there are more than before."""

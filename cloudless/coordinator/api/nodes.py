@@ -20,12 +20,14 @@ from cloudless.coordinator.api.taints import change_taints, check_taints
 from cloudless.coordinator.identity.caller import may_see
 from cloudless.core import keys
 from cloudless.core.manifest.names import LABEL_LENGTH_MAX, LABEL_WORDS, is_label_name
-from cloudless.core.model import NodeInfo, NodeSpec
+from cloudless.core.model import NodeInfo, NodeSpec, TaskDesired
 from cloudless.core.orchestration import summarise_node
+from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.scheduling import describe_taint
 from cloudless.core.scheduling.node_class import MEASURES, millionths
 from cloudless.core.state import Node, View
+from cloudless.core.volumes.image_volumes import IMAGE_MOUNT
 from cloudless.core.volumes.names import name_volume
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc import codec
@@ -162,10 +164,21 @@ def _list_bound(view: View, node_id: str) -> list[pb.BoundTask]:
     return [
         pb.BoundTask(task_id=task.id, namespace=task.namespace, volume=name)
         for task in tasks
-        for name in dict.fromkeys(
-            name_volume(task.workload, one, task.slot) for one in task.spec.volumes if one.name in task.volume_ids
-        )
+        for name in _list_required_volumes(view, task)
     ]
+
+
+def _list_required_volumes(view: View, task: TaskDesired) -> list[str]:
+    """Return the names of the volumes without which a task does not start on another node."""
+    volumes = [
+        *task.spec.volumes,
+        *([IMAGE_MOUNT] if has_database(view, task.namespace, task.workload, task.slot) else []),
+    ]
+    return list(
+        dict.fromkeys(
+            name_volume(task.workload, volume, task.slot) for volume in volumes if volume.name in task.volume_ids
+        )
+    )
 
 
 def find_node(view: View, node_id: str) -> Node:

@@ -91,6 +91,7 @@ def describe(transition: Transition) -> Iterator[EventMessage]:
             yield "TaskMoving", f"task/{task.id}", what, Severity.INFO
         case VolumeRecord() as volume, VolumeRecord() as now:
             yield from _describe_move(volume, now)
+            yield from _describe_replacement(volume, now)
         case before, TaskObserved() as seen:
             yield from _describe_report(before if isinstance(before, TaskObserved) else None, seen)
 
@@ -113,6 +114,16 @@ def _describe_move(before: VolumeRecord, now: VolumeRecord) -> Iterator[EventMes
     elif move is not None and now.move is not None and now.move.fault:
         what = f"stays on {now.node_id}, the move to {move.node_id} has failed: {now.move.fault}"
         yield "VolumeMoveFailed", subject, what, Severity.WARNING
+
+
+def _describe_replacement(before: VolumeRecord, now: VolumeRecord) -> Iterator[EventMessage]:
+    """Report that a task starts with an empty image volume because it cannot run on the node of the previous one."""
+    if before.node_id and now.replaced_id == before.id != now.id:
+        what = (
+            f"the task cannot use the data on {before.node_id} and starts on {now.node_id} with an empty volume; "
+            "the previous data is kept as a copy, which `cloudless volume adopt` restores"
+        )
+        yield "VolumeReplaced", f"volume/{now.namespace}/{now.name}", what, Severity.WARNING
 
 
 _ROLLOUT_EVENTS = {

@@ -5,11 +5,11 @@ from __future__ import annotations
 import hashlib
 import re
 
+from cloudless.core.volumes.image_volumes import PROJECT_LABEL as PROJECT_LABEL
+
 NAME_LENGTH_MAX = 63
 PART_LENGTH_MAX = 32
 
-PROJECT_LABEL = "cloudless.io/compose-project"
-"""Of every workload of a project; its value is the namespace."""
 SERVICE_ANNOTATION = "cloudless.io/compose-service"
 """The service's name as its file has it."""
 

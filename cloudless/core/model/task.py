@@ -101,6 +101,8 @@ class TaskDesired(Evolving):
     agent `agent_id`, so that no other agent of the node may start the task ("": it has none). `given_up`: a person has
     said that it runs no more, though its node is silent. `folder_times_ms`: since when its workload has wanted the
     version of each folder that fills a claim, by the volume's name.
+
+    `keeps_image_volumes` is set only in the assignment that an agent receives (`core.volumes.image_volumes`).
     """
 
     id: str
@@ -123,6 +125,7 @@ class TaskDesired(Evolving):
     agent_id: str = ""
     given_up: bool = False
     folder_times_ms: Mapping[str, int] = field(default_factory=dict)
+    keeps_image_volumes: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -138,6 +141,8 @@ class TaskObserved(Evolving):
     `probe_failures` counts the attempts that ended because the liveness probe failed. `retries` are restarts in a row:
     one by a person, or a minute of running, begins anew (None: an agent of before does not say). `gpus` are the ids of
     those that the task has.
+
+    `ephemeral_paths` are the paths that the image declares and whose data is discarded when the task is replaced.
     """
 
     task_id: str
@@ -159,6 +164,7 @@ class TaskObserved(Evolving):
     probe_failures: int = 0
     retries: int | None = None
     gpus: tuple[str, ...] = ()
+    ephemeral_paths: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -84,6 +84,9 @@ class VolumeRecord(Evolving):
     person has given the data up: the volume is made anew, under another id, when a task needs it. `created_at_ms` is
     since when it is surely this directory: copies of before are older. `move`: the last order to move it (None: there
     was none since it is this one).
+
+    For image volumes only (`core.volumes.image_volumes`): `database` is the kind of database that the volume contains.
+    `replaced_id` is the directory that was left on another node when this one was created empty.
     """
 
     namespace: str
@@ -94,16 +97,22 @@ class VolumeRecord(Evolving):
     created_at_ms: int = 0
     released_at_ms: int = 0
     move: VolumeMove | None = None
+    database: str = ""
+    replaced_id: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HeldVolume(Evolving):
-    """A volume's directory that an agent has on its disk, whether or not a record knows it."""
+    """A volume's directory that an agent has on its disk, whether or not a record knows it.
+
+    `database` is the kind of database that an image volume contains, or "" for none.
+    """
 
     id: str
     namespace: str
     name: str
     created_at_ms: int = 0
+    database: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -78,7 +78,12 @@ def writes_alone(spec: WorkloadSpec) -> bool:
 
 def pace_of(spec: WorkloadSpec) -> Rollout:
     """Return the bounds of a rolling update. Tasks that write to a directory that stays get no other beside them."""
-    return replace(spec.rollout, max_surge=0, max_surge_percent=0) if writes_alone(spec) else spec.rollout
+    return without_surge(spec.rollout) if writes_alone(spec) else spec.rollout
+
+
+def without_surge(rollout: Rollout) -> Rollout:
+    """Return the bounds of a rolling update that stops each task before it starts the replacement."""
+    return replace(rollout, max_surge=0, max_surge_percent=0)
 
 
 def trial_size(record: WorkloadRecord, replicas: int) -> int:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.orchestration.changes import Template
 from cloudless.core.scheduling import Home, PlacementRequest, fixed_ports
-from cloudless.core.tasks.node_features import needed_devices, needed_features
+from cloudless.core.tasks.node_features import FIELDS_OF_0_4, needed_devices, needed_features
 from cloudless.core.volumes.binding import UNBOUND, Binding
 
 
@@ -17,6 +17,9 @@ def build_placement_request(
     `binding`: what its persistent volumes mean for it.
     """
     spec, place = template.spec, binding.place
+    needs = needed_features(spec)
+    if len(binding.volumes) > sum(volume.persistent for volume in spec.volumes):  # the slot has an image volume
+        needs = tuple(sorted({*needs, FIELDS_OF_0_4}))
     return PlacementRequest(
         namespace=record.namespace,
         workload=record.name,
@@ -26,7 +29,7 @@ def build_placement_request(
         executor=spec.executor,
         placement=record.spec.placement,
         host_ports=fixed_ports(spec.ports),
-        needs=needed_features(spec),
+        needs=needs,
         devices=needed_devices(spec),
         labels=record.labels,
         priority=record.spec.priority,

@@ -48,6 +48,7 @@ from cloudless.core.orchestration.changes import (
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.slots import are_calm
+from cloudless.core.orchestration.volumes.image_volumes import may_have_image_volumes
 from cloudless.core.plan import Change
 from cloudless.core.scheduling import FreeCapacity, Placed, place
 from cloudless.core.scheduling.nearby_tasks import selection_of
@@ -109,6 +110,8 @@ def may_move(view: View, record: WorkloadRecord) -> bool:
     if spec.restart_policy.condition is not RestartCondition.ALWAYS or spec.stop_after_s or spec.volumes:
         return False
     if spec.rollout.strategy is RolloutStrategy.RECREATE or not spec.rollout.surge_of(spec.replicas):
+        return False
+    if may_have_image_volumes(view, record):
         return False
     if not record.rollout_generation:
         return keys.rollout(record.namespace, record.name) not in view.quarantined

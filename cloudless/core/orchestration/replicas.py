@@ -28,6 +28,7 @@ from cloudless.core.orchestration.slot_reconciler import SlotReconciler
 from cloudless.core.orchestration.slots import choose_slots, vacant_slots
 from cloudless.core.orchestration.start_order.conditions import Awaited, find_awaited
 from cloudless.core.orchestration.unhealthy_reasons import tell_unhealthy_reasons
+from cloudless.core.orchestration.volumes.image_volumes import plan_image_volume_records
 from cloudless.core.plan import Change, Plan
 from cloudless.core.scheduling import Diagnosis, FreeCapacity
 from cloudless.core.state.view import View, Workload
@@ -137,6 +138,8 @@ def plan_workload(
         return _plan_deletion(view, workload, decider, unreachable_s, capacity)
     if keys.rollout(namespace, name) in view.quarantined:
         return WorkloadPlan(namespace, name, waiting=("the notes on its rollout cannot be read; it is left as it is",))
+    if changes := plan_image_volume_records(view, workload.record, now_ms):
+        return WorkloadPlan(namespace, name, changes)
     return _plan_living(view, workload, decider, unreachable_s, capacity)
 
 

@@ -36,7 +36,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from cloudless.core.model import RestartCondition, Rollout, RolloutStrategy, TaskState
+from cloudless.core.model import RestartCondition, RolloutStrategy, TaskState
 from cloudless.core.orchestration.absence import GONE_S
 from cloudless.core.orchestration.census import Occupant, Slot, tasks_of
 from cloudless.core.orchestration.changes import (
@@ -46,7 +46,7 @@ from cloudless.core.orchestration.changes import (
     newest_by_slot,
     stop_task,
 )
-from cloudless.core.orchestration.course import pace_of, writes_alone
+from cloudless.core.orchestration.course import without_surge, writes_alone
 from cloudless.core.orchestration.ending import describe_end
 from cloudless.core.orchestration.leaving import StopPlanner
 from cloudless.core.orchestration.placement_requests import build_placement_request
@@ -55,6 +55,12 @@ from cloudless.core.orchestration.revisions import find_template
 from cloudless.core.orchestration.slots import are_calm, choose_slots, list_numbers, vacant_slots
 from cloudless.core.orchestration.volumes.first_node import Choice, choose_first_node
 from cloudless.core.orchestration.volumes.folder_times import find_folder_times
+from cloudless.core.orchestration.volumes.image_volumes import (
+    find_lost_image_volume,
+    find_previous_node,
+    find_slot_binding,
+    has_database,
+)
 from cloudless.core.orchestration.wants import Leaver, Want, want_instead, want_vacant, why_lost
 from cloudless.core.scheduling import (
     Diagnosis,
@@ -69,7 +75,7 @@ from cloudless.core.scheduling import (
 from cloudless.core.tasks.network_drives import Place, find_places
 from cloudless.core.tasks.template import build_task_spec
 from cloudless.core.text.qualified import qualified
-from cloudless.core.volumes.binding import Binding, bind, find_binding, find_given_up, find_predecessor
+from cloudless.core.volumes.binding import Binding, bind, find_given_up, find_predecessor
 from cloudless.core.volumes.copies import find_unheard
 from cloudless.core.volumes.drives import find_wait, find_writers
 
@@ -122,12 +128,12 @@ class SlotReconciler(StopPlanner):
         if recreate:
             self._recreate(leavers, vacant)
         else:
-            self._roll(kept, leavers, vacant, pace_of(spec))
+            self._roll(kept, leavers, vacant)
 
     def _end_given_up(self, kept: Sequence[Slot]) -> None:
         """Stop tasks whose volume a person has given up: what they have written since is lost with it."""
         for occupant in [o for slot in kept for o in slot.occupants if o.task.desired.volume_ids]:
-            if why := find_given_up(self.view, occupant.task):
+            if why := find_given_up(self.view, occupant.task) or find_lost_image_volume(self.view, occupant):
                 self._stop(occupant, why)
 
     def _let_finish(self, leavers: list[Leaver]) -> list[Leaver]:
@@ -172,13 +178,16 @@ class SlotReconciler(StopPlanner):
             else:
                 self.unplaced.append((leaver.slot.number, outcome.diagnosis))
 
-    def _roll(self, kept: Sequence[Slot], leavers: Sequence[Leaver], vacant: Sequence[Slot], rollout: Rollout) -> None:
-        replicas = self.workload.record.spec.replicas
+    def _roll(self, kept: Sequence[Slot], leavers: Sequence[Leaver], vacant: Sequence[Slot]) -> None:
+        record = self.workload.record
+        spec, replicas = record.spec, record.spec.replicas
+        alone = writes_alone(spec) or any(
+            has_database(self.view, record.namespace, record.name, slot.number) for slot in (*kept, *vacant)
+        )
+        rollout = without_surge(spec.rollout) if alone else spec.rollout
         budget = replicas + rollout.surge_of(replicas) - self._held(kept)
         budget -= len(self._start([want_instead(leaver) for leaver in leavers if leaver.occupant.lost]))
         movers = [leaver for leaver in leavers if _is_drain_move(leaver.occupant)]
-        spec = self.workload.record.spec
-        alone = writes_alone(spec)
         if spec.restart_policy.condition is RestartCondition.NEVER or alone:
             if spec.restart_policy.condition is not RestartCondition.NEVER:
                 going = self._dispensable(kept, [leaver.occupant for leaver in movers], rollout)
@@ -285,8 +294,8 @@ class SlotReconciler(StopPlanner):
 
     def _binding(self, slot: Slot) -> Binding:
         """Return what the slot's persistent volumes mean for its next task."""
-        record, volumes = self.workload.record, self._template(slot.target).spec.volumes
-        return find_binding(self.view, record.namespace, record.name, volumes, slot.number)
+        template = self._template(slot.target)
+        return find_slot_binding(self.view, self.workload.record, template, slot.number, self.census.silent_s)
 
     def _may_start(self, want: Want) -> bool:
         """Return whether the slot's volumes let a task start now; of one that is shared only the first makes it."""
@@ -370,6 +379,8 @@ class SlotReconciler(StopPlanner):
         task_id = build_task_id(self.view, self.workload, want.slot.number, self._newest_in(want.slot))
         template, binding = self._template(want.slot.target), self._binding(want.slot)
         request = build_placement_request(self.workload.record, template, task_id, avoid, binding)
+        if previous := find_previous_node(self.view, self.workload.record, template, want.slot.number, binding):
+            return replace(request, avoid=tuple(sorted(self.capacity.nodes.keys() - {previous})))
         return replace(request, avoid=others) if (others := self._choose(want.slot, binding).avoid) else request
 
     def _choose(self, slot: Slot, binding: Binding) -> Choice:

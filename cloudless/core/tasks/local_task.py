@@ -180,6 +180,11 @@ class Discovered:
     ports: Mapping[str, int]
 
 
+@dataclass(frozen=True, slots=True)
+class Annotated:
+    """The details that the agent adds to the task's reports have changed."""
+
+
 Event = (
     Assigned
     | StopWanted
@@ -191,6 +196,7 @@ Event = (
     | Noted
     | Probed
     | Discovered
+    | Annotated
     | Adopted
 )
 

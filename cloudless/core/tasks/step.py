@@ -24,6 +24,7 @@ from cloudless.core.tasks.discovered_ports import keep_declared
 from cloudless.core.tasks.local_task import (
     Action,
     Adopted,
+    Annotated,
     Assigned,
     BackoffOver,
     Discovered,
@@ -306,6 +307,10 @@ def _noted(task: LocalTask, event: Noted, now: Moment) -> Outcome:
     return after, (Report(),) if after.message != task.message else ()
 
 
+def _annotated(task: LocalTask, event: Annotated, now: Moment) -> Outcome:
+    return task, (Report(),)
+
+
 def _discovered(task: LocalTask, event: Discovered, now: Moment) -> Outcome:
     """Add ports; one that is known keeps its number."""
     ports = {**event.ports, **task.ports}
@@ -466,6 +471,7 @@ _TABLE: dict[tuple[TaskState, type[Any]], Handler] = {
     (_S.RUNNING, Noted): _noted,
     (_S.RUNNING, Probed): _probed,
     (_S.RUNNING, Discovered): _discovered,
+    (_S.RUNNING, Annotated): _annotated,
     (_S.RUNNING, Adopted): _adopted_running,
     (_S.BACKOFF, Assigned): _assigned,
     (_S.BACKOFF, StopWanted): _stop_wanted,

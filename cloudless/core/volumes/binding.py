@@ -49,7 +49,7 @@ from cloudless.core.volumes.claims import (
     list_placed,
 )
 from cloudless.core.volumes.copies import Known, find_copies, find_move, find_unheard, find_volume, latest_ms
-from cloudless.core.volumes.names import is_claim, name_volume
+from cloudless.core.volumes.names import IMAGE_VOLUME, is_claim, name_volume
 
 GUARDS_MAX = 100
 """Other volumes that the making of a claim counts on: a transaction has room for only so many."""
@@ -142,7 +142,7 @@ def bind(view: View, start: Change, binding: Binding, folder_times_ms: Mapping[s
     task = next(put.record for put in start.puts if isinstance(put.record, TaskDesired))
     node = view.nodes[task.node_id]
     assert node.info is not None, "only a node that has told what it is gets a task"
-    alone = {volume.name for volume in task.spec.volumes if not volume.shared and not volume.claim}
+    alone = {volume.name for volume in task.spec.volumes if not volume.shared and not volume.claim} | {IMAGE_VOLUME}
     ids: dict[str, str] = {}
     puts: list[PutRecord] = []
     preconditions = list(binding.guards)
@@ -165,6 +165,8 @@ def bind(view: View, start: Change, binding: Binding, folder_times_ms: Mapping[s
             created_at_ms=latest_ms(view, binding.namespace, name, known, task.created_at_ms),
             released_at_ms=0,
             move=None,
+            database="",
+            replaced_id=before.id if before.node_id else "",
         )
         puts.append(PutRecord(key, made))
     if binding.fresh:  # whose disk it is must not change meanwhile

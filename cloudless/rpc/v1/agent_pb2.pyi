@@ -411,6 +411,7 @@ class Assignments(_message.Message):
     UNREADABLE_TASK_IDS_FIELD_NUMBER: _builtins.int
     DELETED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
     TRASHED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
+    FEATURE_LEVEL_FIELD_NUMBER: _builtins.int
     kind: Global___Assignments.Kind.ValueType
     sequence: _builtins.int
     """Counts up from 1 (the COMPLETE) within a session as PRIMARY; a gap means: open a new session."""
@@ -418,6 +419,8 @@ class Assignments(_message.Message):
     """State revision these assignments reflect; never lower than one the agent has seen."""
     term: _builtins.int
     """Leader's term at that revision."""
+    feature_level: _builtins.str
+    """The cluster's feature level. Coordinators before 0.4 leave it empty."""
     @_builtins.property
     def tasks(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.TaskDesired]: ...
     @_builtins.property
@@ -448,10 +451,11 @@ class Assignments(_message.Message):
         unreadable_task_ids: _abc.Iterable[_builtins.str] | None = ...,
         deleted_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
         trashed_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
+        feature_level: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted_volume_ids", b"deleted_volume_ids", "kind", b"kind", "removed_task_ids", b"removed_task_ids", "revision", b"revision", "sequence", b"sequence", "tasks", b"tasks", "term", b"term", "trashed_volume_ids", b"trashed_volume_ids", "unreadable_task_ids", b"unreadable_task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted_volume_ids", b"deleted_volume_ids", "feature_level", b"feature_level", "kind", b"kind", "removed_task_ids", b"removed_task_ids", "revision", b"revision", "sequence", b"sequence", "tasks", b"tasks", "term", b"term", "trashed_volume_ids", b"trashed_volume_ids", "unreadable_task_ids", b"unreadable_task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1540,6 +1540,8 @@ class VolumeRecord(_message.Message):
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
     RELEASED_AT_MS_FIELD_NUMBER: _builtins.int
     MOVE_FIELD_NUMBER: _builtins.int
+    DATABASE_FIELD_NUMBER: _builtins.int
+    REPLACED_ID_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it."""
@@ -1551,6 +1553,10 @@ class VolumeRecord(_message.Message):
     """See NodeInfo.agent_id: a node that has lost its disk has another."""
     created_at_ms: _builtins.int
     released_at_ms: _builtins.int
+    database: _builtins.str
+    """Image volumes only: the kind of database that it contains, as last reported by its agent."""
+    replaced_id: _builtins.str
+    """Image volumes only: the id of the directory that was left on another node when this empty one was created."""
     @_builtins.property
     def move(self) -> Global___VolumeMove: ...
     def __init__(
@@ -1564,10 +1570,12 @@ class VolumeRecord(_message.Message):
         created_at_ms: _builtins.int = ...,
         released_at_ms: _builtins.int = ...,
         move: Global___VolumeMove | None = ...,
+        database: _builtins.str = ...,
+        replaced_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "released_at_ms", b"released_at_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1628,10 +1636,13 @@ class HeldVolume(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    DATABASE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     name: _builtins.str
     created_at_ms: _builtins.int
+    database: _builtins.str
+    """Image volumes only: the kind of database that it contains. Empty: none."""
     def __init__(
         self,
         *,
@@ -1639,10 +1650,11 @@ class HeldVolume(_message.Message):
         namespace: _builtins.str = ...,
         name: _builtins.str = ...,
         created_at_ms: _builtins.int = ...,
+        database: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "name", b"name", "namespace", b"namespace"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "database", b"database", "id", b"id", "name", b"name", "namespace", b"namespace"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3204,6 +3216,7 @@ class TaskDesired(_message.Message):
     AGENT_ID_FIELD_NUMBER: _builtins.int
     GIVEN_UP_FIELD_NUMBER: _builtins.int
     FOLDER_TIMES_MS_FIELD_NUMBER: _builtins.int
+    KEEPS_IMAGE_VOLUMES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     workload: _builtins.str
@@ -3226,6 +3239,8 @@ class TaskDesired(_message.Message):
     """Whose disk has them: no other agent of the node may start the task. Empty: it has none."""
     given_up: _builtins.bool
     """A person has said that it runs no more, on a node that is silent."""
+    keeps_image_volumes: _builtins.bool
+    """Whether the paths that the image declares with VOLUME survive an update. Set only in assignments to agents."""
     @_builtins.property
     def spec(self) -> Global___TaskSpec: ...
     @_builtins.property
@@ -3259,10 +3274,11 @@ class TaskDesired(_message.Message):
         agent_id: _builtins.str = ...,
         given_up: _builtins.bool = ...,
         folder_times_ms: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        keeps_image_volumes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "id", b"id", "namespace", b"namespace", "node_id", b"node_id", "reason", b"reason", "restart_attempt", b"restart_attempt", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "namespace", b"namespace", "node_id", b"node_id", "reason", b"reason", "restart_attempt", b"restart_attempt", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3311,6 +3327,7 @@ class TaskObserved(_message.Message):
     PROBE_FAILURES_FIELD_NUMBER: _builtins.int
     RETRIES_FIELD_NUMBER: _builtins.int
     GPUS_FIELD_NUMBER: _builtins.int
+    EPHEMERAL_PATHS_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     sequence: _builtins.int
@@ -3336,6 +3353,10 @@ class TaskObserved(_message.Message):
     def gpus(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The GPUs that the task has, as their vendor's programs call them."""
 
+    @_builtins.property
+    def ephemeral_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Paths that the image declares with VOLUME and whose data is discarded when the task is replaced."""
+
     def __init__(
         self,
         *,
@@ -3358,10 +3379,11 @@ class TaskObserved(_message.Message):
         probe_failures: _builtins.int = ...,
         retries: _builtins.int | None = ...,
         gpus: _abc.Iterable[_builtins.str] | None = ...,
+        ephemeral_paths: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "ready", b"ready", "retries", b"retries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "exit_code", b"exit_code", "finished_at_ms", b"finished_at_ms", "gpus", b"gpus", "host", b"host", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "probe_failures", b"probe_failures", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "finished_at_ms", b"finished_at_ms", "gpus", b"gpus", "host", b"host", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "probe_failures", b"probe_failures", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ready: _TypeAlias = _typing.Literal["ready"]  # noqa: Y015
     _WhichOneofArgType__ready: _TypeAlias = _typing.Literal["_ready", b"_ready"]  # noqa: Y015

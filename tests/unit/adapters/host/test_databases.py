@@ -1,3 +1,5 @@
+"""Databases are found by their files, without following what a task has planted."""
+
 import os
 import sqlite3
 from contextlib import closing

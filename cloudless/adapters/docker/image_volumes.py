@@ -1,0 +1,114 @@
+"""Query and remove the anonymous volumes that Docker creates for the `VOLUME` declarations of an image."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from cloudless.adapters.docker.engine import Engine
+from cloudless.adapters.docker.faults import Refused
+from cloudless.adapters.docker.filling import make_volumes
+from cloudless.adapters.docker.host_paths import MOUNTS, find_own_id
+from cloudless.adapters.docker.images import inspect_image
+from cloudless.adapters.docker.request import LABEL_AGENT, LABEL_ATTEMPT, LABEL_TASK
+from cloudless.core.model import Volume
+from cloudless.core.tasks.image_paths import normalize_paths
+from cloudless.ports import StartRequest
+
+_ANONYMOUS_NAME = re.compile(r"[0-9a-f]{64}")
+_STOPPED = ("exited", "dead")
+
+
+@dataclass(frozen=True, slots=True)
+class AnonymousVolume:
+    """An anonymous volume that the latest attempt of a task has mounted at `path`."""
+
+    name: str
+    path: str
+    task_id: str
+    attempt: int
+
+
+class AnonymousVolumes:
+    """The anonymous volumes of one agent's containers. Every method raises ExecutorError.
+
+    `as_loaded` replaces the image in a request with the name that the image has in the engine.
+    """
+
+    def __init__(self, engine: Engine, agent_id: str, as_loaded: Callable[[StartRequest], StartRequest]) -> None:
+        self._engine = engine
+        self._agent_id = agent_id
+        self._as_loaded = as_loaded
+
+    async def list_declared_paths(self, request: StartRequest) -> list[str]:
+        """Return the paths that the task's image declares, each outer path before the paths inside it."""
+        image = await inspect_image(self._engine, self._as_loaded(request).spec.image) or {}
+        return normalize_paths((image.get("Config") or {}).get("Volumes") or ())
+
+    async def list_mounted(self, workload: str = "") -> list[AnonymousVolume]:
+        """Return the anonymous volumes of the latest started attempt of each task, optionally of one workload name."""
+        labels = [f"{LABEL_AGENT}={self._agent_id}", *([f"cloudless.workload={workload}"] if workload else [])]
+        rows = [row for row in await self._list({"label": labels}) if _is_started_attempt(row)]
+        latest = {row["Labels"][LABEL_TASK]: row for row in sorted(rows, key=_attempt_of)}
+        return [
+            AnonymousVolume(mount["Name"], mount["Destination"], task_id, _attempt_of(row))
+            for task_id, row in latest.items()
+            for mount in row.get("Mounts") or ()
+            if mount.get("Type") == "volume" and _ANONYMOUS_NAME.fullmatch(mount.get("Name") or "")
+        ]
+
+    async def is_in_use(self, name: str) -> bool:
+        """Return whether a container that runs, or may still start, mounts the volume."""
+        return any(row["State"] not in _STOPPED for row in await self._list({"volume": [name]}))
+
+    async def find_directory(self, name: str) -> Path | None:
+        """Return the directory of a volume on the engine's host, or None if the volume does not exist."""
+        try:
+            volume = await self._engine.call(lambda client: client.inspect_volume(name), about=name)
+        except Refused as refused:
+            if refused.status == 404:
+                return None
+            raise
+        return Path(volume["Mountpoint"])
+
+    async def shares_filesystem(self) -> bool:
+        """Return whether a path means the same to the agent and to the engine: the agent is not in a container."""
+        mounts = await asyncio.to_thread(partial(MOUNTS.read_text, encoding="utf-8", errors="replace"))
+        return not find_own_id(mounts)
+
+    async def remove(self, name: str) -> bool:
+        """Remove a volume with its data. Return False if a container still refers to it."""
+        try:
+            await self._engine.call(lambda client: client.remove_volume(name), about=name)
+        except Refused as refused:
+            if refused.status == 409:
+                return False
+            if refused.status != 404:
+                raise
+        return True
+
+    async def fill(self, request: StartRequest, volume: Volume, directory: Path) -> None:
+        """Give a new volume the files that the task's image has at its mount path. Also raises OSError."""
+        loaded = self._as_loaded(request)
+        single = replace(loaded, spec=replace(loaded.spec, volumes=(volume,)), volumes={volume.name: directory})
+        await make_volumes(self._engine, single, self._agent_id)
+
+    async def _list(self, filters: dict[str, list[str]]) -> list[dict[str, Any]]:
+        rows: list[dict[str, Any]] = await self._engine.call(
+            lambda client: client.containers(all=True, filters=filters)
+        )
+        return rows
+
+
+def _is_started_attempt(row: dict[str, Any]) -> bool:
+    labels = row["Labels"]
+    return row["State"] != "created" and LABEL_TASK in labels and labels.get(LABEL_ATTEMPT, "").isdigit()
+
+
+def _attempt_of(row: dict[str, Any]) -> int:
+    return int(row["Labels"][LABEL_ATTEMPT])

@@ -1,0 +1,112 @@
+"""Copy a directory tree, verify the copy, and install it in a directory that tasks can write to."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import os
+import shutil
+import stat
+from collections.abc import Iterator
+from contextlib import aclosing, contextmanager
+from itertools import zip_longest
+from pathlib import Path, PurePosixPath
+
+from cloudless.adapters.host.archive import pack, unpack
+from cloudless.adapters.host.beneath import open_beneath
+from cloudless.adapters.host.durable import sync_directory, sync_filesystem
+from cloudless.errors import Temporary
+
+
+async def copy_verified(source: Path, copy: Path) -> None:
+    """Create `copy` as a durable copy of `source`, and compare the two. Raises Temporary, OSError."""
+    await asyncio.to_thread(copy.mkdir)
+    async with aclosing(pack(source)) as archive:
+        await unpack(copy, archive)
+    await asyncio.to_thread(sync_filesystem, copy)
+    if difference := await asyncio.to_thread(find_difference, source, copy):
+        raise Temporary(f"the copy differs from the original at {difference}")
+
+
+def find_difference(source: Path, copy: Path) -> str:
+    """Return the first path whose type, mode, owner or content differs between two trees, or "" if none does."""
+    for original, copied in zip_longest(_describe_tree(source), _describe_tree(copy)):
+        if original != copied:
+            return str((original or copied)[0])
+    return ""
+
+
+def is_empty(top: Path, path: str) -> bool:
+    """Return whether `path` below `top` is missing or an empty directory. Raises Permanent if it leads outside."""
+    try:
+        with open_beneath(top, path) as found, os.scandir(_path_of(found.handle)) as entries:
+            return next(entries, None) is None
+    except FileNotFoundError:
+        return True
+    except (PermissionError, NotADirectoryError):
+        return False
+
+
+def install(tree: Path, top: Path, path: str) -> None:
+    """Move the entries of `tree` to `path` below `top` without replacing any entry. Raises Permanent, OSError.
+
+    A missing destination appears atomically. An existing one keeps its inode, because other containers may have it
+    mounted. After a crash it may have only some of the entries; installing another copy adds the rest.
+    """
+    relative = PurePosixPath(path)
+    parent_top, name = (top, relative.name) if relative.name else (top.parent, top.name)
+    with _opened(parent_top, str(relative.parent)) as parent:
+        if not os.path.lexists(parent / name):
+            tree.rename(parent / name)
+            sync_directory(parent)
+            return
+    with _opened(top, path) as destination:
+        status = tree.stat()
+        for entry in os.listdir(tree):
+            if not os.path.lexists(destination / entry):
+                (tree / entry).rename(destination / entry)
+        if os.geteuid() == 0:
+            os.chown(destination, status.st_uid, status.st_gid)
+        if destination.stat().st_uid == os.geteuid() or os.geteuid() == 0:
+            destination.chmod(stat.S_IMODE(status.st_mode))
+        sync_directory(destination)
+
+
+def clear(directory: Path) -> None:
+    """Delete the contents of a directory. Raises OSError."""
+    for entry in directory.iterdir():
+        if entry.is_dir() and not entry.is_symlink():
+            shutil.rmtree(entry)
+        else:
+            entry.unlink()
+
+
+@contextmanager
+def _opened(top: Path, path: str) -> Iterator[Path]:
+    """Yield a path to a directory below `top` that no task can redirect. A missing directory is created."""
+    with open_beneath(top, path, "directory") as found:
+        yield _path_of(found.handle)
+
+
+def _path_of(handle: int) -> Path:
+    return Path(f"/proc/self/fd/{handle}")
+
+
+def _describe_tree(top: Path) -> Iterator[tuple[object, ...]]:
+    """Yield a description of every entry in a fixed order. Sockets are skipped because tar does not copy them."""
+    pending = [Path()]
+    while pending:
+        relative = pending.pop()
+        path = top / relative
+        status = path.lstat() if relative.parts else path.stat()
+        content: object = status.st_rdev
+        if stat.S_ISSOCK(status.st_mode):
+            continue
+        if stat.S_ISDIR(status.st_mode):
+            pending.extend(relative / name for name in sorted(os.listdir(path)))
+        elif stat.S_ISLNK(status.st_mode):
+            content = path.readlink()
+        elif stat.S_ISREG(status.st_mode):
+            with path.open("rb") as file:
+                content = hashlib.file_digest(file, "sha256").digest()
+        yield relative, status.st_mode, status.st_uid, status.st_gid, content

@@ -1,0 +1,198 @@
+"""The anonymous Docker volumes that contain data of this node's tasks.
+
+::
+
+    <data>/docker-volumes/<name>.json    one entry per Docker volume
+
+Docker links an anonymous volume to a task only through a container. The ledger keeps that link after the container is
+removed. Earlier releases ignore the directory, so it is written at every feature level.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict, dataclass, fields, replace
+from enum import StrEnum
+from pathlib import Path
+
+from loguru import logger
+
+from cloudless.adapters.docker.image_volumes import AnonymousVolume
+from cloudless.adapters.host.durable import remove_durably, write_durably
+from cloudless.core.model import TaskDesired
+from cloudless.core.tasks.image_paths import Cover, find_cover, is_mounted
+from cloudless.core.tasks.local_task import LocalTask
+from cloudless.core.tasks.states import is_final
+
+DIRECTORY = "docker-volumes"
+
+
+class Phase(StrEnum):
+    """Where the data of an entry is.
+
+    ACTIVE      in the Docker volume
+    INSTALLING  in the Docker volume; the destination has part of a verified copy, and nothing else
+    MIGRATED    in the destination; the Docker volume is to be removed
+    """
+
+    ACTIVE = "active"
+    INSTALLING = "installing"
+    MIGRATED = "migrated"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Entry:
+    """A Docker volume with the data of `path`, and the task that used it last.
+
+    `destination` is the id of the persistent volume, or the host path, to which the data belongs; it is "" if there
+    is none yet. `former_destination` is the id that the volume had before it was deleted and restored.
+    `survives_updates` is true for Compose services. `fault` is why the last migration failed.
+    """
+
+    name: str
+    path: str
+    namespace: str
+    workload: str
+    workload_uid: str
+    slot: int
+    task_id: str
+    task_created_at_ms: int
+    attempt: int = 0
+    survives_updates: bool = False
+    destination: str = ""
+    former_destination: str = ""
+    phase: Phase = Phase.ACTIVE
+    fault: str = ""
+
+    @property
+    def slot_key(self) -> tuple[str, str, int]:
+        return self.namespace, self.workload, self.slot
+
+    @property
+    def order(self) -> tuple[int, int]:
+        """Sorts the most recently used entry last."""
+        return self.task_created_at_ms, self.attempt
+
+    @property
+    def is_ephemeral(self) -> bool:
+        """Whether the data is discarded with the task."""
+        return not (self.survives_updates or self.destination)
+
+
+def slot_key_of(task: TaskDesired) -> tuple[str, str, int]:
+    """Return what identifies a task's slot."""
+    return task.namespace, task.workload, task.slot
+
+
+def name_destination(task: TaskDesired, cover: Cover) -> str:
+    """Return the value of `Entry.destination` for a path inside one of the task's volumes."""
+    return cover.volume.host_path or task.volume_ids.get(cover.volume.name, "")
+
+
+class Ledger:
+    """Changes take effect in memory immediately. `flush` makes them durable."""
+
+    def __init__(self, data_dir: Path) -> None:
+        self._directory = data_dir / DIRECTORY
+        self._entries: dict[str, Entry] = {}
+        self._unsaved: set[str] = set()
+        self._writing = asyncio.Lock()
+
+    @property
+    def entries(self) -> list[Entry]:
+        """All entries, the most recently used first."""
+        return sorted(self._entries.values(), key=lambda entry: entry.order, reverse=True)
+
+    async def load(self) -> None:
+        """Read the entries. An unreadable entry is skipped, and its Docker volume is never removed."""
+        self._entries = {entry.name: entry for entry in await asyncio.to_thread(self._read_all)}
+
+    def put(self, entry: Entry) -> Entry:
+        """Add or replace an entry, and return it."""
+        if self._entries.get(entry.name) != entry:
+            self._entries[entry.name] = entry
+            self._unsaved.add(entry.name)
+            self._drop_superseded(entry)
+        return entry
+
+    def drop(self, entry: Entry) -> None:
+        """Remove an entry without removing its Docker volume."""
+        self._entries.pop(entry.name, None)
+        self._unsaved.add(entry.name)
+
+    def record(self, volumes: Iterable[AnonymousVolume], tasks: Mapping[str, LocalTask]) -> None:
+        """Add the volumes that are not known yet, except those of ended tasks that a later task has replaced."""
+        for volume in volumes:
+            task = tasks.get(volume.task_id)
+            if task is None or volume.name in self._entries or is_mounted(task.desired.spec, volume.path):
+                continue
+            if not (is_final(task.state) and _has_successor(task.desired, tasks)):
+                self.put(_build_entry(volume, task.desired))
+
+    async def redirect(self, deleted_id: str, restored_id: str) -> None:
+        """Follow a deleted volume to the id under which it is about to be restored. Raises OSError."""
+        for entry in self.entries:
+            if deleted_id in (entry.destination, entry.former_destination):  # an earlier restore may have failed
+                self.put(replace(entry, destination=restored_id, former_destination=deleted_id))
+        await self.flush()
+
+    async def flush(self) -> None:
+        """Write all changes to disk. Raises OSError."""
+        async with self._writing:
+            for name in sorted(self._unsaved):
+                entry = self._entries.get(name)
+                await asyncio.to_thread(self._write, name, entry)
+                if self._entries.get(name) is entry:
+                    self._unsaved.discard(name)
+
+    def _drop_superseded(self, entry: Entry) -> None:
+        """Keep one entry per slot, path and destination, so that older data cannot reappear after a migration."""
+        key = entry.slot_key, entry.path, entry.destination
+        rivals = [other for other in self.entries if (other.slot_key, other.path, other.destination) == key]
+        for older in rivals[1:] if entry.destination else ():
+            logger.warning("Docker volume {} has older data of {} and is no longer managed", older.name, older.path)
+            self.drop(older)
+
+    def _write(self, name: str, entry: Entry | None) -> None:
+        self._directory.mkdir(mode=0o700, exist_ok=True)
+        path = self._directory / f"{name}.json"
+        if entry is None:
+            remove_durably(path)
+        else:
+            write_durably(path, json.dumps(asdict(entry)))
+
+    def _read_all(self) -> list[Entry]:
+        entries = []
+        for path in sorted(self._directory.glob("*.json")):
+            try:
+                document = json.loads(path.read_bytes())
+                entry = Entry(**{field.name: document[field.name] for field in fields(Entry)})
+                entries.append(replace(entry, phase=Phase(entry.phase)))
+            except (OSError, ValueError, KeyError, TypeError) as error:
+                logger.error("cannot read {}, so its Docker volume is left alone: {}", path, error)
+        return entries
+
+
+def _has_successor(task: TaskDesired, tasks: Mapping[str, LocalTask]) -> bool:
+    """Return whether a later task of the slot has run on this node."""
+    later = (other for other in tasks.values() if other.desired.created_at_ms > task.created_at_ms)
+    return any(slot_key_of(other.desired) == slot_key_of(task) and other.started_at_ms for other in later)
+
+
+def _build_entry(volume: AnonymousVolume, task: TaskDesired) -> Entry:
+    cover = find_cover(task.spec, volume.path)
+    return Entry(
+        name=volume.name,
+        path=volume.path,
+        namespace=task.namespace,
+        workload=task.workload,
+        workload_uid=task.workload_uid,
+        slot=task.slot,
+        task_id=task.id,
+        task_created_at_ms=task.created_at_ms,
+        attempt=volume.attempt,
+        survives_updates=task.keeps_image_volumes,
+        destination=name_destination(task, cover) if cover is not None else "",
+    )

@@ -1,0 +1,112 @@
+"""Fill the directory of a declared path: from the Docker volume that has its data, or else from the image.
+
+A migration copies the Docker volume to a staging directory, compares the copy with the original, and only then moves
+the copy into place. The ledger records each phase first, so the Docker volume remains the valid data after a crash at
+any point before the last phase. A migration that fails changes nothing: the task starts with the Docker volume.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from loguru import logger
+
+from cloudless.adapters.docker.image_volumes import AnonymousVolumes
+from cloudless.adapters.host import archive, tree_copy
+from cloudless.agent.tasks.image_volumes.ledger import Entry, Ledger, Phase
+from cloudless.core.model import Volume
+from cloudless.core.text.quantities import format_mb
+from cloudless.errors import ExecutorError, Temporary
+from cloudless.ports import StartRequest
+
+
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """The directory `path` below `top`. `key` is its `Entry.destination`; `staging` is on the same file system."""
+
+    key: str
+    top: Path
+    path: str
+    staging: Path
+
+    async def is_empty(self) -> bool:
+        return await asyncio.to_thread(tree_copy.is_empty, self.top, self.path)
+
+
+async def fill_from_image(docker: AnonymousVolumes, request: StartRequest, path: str, destination: Destination) -> None:
+    """Copy the files, owner and mode that the image has at a declared path. Raises ExecutorError, OSError."""
+    async with _staged(destination) as tree:
+        await docker.fill(request, Volume(name="image", mount_path=path), tree)
+        await asyncio.to_thread(tree_copy.install, tree, destination.top, destination.path)
+
+
+async def migrate(
+    docker: AnonymousVolumes, ledger: Ledger, entry: Entry, destination: Destination, reserve_bytes: int
+) -> bool:
+    """Move the data of an entry to its destination, leaving `reserve_bytes` free. Return whether that succeeded.
+
+    Raises OSError if the ledger cannot be written: the task must not start before it is known where its data is.
+    """
+    try:
+        source = await _require_source(docker, entry, destination, reserve_bytes)
+        async with _staged(destination) as tree:
+            await tree_copy.copy_verified(source, tree)
+            if entry.phase is Phase.ACTIVE:
+                await _require_empty(destination)  # another task may have written to it during the copy
+            entry = ledger.put(replace(entry, phase=Phase.INSTALLING))
+            await ledger.flush()
+            await asyncio.to_thread(tree_copy.install, tree, destination.top, destination.path)
+    except (ExecutorError, OSError) as error:
+        if entry.phase is Phase.INSTALLING:  # the source must not change while part of its copy is installed
+            raise Temporary(f"cannot finish moving {entry.path} out of Docker volume {entry.name}: {error}") from error
+        logger.warning("{} stays in Docker volume {}: {}", entry.path, entry.name, error)
+        ledger.put(replace(entry, fault=str(error)))
+        return False
+    ledger.put(replace(entry, phase=Phase.MIGRATED, fault=""))
+    await ledger.flush()
+    logger.info("moved {} from Docker volume {} to {}", entry.path, entry.name, destination.top / destination.path)
+    with suppress(OSError):  # the volume itself can only be removed with the last container that refers to it
+        await asyncio.to_thread(tree_copy.clear, source)
+    return True
+
+
+async def _require_source(docker: AnonymousVolumes, entry: Entry, destination: Destination, reserve_bytes: int) -> Path:
+    """Return the directory of the entry's Docker volume. Raises Temporary if it cannot be migrated now."""
+    if fault := await asyncio.to_thread(archive.find_fault):
+        raise Temporary(f"this node cannot copy volumes: {fault}")
+    source = await docker.find_directory(entry.name)
+    if source is None or not await docker.shares_filesystem() or not await asyncio.to_thread(source.is_dir):
+        raise Temporary("the agent has no access to Docker's data directory")
+    if await docker.is_in_use(entry.name):
+        raise Temporary("a container still uses it")
+    if entry.phase is Phase.ACTIVE:
+        await _require_empty(destination)
+    await asyncio.to_thread(shutil.rmtree, destination.staging, ignore_errors=True)  # a crash may have left a copy
+    needed = await archive.measure(source)
+    disk = await asyncio.to_thread(os.statvfs, destination.staging.parent)
+    free = max(0, disk.f_bavail * disk.f_frsize - reserve_bytes)
+    if needed > free:
+        raise Temporary(f"the copy needs {format_mb(needed >> 20)} of disk space, and {format_mb(free >> 20)} is free")
+    return source
+
+
+async def _require_empty(destination: Destination) -> None:
+    if not await destination.is_empty():
+        raise Temporary(f"{destination.top / destination.path} on the node is not empty")
+
+
+@asynccontextmanager
+async def _staged(destination: Destination) -> AsyncIterator[Path]:
+    """Yield a path that does not exist yet, inside a private staging directory."""
+    await asyncio.to_thread(shutil.rmtree, destination.staging, ignore_errors=True)
+    await asyncio.to_thread(destination.staging.mkdir, 0o700)
+    try:
+        yield destination.staging / "tree"
+    finally:
+        await asyncio.to_thread(shutil.rmtree, destination.staging, ignore_errors=True)

@@ -1,0 +1,87 @@
+"""What the parts of this package share, and what the ledger means for a task's status."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Hashable, Mapping
+from dataclasses import dataclass, field, replace
+from weakref import WeakValueDictionary
+
+from cloudless.adapters.docker.image_volumes import AnonymousVolumes
+from cloudless.agent.tasks.image_volumes.ledger import Entry, Ledger, Phase
+from cloudless.agent.tasks.image_volumes.store import ImageVolumeStore
+from cloudless.core.model import TaskObserved, TaskState
+from cloudless.core.tasks.local_task import LocalTask
+from cloudless.core.versions import has_reached
+from cloudless.core.volumes.image_volumes import LEVEL
+from cloudless.errors import Conflict
+
+PATHS_MAX = 32
+"""Limits the size of a task's report."""
+
+
+@dataclass(slots=True)
+class ImageVolumeState:
+    """`docker` is None until the engine has answered. `feature_level` is "" until a coordinator has sent it."""
+
+    ledger: Ledger
+    store: ImageVolumeStore
+    list_tasks: Callable[[], Mapping[str, LocalTask]]
+    docker: AnonymousVolumes | None = None
+    feature_level: str = ""
+    _locks: WeakValueDictionary[Hashable, asyncio.Lock] = field(default_factory=WeakValueDictionary)
+
+    @property
+    def may_migrate(self) -> bool:
+        """Whether the upgrade is finished, so that no earlier release will look for the Docker volumes again."""
+        return has_reached(self.feature_level, LEVEL)
+
+    def lock(self, key: Hashable) -> asyncio.Lock:
+        """Return the lock of a slot or of a destination. Take a slot's lock first."""
+        return self._locks.setdefault(key, asyncio.Lock())
+
+    async def attach(self, docker: AnonymousVolumes) -> None:
+        """Record the anonymous volumes of existing containers, before any is removed. Raises ExecutorError."""
+        self.ledger.record(await docker.list_mounted(), self.list_tasks())
+        self.docker = docker
+
+    def find_unmigrated(self, volume_id: str, path: str = "") -> Entry | None:
+        """Return a Docker volume that still has data of a persistent volume, optionally for one declared path."""
+        pending = (entry for entry in self.ledger.entries if entry.phase is not Phase.MIGRATED)
+        return next((entry for entry in pending if entry.destination == volume_id and path in ("", entry.path)), None)
+
+    def require_complete(self, volume_id: str) -> None:
+        """Raise Conflict if a copy of a volume's directory would lack data that is still in a Docker volume."""
+        if (entry := self.find_unmigrated(volume_id)) is not None:
+            raise Conflict(f"{self._describe_unmigrated(entry)}; move the volume after that")
+
+    def list_entries(self, task_id: str) -> list[Entry]:
+        """Return the Docker volumes in which a task has data, by path."""
+        own = (entry for entry in self.ledger.entries if entry.task_id == task_id and entry.phase is not Phase.MIGRATED)
+        return sorted(own, key=lambda entry: entry.path)[:PATHS_MAX]
+
+    def annotate(self, report: TaskObserved) -> TaskObserved:
+        """Add to a task's report which of its data is not in a persistent volume."""
+        entries = self.list_entries(report.task_id)
+        if not entries:
+            return report
+        paths = tuple(dict.fromkeys(entry.path for entry in entries if entry.is_ephemeral))
+        if report.state is not TaskState.RUNNING:
+            return replace(report, ephemeral_paths=paths)
+        notes = [report.message, _describe_ephemeral(paths), *map(self._describe_unmigrated, entries)]
+        return replace(report, ephemeral_paths=paths, message="; ".join(filter(None, notes)))
+
+    def _describe_unmigrated(self, entry: Entry) -> str:
+        if entry.is_ephemeral:
+            return ""
+        where = f"{entry.path} is still stored in Docker volume {entry.name[:12]} on this node"
+        if entry.fault:
+            return f"{where} because {entry.fault}"
+        when = "next restart" if self.may_migrate else "first restart after `cloudless cluster upgrade --finish`"
+        return f"{where} and moves to a persistent volume at the {when}"
+
+
+def _describe_ephemeral(paths: tuple[str, ...]) -> str:
+    if not paths:
+        return ""
+    return f"an update discards the data in {', '.join(paths)} (a VOLUME of the image without a persistent volume)"

@@ -1,0 +1,102 @@
+"""The image volumes on this node's disk.
+
+::
+
+    <data>/volumes/<id>/<percent-encoded path>/    the data of one declared path
+
+An image volume is an ordinary persistent volume of the `VolumeStore`. Tasks mount only its subdirectories.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from pathlib import Path
+from urllib.parse import quote
+
+from cloudless.adapters.host.durable import sync_directory
+from cloudless.agent.state.volumes import VolumeStore, volume_path
+from cloudless.agent.tasks.image_volumes.ledger import Entry
+from cloudless.core.model import HeldVolume, TaskDesired
+from cloudless.core.volumes.image_volumes import find_image_volume_id, name_image_volume
+from cloudless.core.volumes.names import IMAGE_VOLUME, parse_name
+
+NAME_LENGTH_MAX = 200
+
+
+class ImageVolumeStore:
+    """Finds and creates image volumes. `opened` collects the ids of the volumes that tasks have started with."""
+
+    def __init__(self, data_dir: Path, volumes: VolumeStore) -> None:
+        self._data_dir = data_dir
+        self._volumes = volumes
+        self.opened: set[str] = set()
+
+    def path_of(self, volume_id: str) -> Path:
+        """Return the directory of a volume."""
+        return volume_path(self._data_dir, volume_id)
+
+    def find(self, task: TaskDesired) -> str:
+        """Return the id of the task's image volume, or "" if it has none yet.
+
+        The leader assigns an id once it has recorded the volume. Until then the slot's newest local volume is used.
+        """
+        if volume_id := find_image_volume_id(task):
+            return volume_id
+        name = name_image_volume(task.workload, task.slot)
+        local = [held for held in self._list() if (held.namespace, held.name) == (task.namespace, name)]
+        if not local or not task.keeps_image_volumes:
+            return ""
+        return max(local, key=lambda held: (held.created_at_ms, held.id)).id
+
+    async def open(self, task: TaskDesired) -> str:
+        """Return the id of the task's image volume, which is created if necessary. Raises ExecutorError, OSError."""
+        if task.agent_id:
+            self._volumes.require_own_disk(task.agent_id)
+        volume_id = self.find(task) or _derive_id(task.namespace, task.id, task.created_at_ms)
+        name = name_image_volume(task.workload, task.slot)
+        return await self._open(
+            HeldVolume(id=volume_id, namespace=task.namespace, name=name, created_at_ms=task.created_at_ms)
+        )
+
+    async def open_for(self, entry: Entry) -> str:
+        """Create a volume for the data of a task that no longer exists. The cluster lists it as a copy."""
+        volume_id = _derive_id(entry.namespace, entry.task_id, entry.task_created_at_ms)
+        name = name_image_volume(entry.workload, entry.slot)
+        created_at_ms = entry.task_created_at_ms
+        return await self._open(
+            HeldVolume(id=volume_id, namespace=entry.namespace, name=name, created_at_ms=created_at_ms)
+        )
+
+    def list_ids(self) -> list[str]:
+        """Return the ids of all image volumes."""
+        return [held.id for held in self._list()]
+
+    def _list(self) -> list[HeldVolume]:
+        named = ((held, parse_name(held.name)) for held in self._volumes.held if self._volumes.has(held.id))
+        return [held for held, name in named if name is not None and name.volume == IMAGE_VOLUME]
+
+    async def _open(self, held: HeldVolume) -> str:
+        await self._volumes.open_volume(held)
+        await asyncio.to_thread(_create_directory, self.path_of(held.id))
+        await self._volumes.settle()
+        self.opened.add(held.id)
+        return held.id
+
+
+def name_subdirectory(path: str) -> str:
+    """Return the name under which an image volume stores a declared path."""
+    name = quote(path, safe="")
+    return name if len(name) <= NAME_LENGTH_MAX else hashlib.sha256(name.encode()).hexdigest()
+
+
+def _derive_id(namespace: str, task_id: str, created_at_ms: int) -> str:
+    """Return an id that is unique to a task, so that a creation that is repeated after a crash finds its volume."""
+    seed = f"{IMAGE_VOLUME}\0{namespace}\0{task_id}\0{created_at_ms}".encode()
+    return hashlib.blake2b(seed, digest_size=10).hexdigest()
+
+
+def _create_directory(path: Path) -> None:
+    if not path.is_dir():
+        path.mkdir(mode=0o700, exist_ok=True)
+        sync_directory(path.parent)

@@ -1,0 +1,212 @@
+"""Record the image volumes that agents create, and decide where the next task of their slot may run.
+
+::
+
+    the node of the image volume                          without a database           with a database
+    ────────────────────────────────────────────────────  ───────────────────────────  ───────────────────
+    is available, cordoned or full                        the task runs there          the task runs there
+    is lost, removed or drained, or has a new disk        the task starts elsewhere    the task waits
+    is excluded by the placement or by another volume     the task starts elsewhere    the task waits
+
+A task that starts elsewhere gets an empty volume. The previous directory is not deleted and is listed as a copy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from cloudless.core import keys
+from cloudless.core.model import ExecutorKind, VolumeRecord, WorkloadRecord
+from cloudless.core.orchestration.absence import absence_s
+from cloudless.core.orchestration.census import Occupant, tasks_of
+from cloudless.core.orchestration.changes import Template
+from cloudless.core.orchestration.placement_requests import build_placement_request
+from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.scheduling import PASSING, find_standing_obstacle, why_leave
+from cloudless.core.state.view import Task, View, feature_level_of
+from cloudless.core.tasks.image_paths import find_cover
+from cloudless.core.versions import has_reached
+from cloudless.core.volumes.binding import Binding, find_binding
+from cloudless.core.volumes.copies import find_copies, find_move, find_volume, latest_ms
+from cloudless.core.volumes.image_volumes import (
+    IMAGE_MOUNT,
+    LEVEL,
+    find_image_volume_id,
+    keeps_image_volumes,
+    name_image_volume,
+)
+from cloudless.core.volumes.names import IMAGE_VOLUME
+
+
+def plan_image_volume_records(view: View, record: WorkloadRecord, now_ms: int) -> tuple[Change, ...]:
+    """Return the changes that record new image volumes, and the databases that agents have found in them."""
+    if not _is_enabled(view, record):
+        return ()
+    newest = _list_newest_tasks(view, record)
+    changes = (_record_volume(view, newest[slot], now_ms) or _record_database(view, record, slot) for slot in newest)
+    return tuple(change for change in changes if change is not None)
+
+
+def find_slot_binding(
+    view: View, record: WorkloadRecord, template: Template, slot: int, silent_s: Mapping[str, float]
+) -> Binding:
+    """Return what the persistent volumes of a slot, including its image volume, mean for the slot's next task."""
+    namespace, volumes = record.namespace, template.spec.volumes
+    declared = find_binding(view, namespace, record.name, volumes, slot)
+    if not _is_enabled(view, record):
+        return declared
+    name = name_image_volume(record.name, slot)
+    known = find_volume(view, namespace, name)
+    if known is not None:
+        starts_empty = _may_leave(view, record, template, known.record, declared, silent_s)
+    elif keys.volume(namespace, name) in view.quarantined:
+        starts_empty = False
+    elif copies := find_copies(view, namespace, name):
+        starts_empty = not any(copy.held.database for copy in copies)
+    else:
+        return declared
+    if not starts_empty:
+        return find_binding(view, namespace, record.name, (*volumes, IMAGE_MOUNT), slot)
+    entry = (IMAGE_VOLUME, name, known)
+    return replace(declared, namespace=namespace, volumes=(*declared.volumes, entry), fresh=(*declared.fresh, name))
+
+
+def has_database(view: View, namespace: str, workload: str, slot: int) -> bool:
+    """Return whether the image volume of a slot contains a database."""
+    known = find_volume(view, namespace, name_image_volume(workload, slot))
+    return known is not None and bool(known.record.node_id and _find_database(view, known.record))
+
+
+def find_lost_image_volume(view: View, occupant: Occupant) -> str:
+    """Return why a task must stop because its image volume is no longer the slot's, or "" if it may continue."""
+    task = occupant.task.desired
+    volume_id = find_image_volume_id(task)
+    name = name_image_volume(task.workload, task.slot)
+    if not volume_id or keys.volume(task.namespace, name) in view.quarantined:
+        return ""
+    known = find_volume(view, task.namespace, name)
+    if known is None:
+        return f"its volume {name} was deleted"
+    record = known.record
+    if (record.id, record.node_id) == (volume_id, task.node_id):
+        move = find_move(record)
+        return f"its volume {name} moves to node {move.node_id}" if move is not None else ""
+    if record.replaced_id == volume_id and not occupant.staying and occupant.absent_s is None:
+        return ""  # it serves until its replacement on the other node is available
+    return f"its volume {name} was replaced"
+
+
+def find_previous_node(view: View, record: WorkloadRecord, template: Template, slot: int, binding: Binding) -> str:
+    """Return the node on which Docker may still have data for the slot's next task, or "" if there is none.
+
+    This data is not in a recorded volume, so the node is only a preference.
+    """
+    unrecorded = keeps_image_volumes(record) and (record.spec.replicas == 1 or not _is_enabled(view, record))
+    if binding.place is not None or template.spec.executor is not ExecutorKind.DOCKER:
+        return ""
+    previous = _list_newest_tasks(view, record).get(slot) if unrecorded or binding.fresh else None
+    if previous is None:
+        return ""
+    paths = previous.observed.ephemeral_paths if previous.observed is not None else ()
+    failed = previous.wanted and previous.ended and _is_enabled(view, record)  # its node has had time to report
+    is_preferred = (unrecorded and not failed) or any(find_cover(template.spec, path) for path in paths)
+    return previous.desired.node_id if is_preferred else ""
+
+
+def may_have_image_volumes(view: View, record: WorkloadRecord) -> bool:
+    """Return whether moving a task of the workload could leave the data of its image's declared paths behind."""
+    if not keeps_image_volumes(record):
+        return False
+    tasks = tasks_of(view, record.namespace, record.name)
+    return not _is_enabled(view, record) or any(find_image_volume_id(task.desired) for task in tasks)
+
+
+def _is_enabled(view: View, record: WorkloadRecord) -> bool:
+    return keeps_image_volumes(record) and has_reached(feature_level_of(view), LEVEL)
+
+
+def _list_newest_tasks(view: View, record: WorkloadRecord) -> dict[int, Task]:
+    """Return the newest task of each slot. A task that is to keep running takes precedence over a stopped one."""
+    tasks = sorted(
+        tasks_of(view, record.namespace, record.name), key=lambda task: (task.active, task.desired_create_revision)
+    )
+    return {task.desired.slot: task for task in tasks if task.desired.workload_uid == record.uid}
+
+
+def _may_leave(
+    view: View,
+    record: WorkloadRecord,
+    template: Template,
+    volume: VolumeRecord,
+    declared: Binding,
+    silent_s: Mapping[str, float],
+) -> bool:
+    """Return whether the next task starts with an empty image volume because it cannot run on the volume's node."""
+    if not volume.node_id or find_move(volume) is not None or _find_database(view, volume):
+        return False
+    if declared.place is not None:
+        return (declared.place.node_id, declared.place.agent_id) != (volume.node_id, volume.agent_id)
+    absent_s = absence_s(view, volume.node_id, silent_s)
+    node = view.nodes.get(volume.node_id)
+    if absent_s is not None or node is None or node.info is None:
+        return absent_s is not None and absent_s >= record.spec.lost_after_s
+    obstacle = find_standing_obstacle(build_placement_request(record, template, ""), node)
+    is_excluded = obstacle is not None and obstacle.code not in PASSING
+    return is_excluded or node.info.agent_id != volume.agent_id or bool(why_leave(node, record.spec.placement))
+
+
+def _find_database(view: View, volume: VolumeRecord) -> str:
+    """Return the database in a volume according to its agent, or according to the record if the agent has no entry."""
+    node = view.nodes.get(volume.node_id)
+    reported = node.info.volumes if node is not None and node.info is not None else ()
+    return next((held.database for held in reported if held.id == volume.id), volume.database)
+
+
+def _record_volume(view: View, task: Task, now_ms: int) -> Change | None:
+    """Return the change that records the directory which the agent created for a task, if there is one."""
+    desired = task.desired
+    namespace, name = desired.namespace, name_image_volume(desired.workload, desired.slot)
+    key = keys.volume(namespace, name)
+    if IMAGE_VOLUME in desired.volume_ids or key in view.quarantined:
+        return None
+    copies = [copy for copy in find_copies(view, namespace, name) if copy.node_id == desired.node_id]
+    if not copies:
+        return None
+    copy = max(copies, key=lambda copy: (copy.held.created_at_ms, copy.held.id))  # the agent makes the same choice
+    known = find_volume(view, namespace, name)
+    recorded = replace(
+        known.record if known is not None else VolumeRecord(namespace=namespace, name=name),
+        id=copy.held.id,
+        node_id=copy.node_id,
+        agent_id=copy.agent_id,
+        database=copy.held.database,
+        created_at_ms=latest_ms(view, namespace, name, known, now_ms),
+        released_at_ms=0,
+        move=None,
+    )
+    bound = replace(desired, volume_ids={**desired.volume_ids, IMAGE_VOLUME: recorded.id}, agent_id=copy.agent_id)
+    node = view.nodes[copy.node_id]
+    return Change(
+        puts=(PutRecord(key, recorded), PutRecord(keys.task_desired(task.id), bound)),
+        preconditions=(
+            Precondition(key, known.mod_revision if known is not None else 0),
+            Precondition(keys.task_desired(task.id), task.desired_revision),
+            Precondition(keys.node_info(node.id), node.info_revision),
+            Precondition(keys.node_spec(node.id), node.spec_revision),  # the directory must not be deleted meanwhile
+        ),
+        reason=f"record volume {name} on {copy.node_id}",
+    )
+
+
+def _record_database(view: View, record: WorkloadRecord, slot: int) -> Change | None:
+    """Copy the agent's finding into the volume's record, which remains when the node is removed."""
+    known = find_volume(view, record.namespace, name_image_volume(record.name, slot))
+    if known is None or (database := _find_database(view, known.record)) == known.record.database:
+        return None
+    key = keys.volume(record.namespace, known.record.name)
+    return Change(
+        puts=(PutRecord(key, replace(known.record, database=database)),),
+        preconditions=(Precondition(key, known.mod_revision),),
+        reason=f"volume {known.record.name} contains {database or 'no database'}",
+    )

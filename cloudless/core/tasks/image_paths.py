@@ -1,0 +1,62 @@
+"""Find the mount of a task that covers a path which its image declares with `VOLUME`.
+
+Docker mounts an anonymous volume at every declared path unless the container has a mount at exactly that path. The
+anonymous volume hides the mount around it, so data written there never reaches a persistent volume by itself.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from cloudless.core.model import TaskSpec, Volume, WorkloadSpec
+
+
+@dataclass(frozen=True, slots=True)
+class Cover:
+    """A writable volume that outlives tasks and contains a declared path.
+
+    `path` is relative to the top of the volume. `is_exact` means that the volume is mounted at the declared path.
+    """
+
+    volume: Volume
+    path: str
+    is_exact: bool
+
+
+def normalize_paths(declared: Iterable[str]) -> list[str]:
+    """Return the declared paths as Docker reads them, each outer path before the paths inside it."""
+    return sorted({_normalize(path) for path in declared} - {"/"})
+
+
+def is_mounted(spec: TaskSpec | WorkloadSpec, path: str) -> bool:
+    """Return whether the task has a mount of any kind at exactly this path."""
+    return path in _list_mounts(spec)
+
+
+def find_cover(spec: TaskSpec | WorkloadSpec, path: str) -> Cover | None:
+    """Return the innermost mount around a path, if that mount is a writable persistent volume or host path."""
+    mounts = _list_mounts(spec)
+    around = (outer for outer in mounts if posixpath.commonpath((outer, path)) == outer)
+    mount_path = max(around, key=len, default="")
+    volume = mounts.get(mount_path)
+    if volume is None or volume.read_only or not (volume.persistent or volume.host_path):
+        return None
+    inside = posixpath.join(volume.sub_path, path.removeprefix(mount_path).lstrip("/"))
+    return Cover(volume, posixpath.normpath(inside), is_exact=mount_path == path)
+
+
+def _list_mounts(spec: TaskSpec | WorkloadSpec) -> dict[str, Volume | None]:
+    """Map each mount path to its volume, or to None for a tmpfs or a file."""
+    others = (
+        *spec.container.tmpfs,
+        *(("/tmp",) if spec.security_context.private_tmp else ()),
+        *(entry.path for entries in (spec.secrets, spec.files) for entry in entries if entry.path),
+    )
+    mounts: dict[str, Volume | None] = dict.fromkeys(map(_normalize, others))
+    return mounts | {_normalize(volume.mount_path): volume for volume in spec.volumes}
+
+
+def _normalize(path: str) -> str:
+    return posixpath.normpath("/" + path.lstrip("/"))

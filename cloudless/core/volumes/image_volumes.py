@@ -1,0 +1,43 @@
+"""The image volume: the persistent volume that stores the paths that a Compose service's image declares with `VOLUME`.
+
+Only the agent can read the image, so the agent creates the directory when a task first needs it. The leader then
+records the directory as the volume `WORKLOAD.image-volumes.SLOT` and adds it to the task's `volume_ids`. It is not part
+of the task's specification, so an upgrade changes no template and restarts no task.
+"""
+
+from __future__ import annotations
+
+from cloudless.core.model import ExecutorKind, TaskDesired, Volume, WorkloadMode, WorkloadRecord
+from cloudless.core.volumes.names import IMAGE_VOLUME, name_volume
+
+LEVEL = "0.4"
+PROJECT_LABEL = "cloudless.io/compose-project"
+"""Marks every workload of a Compose project. Its value is the namespace."""
+ONE_OFF_ANNOTATION = "cloudless.io/compose-one-off"
+"""Marks the workload of a `compose run`."""
+
+IMAGE_MOUNT = Volume(name=IMAGE_VOLUME, mount_path="", persistent=True)
+"""Represents the image volume in a list of a task's volumes."""
+
+
+def keeps_image_volumes(record: WorkloadRecord) -> bool:
+    """Return whether the paths that the workload's image declares survive an update."""
+    spec = record.spec
+    return (
+        PROJECT_LABEL in record.labels
+        and ONE_OFF_ANNOTATION not in record.annotations
+        and spec.executor is ExecutorKind.DOCKER
+        and spec.mode is WorkloadMode.REPLICATED
+        and all(volume.name != IMAGE_VOLUME for volume in spec.volumes)
+    )
+
+
+def name_image_volume(workload: str, slot: int) -> str:
+    """Return the name of a slot's image volume."""
+    return name_volume(workload, IMAGE_MOUNT, slot)
+
+
+def find_image_volume_id(task: TaskDesired) -> str:
+    """Return the id of the image volume that was assigned to a task, or "" if there is none."""
+    volume_id = task.volume_ids.get(IMAGE_VOLUME, "")
+    return volume_id if volume_id and all(volume.name != IMAGE_VOLUME for volume in task.spec.volumes) else ""

@@ -1,0 +1,266 @@
+"""A real agent and Docker engine with an image that declares VOLUME, including data that release 0.3 has left."""
+
+import asyncio
+import contextlib
+import io
+import json
+import signal
+import tarfile
+from dataclasses import replace
+
+import pytest
+
+from cloudless.agent.state.volumes import volume_path
+from cloudless.core.model import Desired, Volume
+from tests.docker_engine import image_layer
+from tests.integration.earlier_release import unpack
+from tests.processes.test_agent_docker import build_container, newest, start, state
+from tests.waiting import until
+
+pytestmark = [pytest.mark.integration, pytest.mark.docker]
+
+IMAGE = "cloudless-test/declares-volume:1"
+PATH = "/var/lib/db/data"
+PARENT = Volume(name="data", mount_path="/var/lib/db", persistent=True)
+SUBDIRECTORY = "%2Fvar%2Flib%2Fdb%2Fdata"
+
+
+class Node:
+    """An agent, its engine, and the assignments that both coordinators send."""
+
+    def __init__(self, agent, pair, daemon, client):
+        self.agent, self.pair, self.daemon, self.docker = agent, pair, daemon, client
+        self.tasks, self.level, self.revision = {}, "0.4", 10
+        for coordinator in pair:
+            coordinator.on_primary = self._send
+
+    def _send(self, stream):
+        self.revision += 1
+        stream.assign(*self.tasks.values(), revision=self.revision, feature_level=self.level)
+
+    @property
+    def stream(self):
+        return next(coordinator for coordinator in self.pair if coordinator.has_primary).stream
+
+    async def boot(self, release=None):
+        if self.agent.process is not None:
+            await self.agent.end(signal.SIGKILL)
+            await until(lambda: not any(coordinator.has_primary for coordinator in self.pair))
+        self.agent.release = release
+        start(self.agent, self.pair, self.daemon)
+        await until(lambda: any(c.has_primary and "docker" in c.stream.infos[-1].executors for c in self.pair))
+
+    def assign(self, *tasks):
+        self.tasks |= {task.id: task for task in tasks}
+        self._send(self.stream)
+
+    def build(self, task_id, volume=None, **fields):
+        if volume is not None:
+            ids = {volume.name: "v1"} if volume.persistent else {}
+            fields |= {"volumes": (volume,), "volume_ids": ids, "agent_id": self.stream.hello.info.agent_id}
+        task = build_container(task_id, created_at_ms=int(task_id[1:]), **fields)
+        return replace(task, spec=replace(task.spec, image=IMAGE))
+
+    async def run(self, task_id, volume=None, **fields):
+        """Stop the running tasks and start another, as an update does."""
+        self.assign(*(replace(task, desired=Desired.STOPPED) for task in self.tasks.values()))
+        await until(lambda: all(state(self.pair, other) == "STOPPED" for other in self.tasks))
+        self.assign(self.build(task_id, volume, **fields))
+        await until(lambda: state(self.pair, task_id) == "RUNNING")
+
+    async def crash(self, task_id):
+        attempt = self.report(task_id).attempt
+        await asyncio.to_thread(self.docker.kill, f"cloudless-{task_id}-{attempt}")
+        await until(lambda: self.report(task_id).attempt > attempt and state(self.pair, task_id) == "RUNNING")
+
+    async def finish_upgrade(self, task_id):
+        self.level = "0.4"
+        self.assign()
+        await until(lambda: "--finish" not in self.report(task_id).message)
+
+    def report(self, task_id):
+        return newest(self.pair, task_id)
+
+    def sh(self, task_id, script):
+        name = f"cloudless-{task_id}-{self.report(task_id).attempt}"
+        return self.docker.exec_start(self.docker.exec_create(name, ["sh", "-c", script], workdir=PATH)).decode()
+
+    def docker_volumes(self):
+        return [volume["Name"] for volume in self.docker.volumes()["Volumes"] or ()]
+
+    def image_volumes(self):
+        return [held for held in self.stream.infos[-1].volumes if held.name == "web.image-volumes.0"]
+
+    def directory(self, volume_id="v1"):
+        return volume_path(self.agent.data_dir, volume_id)
+
+
+@pytest.fixture
+def node(docker_daemon, agent, pair):
+    layer = io.BytesIO(image_layer())
+    with tarfile.open(fileobj=layer, mode="a") as archive:
+        directory = tarfile.TarInfo(PATH.lstrip("/"))
+        directory.type, directory.mode, directory.uid, directory.gid = tarfile.DIRTYPE, 0o750, 999, 999
+        archive.addfile(directory)
+    with contextlib.closing(docker_daemon.client()) as client:
+        repository, _, tag = IMAGE.rpartition(":")
+        client.import_image_from_data(layer.getvalue(), repository=repository, tag=tag, changes=[f"VOLUME {PATH}"])
+        yield Node(agent, pair, docker_daemon, client)
+
+
+@pytest.fixture(scope="module")
+def release_0_3(tmp_path_factory):
+    return unpack(tmp_path_factory.mktemp("release"), "0.3.0")
+
+
+async def upgrade_with_data(node, release, volume=None, **fields):
+    """Let release 0.3 write a file to an anonymous volume, then replace its agent without finishing the upgrade."""
+    node.level = "0.3"
+    await node.boot(release)
+    await node.run("t1", volume, **fields)
+    node.sh("t1", "echo committed > rows; chown 999:998 rows; chmod 640 rows; ln -s rows link")
+    await node.boot()
+    await until(lambda: "is still stored in Docker volume" in node.report("t1").message)
+    assert node.report("t1").attempt == 1
+
+
+@pytest.mark.parametrize("kind", ["own", "claim", "sub-path", "host-path"])
+async def test_a_path_inside_a_mount_is_stored_in_that_mount(node, tmp_path, kind):
+    (tmp_path / "host").mkdir()
+    volume, directory = {
+        "own": (PARENT, node.directory()),
+        "claim": (replace(PARENT, claim="db"), node.directory() / "data"),
+        "sub-path": (replace(PARENT, claim="db", sub_path="part"), node.directory() / "data/part"),
+        "host-path": (replace(PARENT, persistent=False, host_path=str(tmp_path / "host")), tmp_path / "host"),
+    }[kind]
+    await node.boot()
+    await node.run("t1", volume)
+    assert node.sh("t1", "echo committed > rows; stat -c '%u %a' .") == "999 750\n"
+    await node.crash("t1")
+    await node.run("t2", volume)
+    assert node.sh("t2", "cat rows") == (directory / "data/rows").read_text() == "committed\n"
+    assert (node.docker_volumes(), node.report("t2").message) == ([], "")
+
+
+async def test_a_symlink_at_the_path_cannot_mount_a_directory_of_the_node(node):
+    await node.boot()
+    await node.run("t1", PARENT)
+    (node.directory() / "data").rename(node.directory() / "moved")
+    (node.directory() / "data").symlink_to("/etc")
+    node.docker.kill("cloudless-t1-1")
+    await until(lambda: "leads out of its volume" in node.report("t1").message)
+
+
+async def test_a_symlink_at_the_path_cannot_mount_another_part_of_a_claim(node):
+    await node.boot()
+    await node.run("t1", replace(PARENT, claim="db", sub_path="part"))
+    (node.directory() / "data/part/data").rename(node.directory() / "data/other")
+    (node.directory() / "data/part/data").symlink_to("../other")
+    node.docker.kill("cloudless-t1-1")
+    await until(lambda: "leads out of its volume" in node.report("t1").message)
+
+
+async def test_an_uncovered_path_survives_restarts_and_the_status_says_that_an_update_discards_it(node):
+    await node.boot()
+    await node.run("t1")
+    assert node.report("t1").ephemeral_paths == [PATH]
+    assert f"an update discards the data in {PATH}" in node.report("t1").message
+    node.sh("t1", "echo committed > rows")
+    for _ in range(3):  # the first container is removed at the third attempt
+        await node.crash("t1")
+    await node.boot()
+    await node.crash("t1")
+    assert node.sh("t1", "cat rows") == "committed\n"
+    await node.run("t2")
+    assert node.sh("t2", "ls") == ""
+    del node.tasks["t1"]
+    node.assign()
+    await until(lambda: len(node.docker_volumes()) == 1)
+
+
+@pytest.mark.parametrize(
+    "volume", [PARENT, replace(PARENT, mount_path=PATH), replace(PARENT, mount_path=PATH, claim="db")]
+)
+async def test_a_persistent_volume_that_is_added_takes_over_the_data(node, volume):
+    await node.boot()
+    await node.run("t1")
+    node.sh("t1", "echo committed > rows")
+    await node.run("t2", volume)
+    assert (node.sh("t2", "cat rows"), node.report("t2").message) == ("committed\n", "")
+    assert [path.read_text() for path in node.directory().rglob("rows")] == ["committed\n"]
+
+
+async def test_a_compose_service_keeps_the_path_in_an_image_volume_and_reports_a_database(node):
+    await node.boot()
+    await node.run("t1", keeps_image_volumes=True)
+    assert node.sh("t1", "echo 15 > PG_VERSION; stat -c '%u %a' .") == "999 750\n"
+    await until(lambda: [held.database for held in node.image_volumes()] == ["PostgreSQL"])
+    await node.run("t2", keeps_image_volumes=True)
+    assert (node.sh("t2", "cat PG_VERSION"), node.docker_volumes()) == ("15\n", [])
+
+    node.assign(node.build("t3", keeps_image_volumes=True))
+    await until(lambda: "waiting for task t2 to stop" in node.report("t3").message)
+    node.assign(replace(node.tasks["t2"], desired=Desired.STOPPED))
+    await until(lambda: state(node.pair, "t3") == "RUNNING")
+
+
+@pytest.mark.parametrize("compose", [False, True])
+async def test_data_of_an_earlier_release_is_reused_and_migrated_only_after_the_upgrade(node, release_0_3, compose):
+    fields = {"keeps_image_volumes": True} if compose else {"volume": PARENT}
+    await upgrade_with_data(node, release_0_3, **fields)
+    anonymous = node.docker_volumes()
+    await node.crash("t1")
+    await node.run("t2", **fields)
+    del node.tasks["t1"]
+    node.assign()
+    await until(lambda: [row["Names"] for row in node.daemon.containers()] == [["/cloudless-t2-1"]])
+    assert (node.sh("t2", "cat rows"), node.docker_volumes()) == ("committed\n", anonymous)
+    assert (node.image_volumes(), list(node.agent.data_dir.rglob("rows"))) == ([], [])
+
+    await node.finish_upgrade("t2")
+    assert node.report("t2").attempt == 1
+    await node.crash("t2")
+    directory = node.directory(node.image_volumes()[0].id) / SUBDIRECTORY if compose else node.directory() / "data"
+    assert (directory / "rows").read_text() == "committed\n"
+    assert node.sh("t2", "cat link; stat -c '%u:%g %a' rows .") == "committed\n999:998 640\n999:999 750\n"
+    assert node.report("t2").message == ""
+    await node.crash("t2")
+    await until(lambda: node.docker_volumes() == [])
+    assert node.sh("t2", "cat rows") == "committed\n"
+
+
+async def test_a_migration_does_not_overwrite_its_destination(node, release_0_3):
+    await upgrade_with_data(node, release_0_3, PARENT)
+    (node.directory() / "data/rows").write_text("other\n")
+    await node.finish_upgrade("t1")
+    await node.crash("t1")
+    assert (node.sh("t1", "cat rows"), (node.directory() / "data/rows").read_text()) == ("committed\n", "other\n")
+    assert f"because {node.directory()}/data on the node is not empty" in node.report("t1").message
+
+
+async def test_a_migration_that_a_crash_interrupted_is_completed(node, release_0_3):
+    await upgrade_with_data(node, release_0_3, PARENT)
+    await until(lambda: list(node.agent.data_dir.glob("docker-volumes/*.json")))
+    await node.agent.end(signal.SIGKILL)
+    (entry,) = node.agent.data_dir.glob("docker-volumes/*.json")
+    entry.write_text(json.dumps(json.loads(entry.read_text()) | {"phase": "installing"}))
+    (node.directory() / "data/link").symlink_to("rows")
+    node.agent.process = None
+    await until(lambda: not any(coordinator.has_primary for coordinator in node.pair))
+    await node.boot()
+    await node.crash("t1")
+    assert (node.directory() / "data/link").read_text() == node.sh("t1", "cat rows") == "committed\n"
+
+
+async def test_data_of_a_compose_task_that_left_before_the_upgrade_finished_becomes_a_copy(node, release_0_3):
+    await upgrade_with_data(node, release_0_3, keeps_image_volumes=True)
+    node.sh("t1", "echo 15 > PG_VERSION")
+    node.tasks.clear()
+    node.assign()
+    await until(lambda: node.daemon.containers() == [])
+    node.level = "0.4"
+    node.assign()
+    await until(lambda: [held.database for held in node.image_volumes()] == ["PostgreSQL"])
+    adopted = {"volume_ids": {"image-volumes": node.image_volumes()[0].id}, "agent_id": node.stream.hello.info.agent_id}
+    await node.run("t2", keeps_image_volumes=True, workload_uid="u2", **adopted)
+    assert node.sh("t2", "cat rows") == "committed\n"

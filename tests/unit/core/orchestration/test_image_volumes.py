@@ -1,0 +1,192 @@
+"""Where the next task of a Compose service runs when its image declares paths with VOLUME."""
+
+from dataclasses import replace
+
+import pytest
+
+from cloudless.core import keys
+from cloudless.core.model import ClusterRecord, ExecutorKind, HeldVolume, Rollout, TaskState, Volume, WorkloadMode
+from cloudless.core.orchestration.rebalance import may_move
+from cloudless.core.volumes.copies import find_volume
+from cloudless.core.volumes.image_volumes import ONE_OFF_ANNOTATION, PROJECT_LABEL, keeps_image_volumes
+from cloudless.core.volumes.listing import list_volumes
+from cloudless.testing.builders import build_placement, build_workload
+from tests.unit.core.orchestration.rollouts import CAPACITY
+from tests.unit.core.orchestration.test_volumes import DataStage
+
+NAME = "web.image-volumes.0"
+STOP_FIRST = Rollout(max_surge=0, max_unavailable=1)
+
+
+def build_service(labels=None, **spec):
+    record = build_workload(**{"executor": ExecutorKind.DOCKER, "image": "app", "command": ("run", "v1"), **spec})
+    return replace(record, labels={PROJECT_LABEL: "default"} if labels is None else labels)
+
+
+def deploy(level="0.4", **service):
+    stage = DataStage()
+    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
+    for number in range(5):
+        stage.cluster.add_node(f"n{number}", capacity=CAPACITY, agent_id=f"a{number}")
+    stage.cluster.add_workload(build_service(**service))
+    stage.go_on()
+    return stage
+
+
+def deploy_with_data(database="", **service):
+    """Return a stage whose agent has reported an image volume, and the node of that volume."""
+    stage = deploy(**service)
+    node = stage.only().desired.node_id
+    stage.hold(node, HeldVolume(id="first", namespace="default", name=NAME, created_at_ms=1, database=database))
+    stage.go_on()
+    return stage, node
+
+
+def place_of(stage):
+    task = stage.only().desired
+    return task.node_id, task.volume_ids.get("image-volumes")
+
+
+def listed(stage):
+    return [(volume.id, volume.node_id, volume.state) for volume in list_volumes(stage.cluster.machine)]
+
+
+def test_only_lasting_compose_services_keep_their_paths():
+    service = build_service()
+    assert keeps_image_volumes(service)
+    assert not keeps_image_volumes(build_service(labels={}))
+    assert not keeps_image_volumes(replace(service, annotations={ONE_OFF_ANNOTATION: "true"}))
+    assert not keeps_image_volumes(build_service(mode=WorkloadMode.PER_NODE))
+
+
+def test_a_reported_directory_is_recorded_without_restarting_the_task():
+    stage, node = deploy_with_data()
+    assert [task.id for task in stage.tasks()] == [stage.only().id]
+    assert place_of(stage) == (node, "first")
+    assert listed(stage) == [("first", node, "IN_USE")]
+    assert not may_move(stage.cluster.machine, stage.record)
+
+
+def test_an_image_without_declared_paths_gets_no_volume():
+    stage = deploy()
+    stage.change("v2")
+    stage.go_on()
+    assert (place_of(stage)[1], listed(stage)) == (None, [])
+    assert may_move(stage.cluster.machine, stage.record)
+
+
+@pytest.mark.parametrize("rollout", [Rollout(), STOP_FIRST])
+@pytest.mark.parametrize("database", ["", "PostgreSQL"])
+def test_updates_keep_the_volume(rollout, database):
+    stage, node = deploy_with_data(database, rollout=rollout)
+    for version in ("v2", "v3", "v4"):
+        stage.change(version)
+        stage.go_on()
+        assert (stage.versions(), place_of(stage)) == ({version: 1}, (node, "first"))
+
+
+@pytest.mark.parametrize(("database", "expected"), [("", {"v1": 1, "v2": 1}), ("PostgreSQL", {})])
+def test_a_database_stops_before_its_replacement_starts(database, expected):
+    stage, _ = deploy_with_data(database)
+    stage.change("v2")
+    stage.plan()
+    assert stage.versions() == expected
+
+
+def test_an_update_waits_while_the_node_is_cordoned():
+    stage, node = deploy_with_data(rollout=STOP_FIRST)
+    stage.cluster.set_node_spec(node, cordoned=True)
+    stage.change("v2")
+    plan = stage.go_on()
+    assert stage.versions() == {"v1": 1}
+    assert any(f"node {node} has volume {NAME}" in line for line in plan.waiting)
+
+
+def test_without_a_database_the_task_leaves_a_lost_node_and_the_data_remains_as_a_copy():
+    stage, node = deploy_with_data()
+    stage.silence(node)
+    stage.go_on()
+    other, volume_id = place_of(stage)
+    assert other != node
+    assert stage.volume(NAME).replaced_id == "first"
+    stage.return_of(node)
+    stage.go_on()
+    assert listed(stage) == [(volume_id, other, "IN_USE"), ("first", node, "COPY")]
+
+
+def test_the_data_is_kept_in_use_if_no_other_node_takes_the_task():
+    stage, node = deploy_with_data()
+    for other in stage.cluster.machine.nodes.keys() - {node}:
+        stage.cluster.set_node_spec(other, cordoned=True)
+    stage.silence(node)
+    stage.go_on()
+    stage.return_of(node)
+    stage.go_on()
+    assert place_of(stage) == (node, "first")
+
+
+@pytest.mark.parametrize("removed", [False, True])
+def test_a_database_waits_for_its_node_until_the_volume_is_released(removed):
+    stage, node = deploy_with_data("PostgreSQL")
+    stage.silence(node)
+    if removed:
+        stage.cluster.remove_node(node)
+    plan = stage.go_on()
+    assert {task.desired.node_id for task in stage.tasks()} == {node}
+    assert any(f"`cloudless volume release {NAME}`" in line for line in plan.waiting)
+    stage.release(NAME)
+    stage.go_on()
+    assert place_of(stage)[0] != node
+    assert stage.volume(NAME).database == ""
+
+
+def test_a_drain_replaces_the_task_without_downtime_unless_it_has_a_database():
+    stage, node = deploy_with_data()
+    stage.cluster.set_node_spec(node, cordoned=True, draining=True)
+    stage.plan()
+    assert len(stage.active()) == 2
+    stage.go_on()
+    assert place_of(stage)[0] != node
+
+    stage, node = deploy_with_data("MySQL")
+    stage.cluster.set_node_spec(node, cordoned=True, draining=True)
+    stage.go_on()
+    assert place_of(stage) == (node, "first")
+
+
+def test_a_placement_that_excludes_the_node_moves_the_task():
+    stage, node = deploy_with_data(rollout=STOP_FIRST)
+    other = min(stage.cluster.machine.nodes.keys() - {node})
+    stage.cluster.update_workload(command=("run", "v2"), placement=build_placement({"cloudless.io/node": other}))
+    stage.go_on()
+    assert place_of(stage)[0] == other
+    assert ("first", node, "COPY") in listed(stage)
+
+
+def test_an_unrecorded_database_is_not_replaced_by_an_empty_volume():
+    stage = deploy(replicas=0)
+    stage.hold("n3", HeldVolume(id="old", namespace="default", name=NAME, database="PostgreSQL"))
+    stage.cluster.update_workload(replicas=1)
+    plan = stage.go_on()
+    assert stage.active() == []
+    assert any(f"`cloudless volume adopt {NAME}`" in line for line in plan.waiting)
+
+
+def test_before_the_upgrade_is_finished_tasks_prefer_their_node_and_nothing_is_recorded():
+    stage = deploy("0.3", replicas=2, rollout=STOP_FIRST)
+    before = {task.desired.slot: task.desired.node_id for task in stage.active()}
+    for version in ("v2", "v3", "v4"):
+        stage.change(version)
+        stage.go_on()
+        assert {task.desired.slot: task.desired.node_id for task in stage.active()} == before
+    assert find_volume(stage.cluster.machine, "default", NAME) is None
+
+
+@pytest.mark.parametrize("node", ["n0", "n2", "n4"])
+def test_a_volume_that_is_added_for_a_declared_path_is_created_where_the_data_is(node):
+    stage = deploy(labels={}, placement=build_placement({"cloudless.io/node": node}))
+    stage.cluster.report(stage.only().id, TaskState.RUNNING, ephemeral_paths=("/var/lib/db",))
+    added = Volume(name="data", mount_path="/var/lib/db", persistent=True)
+    stage.cluster.update_workload(volumes=(added,), placement=build_placement())
+    stage.go_on()
+    assert stage.volume().node_id == node
