@@ -172,7 +172,10 @@ class Components:
         settings = self._settings
         # Each running task takes two of our files; itself it is better off with the usual limit: it may use select().
         self._process = ProcessExecutor(
-            settings.data_dir / "tasks", cgroup_parent=settings.cgroup_parent, open_files=allow_open_files()
+            settings.data_dir / "tasks",
+            cgroup_parent=settings.cgroup_parent,
+            open_files=allow_open_files(),
+            find_namespace=self._find_namespace,
         )
         self._stack.callback(self._process.close)
         self.runner = TaskRunner(
@@ -193,6 +196,10 @@ class Components:
             inspect_claim=partial(inspect_claim, settings.data_dir),
             trash=self._trash,
         )
+
+    def _find_namespace(self, task_id: str) -> str | None:
+        task = self.runner.tasks.get(task_id)
+        return task.desired.namespace if task is not None else None
 
     async def _find_fault(self) -> str:
         held = self._hold.find_hindrance(self._clock.monotonic_s())

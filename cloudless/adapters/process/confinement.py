@@ -15,6 +15,7 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
+from cloudless.adapters.host.permissions import restrict_directory
 from cloudless.adapters.process.capabilities import NAMES, own_capabilities
 from cloudless.adapters.process.users import find_closed
 from cloudless.core.model import SecurityContext, Volume
@@ -81,6 +82,7 @@ def give_directories(security: SecurityContext, volumes: tuple[Volume, ...], tas
     ]
     for path in own:
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
+    restrict_directory(task_dir / "volumes")  # the task reaches its volumes through bind mounts
     if security.run_as_user is None and security.run_as_group is None:
         if security.private_tmp:
             own[1].chmod(0o1777)  # as every /tmp is; nobody else gets as far as here
@@ -95,9 +97,14 @@ def give_directories(security: SecurityContext, volumes: tuple[Volume, ...], tas
                 f"cannot set runAsUser: {error.strerror}", hint="only an agent that is root can run tasks as others"
             ) from error
     if user > 0:
-        for path in (task_dir.parent, task_dir, task_dir / "volumes"):
-            if path.is_dir():
-                path.chmod(0o711)
+        for path in (task_dir.parent, task_dir):
+            path.chmod(0o711)
+
+
+def restrict_task_volumes(root: Path) -> None:
+    """Make the non-persistent volumes of existing tasks private. Agents before 0.4 left their parents open."""
+    for path in root.glob("*/volumes"):
+        restrict_directory(path)
 
 
 def _find_closed(task_dir: Path, user: int | None, group: int | None) -> Path | None:

@@ -44,17 +44,19 @@ from cloudless.adapters.process.confinement import (
     find_group,
     find_powers,
     give_directories,
+    restrict_task_volumes,
 )
 from cloudless.adapters.process.exec_launches import Launches
 from cloudless.adapters.process.exec_order import build_exec_order
 from cloudless.adapters.process.execution import ProcessExecution, Streams
 from cloudless.adapters.process.faults import explain_start
 from cloudless.adapters.process.given_files import write_given_files
-from cloudless.adapters.process.kept_volumes import find_owner, held_volumes
+from cloudless.adapters.process.kept_volumes import held_volumes
 from cloudless.adapters.process.pidfds import open_command, open_shim, send, until_readable
 from cloudless.adapters.process.resolver_files import write_resolver_files
 from cloudless.adapters.process.shim_code import BOOT, shim_code
 from cloudless.adapters.process.tasklogs import LogReader
+from cloudless.adapters.process.uid_reuse import UidReuse
 from cloudless.adapters.process.users import find_user, may_run
 from cloudless.core.model import Instance, KillMode, Probe, SecurityContext, TaskSpec
 from cloudless.core.tasks.usage import UNKNOWN, Usage
@@ -87,9 +89,18 @@ class ProcessExecutor:
     name = "process"
 
     def __init__(
-        self, root: Path, *, log_bytes_max: int = LOG_BYTES_MAX, cgroup_parent: str = CGROUP_PARENT, open_files: int = 0
+        self,
+        root: Path,
+        *,
+        log_bytes_max: int = LOG_BYTES_MAX,
+        cgroup_parent: str = CGROUP_PARENT,
+        open_files: int = 0,
+        find_namespace: Callable[[str], str | None] = lambda task_id: None,
     ) -> None:
+        """`find_namespace` returns the namespace of a task on this node, or None if the task is unknown."""
         self._root = root.resolve()
+        self._uid_reuse = UidReuse(self._root, find_namespace)
+        restrict_task_volumes(self._root)
         self._log_bytes_max = log_bytes_max
         self._open_files = open_files
         self._groups = ControlGroups(look_for_hierarchies(), self._root, cgroup_parent)
@@ -226,11 +237,12 @@ class ProcessExecutor:
             lock = attempt.create()
         try:
             spec, task_dir = request.spec, attempt.path.parent
-            owner = functools.partial(find_owner, request)
+            rejected_owners: set[int] = set()
+            owner = functools.partial(self._uid_reuse.adopt_owner, request, rejected_owners)
             security = find_user(spec.security_context, task_dir, request.ports, owner)
             order = self._order(attempt, request, lock, security)
             self._end_earlier(attempt)
-            with held_volumes(request, security.run_as_user, find_group(security)) as locks:
+            with held_volumes(request, security.run_as_user, find_group(security), rejected_owners) as locks:
                 give_directories(security, spec.volumes, task_dir)
                 write_given_files(request.given, security.run_as_user, find_group(security))
                 groups = {group for gpu in request.gpus for group in gpu.groups}

@@ -9,8 +9,8 @@ from __future__ import annotations
 import fcntl
 import os
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Collection, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from cloudless.core.model import Volume
@@ -22,9 +22,12 @@ LET_GO_S = 1.0
 
 
 @contextmanager
-def held_volumes(request: StartRequest, user: int | None, group: int | None) -> Iterator[tuple[int, ...]]:
+def held_volumes(
+    request: StartRequest, user: int | None, group: int | None, rejected_owners: Collection[int] = ()
+) -> Iterator[tuple[int, ...]]:
     """Give the locks on the task's persistent volumes, each made if need be and given to its user.
 
+    In a claim that belongs to one of `rejected_owners`, that owner's files are transferred to the user.
     Raises Temporary while another task may still run with one of them.
     """
     with ExitStack() as stack:
@@ -41,6 +44,8 @@ def held_volumes(request: StartRequest, user: int | None, group: int | None) -> 
             owner = os.fstat(handle).st_uid
             if user is not None and owner != user and (not volume.claim or _is_new(volume, path, owner)):
                 give_all(path, user, group)
+            elif user is not None and owner != user and owner in rejected_owners:
+                give_all(path, user, group, only_from=owner)
             locks.append(handle)
         for lock, name in {lock: name for name, lock in request.locks.items()}.items():
             handle = os.open(request.volumes[name].with_name(f"lock.{lock}"), os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -69,21 +74,19 @@ def _lock(handle: int, mode: int) -> bool:
         time.sleep(0.01)
 
 
-def find_owner(request: StartRequest, numbers: range) -> int | None:
-    """Return which of the users that tasks are given has the persistent volumes already, None if none has."""
-    for path in request.volumes.values():
-        if path.is_dir() and (owner := path.stat().st_uid) in numbers:
-            return owner
-    return None
+def give_all(path: Path, user: int, group: int | None, only_from: int | None = None) -> None:
+    """Change the owner of a directory tree, or only of the files that belong to the user `only_from`.
 
-
-def give_all(path: Path, user: int, group: int | None) -> None:
-    """Give a directory with all that is in it to a user, the top last: a crash on the way is found by that."""
+    The top directory is changed last, so that an interrupted call is repeated. The walk uses directory descriptors:
+    another task that mounts the volume could replace a directory with a symlink in the meantime.
+    """
     owner = user, -1 if group is None else group
     try:
-        for above, directories, files in os.walk(path, topdown=False):
+        for _, directories, files, parent in os.fwalk(path, topdown=False):
             for name in (*directories, *files):
-                os.chown(os.path.join(above, name), *owner, follow_symlinks=False)
+                with suppress(FileNotFoundError):
+                    if only_from is None or os.lstat(name, dir_fd=parent).st_uid == only_from:
+                        os.chown(name, *owner, dir_fd=parent, follow_symlinks=False)
         os.chown(path, *owner)
     except PermissionError as error:
         raise Permanent(
