@@ -183,7 +183,7 @@ def release(name: str, yes: bool, if_revision: int, request_id: str) -> None:
     same: release such a volume when the silent node is off, so that its task surely writes no more.
     """
     from cloudless.cli.client.methods import GET_VOLUME, RELEASE_VOLUME
-    from cloudless.cli.operations.volume_prompts import build_prompt
+    from cloudless.cli.operations.volume_prompts import build_prompt, confirm
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.views import qualified
     from cloudless.rpc.v1.volume_pb2 import GetVolumeRequest, ReleaseVolumeRequest
@@ -202,7 +202,7 @@ def release(name: str, yes: bool, if_revision: int, request_id: str) -> None:
                     f"Is node {held.node_id or 'of its task'} off? Two tasks that write to {held.drive} destroy data."
                 )
             # Without a record there are only copies, and the coordinator rejects the request.
-            click.confirm(build_prompt(client, [held] if held.name else [], question), abort=True, err=True)
+            confirm(build_prompt(client, [held] if held.name else [], question))
         client.call(RELEASE_VOLUME, request)
     show_done(options, "volume", qualified(namespace, name), "released")
 
@@ -225,7 +225,7 @@ def delete(
     from cloudless.cli.client.methods import DELETE_VOLUME
     from cloudless.cli.operations.several import several
     from cloudless.cli.operations.volume_data import find_data
-    from cloudless.cli.operations.volume_prompts import build_deletion_prompt, describe_deletion
+    from cloudless.cli.operations.volume_prompts import build_deletion_prompt, confirm, describe_deletion
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.views import qualified
     from cloudless.rpc.v1.volume_pb2 import DeleteVolumeRequest, PersistentVolume
@@ -249,7 +249,7 @@ def delete(
             if request_id:
                 with suppress(NotFound):
                     shown = [find_data(client, options.read(), chosen[0], purge=purge)]
-            click.confirm(build_deletion_prompt(client, shown, purge=purge), abort=True, err=True)
+            confirm(build_deletion_prompt(client, shown, purge=purge))
         for one in chosen:
             with attempt():
                 request = DeleteVolumeRequest(

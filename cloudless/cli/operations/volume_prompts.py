@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
+import click
+
 from cloudless.cli.client.methods import INSPECT_VOLUMES
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.options.global_options import current
@@ -20,6 +22,14 @@ from cloudless.rpc.v1.volume_pb2 import DeleteVolumeResponse, InspectVolumesRequ
 
 _UNDO = "can be undone for 24 hours with `cloudless volume undelete`, unless the node runs short of space"
 _NO_UNDO = "Undoing a deletion requires a 0.4 agent on the node and `cloudless cluster upgrade --finish`."
+
+
+def confirm(prompt: str) -> None:
+    """Ask a question of several lines. Raises Abort unless the user confirms."""
+    *details, question = prompt.split("\n")
+    for line in details:  # separately, because the terminal guard indents the continuation lines of a write
+        click.echo(line, err=True)
+    click.confirm(question, abort=True, err=True)
 
 
 def build_deletion_prompt(client: Client, volumes: Sequence[PersistentVolume], *, purge: bool = False) -> str:

@@ -3,15 +3,18 @@
 import pytest
 
 from cloudless.coordinator.api.storage.transfers import Measured
+from cloudless.coordinator.api.storage.undelete import VolumeUndeletion
 from cloudless.coordinator.api.storage.volumes import Volumes
 from cloudless.coordinator.identity.caller import Presence, set_presence
 from cloudless.core import keys
 from cloudless.core.identity.access import Caller
-from cloudless.core.model import ClusterRecord, Role
+from cloudless.core.model import ClusterRecord, HeldVolume, Role, TrashedVolume
+from cloudless.core.tasks.node_features import FIELDS_OF_0_4
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import node_pb2, workload_pb2
 from cloudless.rpc.v1 import volume_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
+from cloudless.testing.builders import build_node
 from cloudless.testing.virtual_time import eventually, virtually
 from tests.unit.coordinator.api.test_rollouts import serving
 
@@ -110,3 +113,54 @@ async def test_a_volume_is_moved_only_where_there_is_room():
         await eventually(lambda: not made.cluster.wanted())
         await volumes.CancelVolumeMove(pb.CancelVolumeMoveRequest(name=NAME), None)
         await eventually(lambda: list(made.cluster.wanted().values()) == [home])
+
+
+@virtually
+async def test_a_size_is_reported_only_for_a_reachable_node_and_the_named_namespace():
+    async with serving() as made:
+        volumes = await begin(made)
+        volume = (await volumes.GetVolume(pb.GetVolumeRequest(name=NAME), None)).volume
+
+        async def inspect(namespace=""):
+            request = pb.InspectVolumesRequest(namespace=namespace, ids=[volume.id])
+            return list((await volumes.InspectVolumes(request, None)).volumes)
+
+        assert await inspect() == [pb.VolumeDetails(id=volume.id, node_id=volume.node_id, size_bytes=1 << 30)]
+        assert await inspect("other") == []
+        await made.cluster.set_reachable(volume.node_id, False)
+        assert await inspect() == [pb.VolumeDetails(id=volume.id, node_id=volume.node_id)]
+
+
+async def report_trash(made):
+    await made.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.4"))
+    entry = TrashedVolume(volume=HeldVolume(id="v1", namespace="default", name=NAME))
+    await made.cluster.put(keys.node_info("n1"), build_node("n1", capabilities=(FIELDS_OF_0_4,), trash=(entry,)))
+
+
+@virtually
+async def test_deleted_volumes_are_hidden_from_other_namespaces():
+    async with serving() as made:
+        await report_trash(made)
+        volumes = Volumes(made.rollouts._access, Sizes())
+        for namespace, count in (("default", 1), ("team-b", 0)):
+            set_presence(Presence(Caller("bob", Role.OPERATOR, (namespace,)), None))
+            listed = await volumes.ListVolumes(pb.ListVolumesRequest(deleted=True), None)
+            node = (await made.nodes.GetNode(node_pb2.GetNodeRequest(node_id="n1"), None)).node
+            set_presence(None)
+            assert (len(listed.volumes), len(node.info.trash)) == (count, count)
+
+
+@virtually
+async def test_no_record_is_written_if_the_agent_has_purged_the_volume_first():
+    class PurgingAgent:
+        async def restore(self, node_id, volume_id, restored, timeout_s):
+            raise NotFound("already purged")
+
+    async with serving() as made:
+        await report_trash(made)
+        service = VolumeUndeletion(made.rollouts._access, PurgingAgent())
+        with pytest.raises(NotFound, match="already purged"):
+            await service.UndeleteVolume(pb.UndeleteVolumeRequest(name=NAME), None)
+        with pytest.raises(InvalidSpec, match="new_name"):
+            await service.UndeleteVolume(pb.UndeleteVolumeRequest(name=NAME, new_name="../A.b"), None)
+        assert not await see(Volumes(made.rollouts._access, Sizes()))

@@ -1,0 +1,184 @@
+"""Deleting a volume can be undone, and an undelete never replaces existing data."""
+
+from dataclasses import replace
+
+import pytest
+
+from cloudless.core import keys
+from cloudless.core.model import ClusterRecord, HeldVolume, TrashedVolume
+from cloudless.core.plan import Change, PutRecord
+from cloudless.core.tasks.node_features import FIELDS_OF_0_4
+from cloudless.core.volumes.copies import list_copies
+from cloudless.core.volumes.orders import delete
+from cloudless.core.volumes.trash import list_deleted
+from cloudless.core.volumes.undelete import UndeleteRequest, plan_restore, record_restore
+from cloudless.errors import AlreadyExists, Conflict, NotFound
+from tests.unit.core.volumes.test_orders import NAME, PLACE, carry_out, idle, states
+
+REQUEST = UndeleteRequest(request_id="r1", namespace="default", name=NAME, new_name=NAME)
+
+
+class Case:
+    """A cluster with an unused volume. The methods stand in for the volume's agent."""
+
+    def __init__(self, level="0.4", is_upgraded=True):
+        self.stage, self.volume = idle()
+        self.view, self.node_id = self.stage.cluster.machine, self.volume.node_id
+        self.held = HeldVolume(id=self.volume.id, namespace="default", name=NAME)
+        self.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
+        older = set(self.view.nodes[self.node_id].info.capabilities) - {FIELDS_OF_0_4}
+        self.report(capabilities=(*older, FIELDS_OF_0_4) if is_upgraded else tuple(older))
+
+    @property
+    def spec(self):
+        return self.view.nodes[self.node_id].spec
+
+    def put(self, key, record):
+        carry_out(self.stage, Change(puts=(PutRecord(key, record),)))
+
+    def report(self, **fields):
+        self.put(keys.node_info(self.node_id), replace(self.view.nodes[self.node_id].info, **fields))
+
+    def report_trashed(self, *others, **fields):
+        entry = TrashedVolume(volume=self.held, deleted_at_ms=5, expires_at_ms=9, **fields)
+        self.report(volumes=(), trash=(entry, *others))
+
+    def delete(self, **options):
+        deletion = delete(self.view, *PLACE, 1, **options)
+        carry_out(self.stage, deletion.change)
+        return deletion
+
+    def start_task(self):
+        self.stage.cluster.update_workload(replicas=1)
+        self.stage.go_on()
+        return self.stage.only().desired.volume_ids["data"]
+
+    def undelete(self, **fields):
+        restore = plan_restore(self.view, replace(REQUEST, **fields), 1)
+        carry_out(self.stage, record_restore(self.view, restore))
+        return restore
+
+
+def deleted_case():
+    case = Case()
+    case.delete()
+    case.report_trashed()
+    return case
+
+
+def test_a_deleted_volume_is_listed_separately_and_its_name_is_free_at_once():
+    case = Case()
+    assert case.delete().undoable
+    assert (case.spec.trashed_volumes, case.spec.deleted_volumes) == ((case.volume.id,), ())
+    assert (states(case.stage), list(list_copies(case.view))) == ([], [])
+    assert [(volume.id, volume.expires_at_ms) for volume in list_deleted(case.view)] == [(case.volume.id, 0)]
+    assert case.start_task() != case.volume.id
+    case.report_trashed()
+    assert [(volume.id, volume.expires_at_ms) for volume in list_deleted(case.view)] == [(case.volume.id, 9)]
+
+
+@pytest.mark.parametrize(
+    ("setup", "purge"), [({"level": "0.3"}, False), ({"is_upgraded": False}, False), ({}, True)], ids=str
+)
+def test_a_deletion_is_permanent_before_the_upgrade_and_with_purge(setup, purge):
+    case = Case(**setup)
+    assert not case.delete(purge=purge).undoable
+    assert (case.spec.trashed_volumes, case.spec.deleted_volumes) == ((), (case.volume.id,))
+    with pytest.raises(NotFound, match="no deleted volume"):
+        case.undelete()
+
+
+@pytest.mark.parametrize("is_reported", [False, True])
+def test_a_deleted_volume_can_only_be_deleted_again_with_purge(is_reported):
+    case = Case()
+    case.delete()
+    if is_reported:
+        case.report_trashed()
+    with pytest.raises(NotFound, match="it has been deleted"):
+        case.delete()
+    case.delete(purge=True)
+    assert (case.spec.trashed_volumes, case.spec.deleted_volumes) == ((), (case.volume.id,))
+    assert not list_deleted(case.view)
+
+
+def test_purge_does_not_guess_between_a_live_volume_and_a_deleted_volume():
+    case = deleted_case()
+    live_id = case.start_task()
+    with pytest.raises(Conflict, match=f"volume delete {NAME} --purge --"):
+        case.delete(purge=True)
+    case.delete(purge=True, volume_id=case.volume.id)
+    assert (case.stage.volume().id, case.spec.deleted_volumes) == (live_id, (case.volume.id,))
+
+
+def test_the_next_task_uses_the_restored_volume():
+    case = deleted_case()
+    restore = case.undelete()
+    assert (restore.source_id, case.stage.volume().node_id) == (case.volume.id, case.node_id)
+    assert case.start_task() == restore.restored.id != case.volume.id
+
+
+def test_a_name_that_is_in_use_requires_another_name():
+    case = deleted_case()
+    live_id = case.start_task()
+    with pytest.raises(AlreadyExists, match="exists on node") as raised:
+        case.undelete()
+    assert "--as NAME" in raised.value.hint
+    restore = case.undelete(new_name="old")
+    assert (case.stage.volume().id, case.stage.volume("old").id) == (live_id, restore.restored.id)
+
+
+def test_a_volume_that_is_created_during_the_restore_is_not_replaced():
+    case = deleted_case()
+    restore = plan_restore(case.view, REQUEST, 1)
+    change = record_restore(case.view, restore)
+    live_id = case.start_task()
+    assert case.stage.cluster.commit([change])  # its precondition fails
+    with pytest.raises(Conflict, match="only as a copy"):
+        record_restore(case.view, restore)
+    assert case.stage.volume().id == live_id
+
+
+def test_a_retry_resumes_after_the_agent_has_restored_the_data():
+    case = deleted_case()
+    restored = plan_restore(case.view, REQUEST, 1).restored
+    case.report(volumes=(restored,), trash=())
+    with pytest.raises(NotFound) as raised:
+        case.undelete(request_id="another")
+    assert "volume adopt" in raised.value.hint
+    restore = case.undelete()
+    assert (restore.source_id, case.stage.volume().id) == ("", restored.id)
+    assert record_restore(case.view, restore) is None
+
+
+def test_several_generations_require_a_selection():
+    case = deleted_case()
+    case.report_trashed(TrashedVolume(volume=replace(case.held, id="older")))
+    with pytest.raises(Conflict, match=f"volume undelete {NAME} --as old --id older"):
+        case.undelete(new_name="old")
+    assert case.undelete(volume_id="older").source_id == "older"
+
+
+def test_a_deleted_copy_is_retained_too():
+    case = Case()
+    case.report(volumes=(case.held, replace(case.held, id="copy")))
+    assert case.delete(volume_id="copy").undoable
+    assert case.undelete(new_name="old").source_id == "copy"
+    assert case.stage.volume().id == case.volume.id
+
+
+def test_an_offline_node_and_an_early_purge_are_explained():
+    case = deleted_case()
+    case.stage.silence(case.node_id)
+    with pytest.raises(Conflict, match="is offline"):
+        case.undelete()
+    case.report_trashed(purge_reason="the disk was full")
+    assert not list_deleted(case.view)
+    with pytest.raises(NotFound, match="purged it early because the disk was full"):
+        case.undelete()
+
+
+def test_a_record_from_a_backup_does_not_block_the_undelete_of_its_own_data():
+    case = Case()
+    case.report_trashed()
+    assert states(case.stage) == [("LOST", case.node_id)]
+    assert case.undelete().restored.id == case.stage.volume().id
