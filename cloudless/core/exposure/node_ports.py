@@ -70,7 +70,7 @@ def _map_ports(record: CoordinatorRecord) -> dict[int, str]:
 
 def _find_nodes(record: CoordinatorRecord, nodes: Mapping[str, NodeInfo]) -> list[str] | None:
     """Return the nodes on the coordinator's host, or None if that cannot be determined without resolving names."""
-    hosts = {host for address in (record.api_address, record.raft_address) if (host := _parse_host(address))}
+    hosts = [host for address in (record.api_address, record.raft_address) if (host := _parse_host(address))]
     names = {record.id, *hosts}
     matches = [node_id for node_id, info in nodes.items() if not names.isdisjoint(_list_names(node_id, info))]
     if matches:

@@ -21,9 +21,9 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from cloudless.adapters.docker.accounts import needs_lookup, resolve_names
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.faults import Refused
+from cloudless.adapters.docker.given_files.accounts import needs_lookup, resolve_names
 from cloudless.adapters.docker.images import inspect_image
 from cloudless.adapters.docker.request import LABEL_AGENT, LABEL_ATTEMPT, LABEL_TASK, container_name
 from cloudless.adapters.host.memory_files import DIRECTORY, write_files
