@@ -146,10 +146,12 @@ class Program(LazyGroup):
     def main(self, *args: Any, **kwargs: Any) -> NoReturn:
         kwargs["standalone_mode"] = False
         completes = any(name in os.environ for name in ("_CLOUDLESS_COMPLETE", "_CLOUDLESSCTL_COMPLETE"))
-        with nullcontext() if completes else guard_terminal():  # a shell reads the suggestions, line by line
-            code = _run(lambda: super(Program, self).main(*args, **kwargs))
-        flush_or_discard(sys.stdout)
-        flush_or_discard(sys.stderr)
+        try:
+            with nullcontext() if completes else guard_terminal():  # a shell reads the suggestions, line by line
+                code = _run(lambda: super(Program, self).main(*args, **kwargs))
+        finally:  # some commands raise SystemExit
+            flush_or_discard(sys.stdout)
+            flush_or_discard(sys.stderr)
         if _traces():
             importlib.import_module(_TRACING).end_trace()
         sys.exit(code)

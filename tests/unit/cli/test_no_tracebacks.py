@@ -18,7 +18,7 @@ from tests.unit.cli.command_tree import NOT_RUN, RUNNABLE, build_arguments, prep
 
 ASCII = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0", "PYTHONIOENCODING": "ascii"}
 TIMEOUT_S = 120
-QUICK = {"cluster status", "compose convert", "config get", "node describe", "workload apply", "workload list"}
+QUICK = {"cluster status", "compose convert", "config get", "node describe", "workload apply", "workload plan"}
 """Each process takes a moment to start, so the other commands run only with `-m slow`."""
 ENDLESS = ["events --follow", "workload endpoints web --watch", "workload logs web --follow"]
 
