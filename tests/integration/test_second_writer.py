@@ -1,0 +1,110 @@
+"""A second PostgreSQL server never starts on a volume, whichever command asks for it, and no committed row is lost."""
+
+import json
+import subprocess
+
+import pytest
+
+from tests import postgresql
+from tests.docker_engine import find_lack
+from tests.integration.test_compose_commands import TIMEOUT_S, cluster, shell  # noqa: F401
+
+LACK = find_lack() or postgresql.find_lack()
+pytestmark = [pytest.mark.integration, pytest.mark.docker, pytest.mark.skipif(bool(LACK), reason=LACK or "runs here")]
+
+WARNING = "volume pgdata will have more than one writer"
+REASON = "volume pgdata contains PostgreSQL data that slot"
+PSQL = ("psql", "-U", "test", "-d", "postgres", "-XAtc")
+ROLLOUT_FAILED = 10
+
+
+def run(shell, *words, code=0):  # noqa: F811
+    """Return standard error and standard output of a command as one text, in the order in which they were written."""
+    with shell.start(*words, stderr=subprocess.STDOUT) as process:
+        output = process.communicate(timeout=TIMEOUT_S)[0]
+    print(f"$ {' '.join(words)}\n{output}")
+    assert process.returncode == code, output
+    return output
+
+
+def write_manifest(shell, name, tag="1", **spec):  # noqa: F811
+    volume = {"name": "data", "mountPath": "/var/lib/postgresql", "persistent": True, "claim": "pgdata"}
+    spec = {
+        "image": f"{postgresql.IMAGE}:{tag}",
+        "volumes": [volume],
+        "stopSignal": "SIGINT",
+        "rollout": {"minReady": "1s"},
+        "readinessProbe": {"exec": {"command": [*PSQL, "select 1"]}, "period": "1s"},
+        **spec,
+    }
+    metadata = {"name": name, "namespace": shell.folder.name}
+    manifest = {"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": metadata, "spec": spec}
+    shell.write(f"{name}.json", json.dumps(manifest))
+    return f"{name}.json"
+
+
+def assert_refused(output, written):
+    """Check that the warning is printed once, before the line that reports the write, and that the reason follows."""
+    assert output.count(WARNING) == 1
+    assert output.index(WARNING) < output.index(written) < output.rindex(REASON)
+
+
+def assert_no_second_server(shell):  # noqa: F811
+    assert list(shell.cluster.root.glob(f"**/volumes/**/{postgresql.STARTS}"))
+    assert not list(shell.cluster.root.glob(f"**/volumes/**/{postgresql.TWO}"))
+
+
+def test_manifests_start_no_second_server(shell, docker_daemon):  # noqa: F811
+    postgresql.load_image(docker_daemon, "1", "2")
+    pg, renamed = (f"{shell.folder.name}/{name}" for name in ("pg", "renamed"))
+    first = write_manifest(shell, "pg", replicas=2)  # both replicas start on an empty volume
+    assert_refused(run(shell, "workload", "apply", "-f", first, "--wait", code=ROLLOUT_FAILED), "created")
+    run(shell, "workload", "scale", pg, "1", "--wait")
+    run(shell, "workload", "exec", pg, "--", *PSQL, "create table w as select generate_series(1, 60)")
+
+    assert_refused(run(shell, "workload", "scale", pg, "2", "--wait", code=ROLLOUT_FAILED), "scaled to 2")
+    assert REASON in run(shell, "workload", "explain", pg)
+    run(shell, "workload", "scale", pg, "1", "--wait")
+
+    second = write_manifest(shell, "renamed", tag="2")
+    assert WARNING in run(shell, "workload", "plan", "-f", second, code=1)
+    assert_refused(run(shell, "workload", "apply", "-f", second, "--wait", code=ROLLOUT_FAILED), "created")
+    run(shell, "workload", "restart", pg, "--wait")
+    run(shell, "workload", "delete", pg, "--wait")
+    run(shell, "workload", "wait", renamed)
+    assert run(shell, "workload", "exec", renamed, "--", *PSQL, "select count(*) from w").split() == ["60"]
+    assert_no_second_server(shell)
+
+    output = run(shell, "workload", "apply", "-f", write_manifest(shell, "renamed", replicas=0, volumes=[]))
+    assert output.index("without the data in pgdata,") < output.index("changed")
+    run(shell, "workload", "delete", renamed, "--wait")
+
+
+def test_compose_starts_no_second_server(shell, docker_daemon):  # noqa: F811
+    postgresql.load_image(docker_daemon, "1")
+    shell.write(
+        "compose.yaml",
+        f"""
+        services:
+          db:
+            image: {postgresql.IMAGE}:1
+            volumes: ["pgdata:/var/lib/postgresql"]
+            stop_signal: SIGINT
+            x-cloudless: {{rollout: {{minReady: 1s}}}}
+        volumes: {{pgdata: }}
+        """,
+    )
+    run(shell, "workload", "apply", "-f", write_manifest(shell, "pg"), "--wait")
+    assert WARNING in run(shell, "compose", "plan", code=1)
+    assert_refused(run(shell, "compose", "up", "-d", code=ROLLOUT_FAILED), "db created")
+    run(shell, "workload", "delete", f"{shell.folder.name}/pg", "--wait")
+    run(shell, "compose", "up", "-d")
+
+    assert_refused(run(shell, "compose", "up", "-d", "--scale", "db=2", code=ROLLOUT_FAILED), "db changed")
+    run(shell, "compose", "up", "-d")
+
+    with shell.start("compose", "run", "db", "postgres") as process:
+        refusal = process.communicate(timeout=TIMEOUT_S)[1]
+    assert (process.returncode != 0, "pgdata" in refusal) == (True, True)
+    assert "sidecar" in run(shell, "compose", "run", "--entrypoint", "sh", "db", "-c", "echo sidecar")
+    assert_no_second_server(shell)
