@@ -62,6 +62,7 @@ class VolumeTrash:
         self._entries: dict[str, _Entry] = {}
         self._purging: set[str] = set()
         self._lock = asyncio.Lock()
+        self._is_changed = False
         self._checkpoint_due_s = 0.0
         self._wall_offset_ms = self._measure_wall_offset()
 
@@ -181,7 +182,7 @@ class VolumeTrash:
             await self._remove_purged_data()
         if self._entries and abs(self._measure_wall_offset() - self._wall_offset_ms) > CLOCK_DRIFT_MAX_MS:
             self._mark_changed()
-        if self._entries and now_s >= self._checkpoint_due_s:
+        if self._is_changed or (self._entries and now_s >= self._checkpoint_due_s):
             await self._write_checkpoint()
 
     def _get_restorable(self, volume_id: str, restored: HeldVolume) -> Note:
@@ -239,6 +240,7 @@ class VolumeTrash:
 
     async def _write_checkpoint(self) -> None:
         now_s = self._clock.monotonic_s()
+        self._is_changed = False
         self._checkpoint_due_s = now_s + CHECKPOINT_PERIOD_S
         entries = [
             Retention(entry.note, entry.deleted_at_ms, entry.expires_s - now_s, entry.purge_reason)
@@ -247,7 +249,7 @@ class VolumeTrash:
         await asyncio.to_thread(self._files.write_retention, entries)
 
     def _mark_changed(self) -> None:
-        self._checkpoint_due_s = 0.0
+        self._is_changed = True
         self._wall_offset_ms = self._measure_wall_offset()
         self._on_change()
 
