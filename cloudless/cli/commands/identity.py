@@ -9,6 +9,7 @@ import click
 
 from cloudless.cli.lazy import LazyGroup
 from cloudless.cli.options.applicability import cluster_wide, rejects_namespace
+from cloudless.cli.options.confirmation import describe_cluster
 from cloudless.cli.options.global_options import Command, current
 
 if TYPE_CHECKING:
@@ -70,7 +71,8 @@ def revoke(kind: str, names: tuple[str, ...], reason: str, rotate: bool, force: 
         raise click.UsageError("--rotate is for coordinators only: no one else has the cluster key")
     if rotate and not yes:
         click.confirm(
-            f"Permanently remove {', '.join(names)} from the cluster, and replace the cluster key and all CAs?",
+            f"Permanently remove {', '.join(names)} from cluster {describe_cluster()}, "
+            "and replace the cluster key and all CAs?",
             abort=True,
             err=True,
         )

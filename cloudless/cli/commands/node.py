@@ -289,7 +289,7 @@ def remove(node_ids: tuple[str, ...], yes: bool, if_revision: int, request_id: s
             with attempt():
                 left = list_left(client, node_id)
                 if not yes:
-                    confirm_removal(node_id, left)
+                    confirm_removal(client, node_id)
                 write = WriteOptions(request_id=request_id, if_revision=if_revision)
                 client.call(REMOVE_NODE, RemoveNodeRequest(options=write, node_id=node_id))
                 show_done(current(), "node", node_id, "removed")

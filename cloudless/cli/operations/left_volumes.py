@@ -9,22 +9,26 @@ import click
 
 from cloudless.cli.client.methods import LIST_VOLUMES
 from cloudless.cli.client.sync_client import Client
+from cloudless.cli.operations.volume_prompts import build_prompt, confirm
 from cloudless.cli.output.views import qualified
 from cloudless.core.volumes.choices import COPY
 from cloudless.errors import UserError
 from cloudless.rpc.v1.node_pb2 import BoundTask
-from cloudless.rpc.v1.volume_pb2 import ListVolumesRequest
+from cloudless.rpc.v1.volume_pb2 import ListVolumesRequest, PersistentVolume
 
 
 def list_left(client: Client, node_id: str) -> list[str]:
-    """Return the volumes whose data are on a node, copies aside; none where coordinators know of no volumes."""
+    """Return the names of the volumes whose data are on a node."""
+    return [qualified(volume.namespace, volume.name) for volume in _list_on_node(client, node_id)]
+
+
+def _list_on_node(client: Client, node_id: str) -> list[PersistentVolume]:
+    """Return a node's volumes without copies. The list is empty if the coordinators do not support volumes."""
     try:
         found = client.call(LIST_VOLUMES, ListVolumesRequest()).volumes
     except UserError:
         return []
-    return [
-        qualified(one.namespace, one.name) for one in found if one.node_id == node_id and one.id and one.state != COPY
-    ]
+    return [volume for volume in found if volume.node_id == node_id and volume.id and volume.state != COPY]
 
 
 def warn_stopped(client: Client, node_id: str, bound: Iterable[BoundTask]) -> None:
@@ -40,11 +44,11 @@ def has_person() -> bool:
     return sys.stdin.isatty()
 
 
-def confirm_removal(node_id: str, left: Sequence[str]) -> None:
-    """Ask before a node that has volumes is removed, if a person sits there: a program is not kept waiting."""
-    if left and has_person():
-        question = f"Node {node_id} has the only data of volume {', '.join(left)}. Remove it from the cluster?"
-        click.confirm(question, abort=True, err=True)
+def confirm_removal(client: Client, node_id: str) -> None:
+    """Ask for confirmation before removing a node that has volumes. Without a terminal there is no prompt."""
+    if has_person() and (volumes := _list_on_node(client, node_id)):
+        question = f"Node {node_id} has the only copy of these data. Remove it from the cluster?"
+        confirm(build_prompt(client, volumes, question))
 
 
 def warn_removed(node_id: str, left: Sequence[str]) -> None:

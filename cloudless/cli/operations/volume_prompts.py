@@ -13,7 +13,7 @@ import click
 
 from cloudless.cli.client.methods import INSPECT_VOLUMES
 from cloudless.cli.client.sync_client import Client
-from cloudless.cli.options.global_options import current
+from cloudless.cli.options.confirmation import describe_cluster
 from cloudless.cli.output.artifact_view import format_size
 from cloudless.cli.output.views import now_ms, qualified
 from cloudless.core.volumes.choices import describe_data
@@ -50,18 +50,12 @@ def build_deletion_prompt(client: Client, volumes: Sequence[PersistentVolume], *
         question = f"This deletion cannot be undone. {_NO_UNDO}\nPermanently delete {subject}?"
     else:
         question = f"Deleting {', '.join(permanent)} is permanent. Deleting the others {_UNDO}.\nDelete {subject}?"
-    return _format_prompt(client, volumes, details, question)
+    return _format_prompt(volumes, details, question)
 
 
 def build_prompt(client: Client, volumes: Sequence[PersistentVolume], question: str) -> str:
     """Return `question`, preceded by the cluster, the namespaces and each of `volumes` with its size."""
-    return _format_prompt(client, volumes, _inspect(client, volumes), question)
-
-
-def describe_cluster(client: Client) -> str:
-    """Return the name of the current context, if there is one, and the address of a coordinator."""
-    context = current().find_context()
-    return f"{context.name} ({client.addresses[0]})" if context is not None else client.addresses[0]
+    return _format_prompt(volumes, _inspect(client, volumes), question)
 
 
 def describe_deletion(namespace: str, name: str, response: DeleteVolumeResponse) -> str:
@@ -84,10 +78,8 @@ def _inspect(client: Client, volumes: Sequence[PersistentVolume]) -> list[Volume
     return [found.get((volume.node_id, volume.id), VolumeDetails()) for volume in volumes]
 
 
-def _format_prompt(
-    client: Client, volumes: Sequence[PersistentVolume], details: Sequence[VolumeDetails], question: str
-) -> str:
-    lines = [f"Cluster:   {describe_cluster(client)}"]
+def _format_prompt(volumes: Sequence[PersistentVolume], details: Sequence[VolumeDetails], question: str) -> str:
+    lines = [f"Cluster:   {describe_cluster()}"]
     for namespace in sorted({volume.namespace for volume in volumes}):
         lines.append(f"Namespace: {namespace}")
         lines += [

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.options.applicability import text_only
+from cloudless.cli.options.confirmation import describe_cluster
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.names import COORDINATOR
 
@@ -130,7 +131,9 @@ def leave(coordinator_id: str, yes: bool, force: bool) -> None:
             hint = "a spare or a dead one: `cloudless cluster remove`; `cloudless cluster members` lists all"
             raise NotFound(f"{coordinator_id} is no voting coordinator; only those can leave by themselves", hint=hint)
         if not yes:
-            click.confirm(f"Permanently remove {coordinator_id} from the cluster?", abort=True, err=True)
+            click.confirm(
+                f"Permanently remove {coordinator_id} from cluster {describe_cluster()}?", abort=True, err=True
+            )
         others = tuple(address for id, address in addresses.items() if id != coordinator_id and address)
         try:
             with Client((addresses[coordinator_id],), options.timeout_s, options.credentials()) as leaver:
@@ -169,7 +172,7 @@ def remove(coordinator_id: str, yes: bool, force: bool, request_id: str) -> None
     from cloudless.rpc.v1.common_pb2 import WriteOptions
 
     if not yes:
-        click.confirm(f"Permanently remove {coordinator_id} from the cluster?", abort=True, err=True)
+        click.confirm(f"Permanently remove {coordinator_id} from cluster {describe_cluster()}?", abort=True, err=True)
     write = WriteOptions(request_id=request_id)
     with current().client() as client:
         request = RemoveMemberRequest(options=write, coordinator_id=coordinator_id, force=force)
