@@ -240,6 +240,18 @@ def test_volumes_follow_their_name_and_anonymous_volumes_are_renewed(shell):
     assert shell.volumes() == ["app-test"]
 
 
+def test_declared_paths_are_renewed_and_deleted_like_anonymous_volumes(shell):
+    shell.write("app/Dockerfile", f"FROM {IMAGE}\nVOLUME /state\n")
+    shell.write("compose.yaml", f"services: {{app: {{build: app, command: sleep 999, {QUICK}}}}}")
+    assert "mounted by no service" not in shell.compose("up", "-d").stderr
+    shell.compose("exec", "app", "touch", "/state/old")
+    assert "volume undelete declared/app.image-volumes.0" in shell.compose("up", "-d", "-V").stderr
+    assert shell.compose("exec", "app", "ls", "/state").stdout == ""
+    assert "volume app.image-volumes.0 kept" in shell.compose("down").stderr
+    shell.compose("down", "-v", "--purge")
+    assert shell.volumes() == []
+
+
 def test_jobs_tell_their_output_and_how_they_end(shell):
     shell.write(
         "compose.yaml",

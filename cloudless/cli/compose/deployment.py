@@ -10,13 +10,13 @@ from cloudless.cli.client.paging import pages
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.compose import facts
 from cloudless.cli.compose.applying import apply_manifests, without_lacking
-from cloudless.cli.compose.checkout import detect_origin
 from cloudless.cli.compose.choice import Choice
 from cloudless.cli.compose.converted import Manifest, convert, list_values, narrow, require_accepted
 from cloudless.cli.compose.deployed import list_volumes, observe_project, require_own
 from cloudless.cli.compose.file_permissions import supports_file_permissions
-from cloudless.cli.compose.ownership import open_project, verify_record
-from cloudless.cli.compose.record import ProjectRecord, update_record
+from cloudless.cli.compose.identity.checkout import detect_origin
+from cloudless.cli.compose.identity.ownership import open_project, verify_record
+from cloudless.cli.compose.identity.record import ProjectRecord, update_record
 from cloudless.cli.compose.supplies import (
     Values,
     build_images,

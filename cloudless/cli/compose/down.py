@@ -12,15 +12,15 @@ from dataclasses import dataclass, replace
 import click
 
 from cloudless.cli.client.sync_client import Client
-from cloudless.cli.compose.anonymous_volumes import name_anonymous_volumes
 from cloudless.cli.compose.choice import Choice
 from cloudless.cli.compose.converted import convert, list_values
 from cloudless.cli.compose.deployed import Deployed, list_mounted, list_volumes, mounts, service_of, strip_slot
 from cloudless.cli.compose.facts import observe_files
+from cloudless.cli.compose.identity.ownership import open_project
+from cloudless.cli.compose.identity.record import ProjectRecord, update_record
 from cloudless.cli.compose.orders import delete_volume, remove_workloads
-from cloudless.cli.compose.ownership import open_project
-from cloudless.cli.compose.questions import confirm_deletion
-from cloudless.cli.compose.record import ProjectRecord, update_record
+from cloudless.cli.compose.safeguards.anonymous_volumes import name_anonymous_volumes
+from cloudless.cli.compose.safeguards.questions import confirm_deletion
 from cloudless.cli.operations import left_volumes
 from cloudless.core.compose.claims import assign_claims
 from cloudless.core.compose.names import name_path

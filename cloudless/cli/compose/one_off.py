@@ -26,7 +26,7 @@ from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.interruptions import ending_in_order, undisturbed
 from cloudless.cli.compose.offer import find_move, refuse_undecided
 from cloudless.cli.compose.orders import delete_workload
-from cloudless.cli.compose.review import review_deployment
+from cloudless.cli.compose.safeguards.review import review_deployment
 from cloudless.cli.compose.sharing import (
     require_no_data_covered,
     require_no_orphan_beside,
@@ -35,7 +35,7 @@ from cloudless.cli.compose.sharing import (
     require_none_in_docker,
 )
 from cloudless.cli.compose.supplies import read_values
-from cloudless.cli.compose.up import Manner, apply_and_start, list_orphans
+from cloudless.cli.compose.up import UpOptions, apply_and_start, list_orphans
 from cloudless.cli.operations.exec import run_command
 from cloudless.cli.operations.logs import read_logs
 from cloudless.cli.operations.rollouts import refuse_blocked
@@ -168,7 +168,7 @@ def _prepare(deployment: Deployment, service: str, timeout_s: float, *, assume_y
     deployment.supply(values)
     deployment.save_record()
     if awaited:
-        apply_and_start(deployment, awaited, values, Manner(timeout_s=timeout_s), warnings)
+        apply_and_start(deployment, awaited, values, UpOptions(timeout_s=timeout_s), warnings)
 
 
 @contextmanager

@@ -12,11 +12,11 @@ from cloudless.cli.compose.converted import tell_differences
 from cloudless.cli.compose.deployed import has_ended
 from cloudless.cli.compose.deployment import DOCKER_CURE, NO_DOCKER, Deployment
 from cloudless.cli.compose.offer import describe_move, find_move
-from cloudless.cli.compose.replacements import check_foreign_values
-from cloudless.cli.compose.review import describe_effects
+from cloudless.cli.compose.safeguards.replacements import check_foreign_values
+from cloudless.cli.compose.safeguards.review import describe_effects
+from cloudless.cli.compose.safeguards.volume_changes import find_stranded_data
 from cloudless.cli.compose.supplies import list_lacking, list_outdated, read_values
 from cloudless.cli.compose.up import list_orphans
-from cloudless.cli.compose.volume_changes import find_stranded_data
 from cloudless.rpc.v1.workload_pb2 import PlannedWorkload
 
 MAY_CHANGE = "may change"

@@ -18,8 +18,8 @@ from cloudless.cli.client.methods import LIST_CONFIGS, LIST_SECRETS, SET_CONFIG,
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.compose import docker
 from cloudless.cli.compose.deployed import list_volumes
+from cloudless.cli.compose.identity.record import RECORD_CONFIG
 from cloudless.cli.compose.origins import is_only_local
-from cloudless.cli.compose.record import RECORD_CONFIG
 from cloudless.cli.operations.pushing import Pushed, list_pushed, push_folder, push_image
 from cloudless.cli.output.progress import Progress
 from cloudless.core.artifacts.names import normalise_image

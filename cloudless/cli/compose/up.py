@@ -17,7 +17,6 @@ from dataclasses import dataclass
 
 import click
 
-from cloudless.cli.compose.anonymous_volumes import confirm_renewal, delete_anonymous_volumes
 from cloudless.cli.compose.applying import apply_manifests
 from cloudless.cli.compose.converted import Manifest, list_awaited, list_values, tell_differences
 from cloudless.cli.compose.deployed import (
@@ -32,7 +31,8 @@ from cloudless.cli.compose.deployed import (
 from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.offer import decide_move
 from cloudless.cli.compose.orders import as_stopped, remove_workloads, restart_workload
-from cloudless.cli.compose.review import NEW_VALUES_FLAG, review_deployment
+from cloudless.cli.compose.safeguards.anonymous_volumes import confirm_renewal, delete_anonymous_volumes
+from cloudless.cli.compose.safeguards.review import NEW_VALUES_FLAG, review_deployment
 from cloudless.cli.compose.sharing import require_no_data_covered, require_no_orphan_beside, require_none_in_docker
 from cloudless.cli.compose.starting import run_services, tell_started_again
 from cloudless.cli.compose.supplies import Values, list_outdated, push_folders, read_values
@@ -43,8 +43,8 @@ from cloudless.rpc.v1.workload_pb2 import ApplyResult, Workload
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Manner:
-    """How `up` goes about it. `take_over` None: a person is asked.
+class UpOptions:
+    """The options of `up`. If `take_over` is None, the user is asked.
 
     `renew_volumes` recreates the selected services with empty anonymous volumes. `assume_yes` skips confirmations.
     """
@@ -57,37 +57,37 @@ class Manner:
     assume_yes: bool = False
 
 
-def bring_up(deployment: Deployment, manner: Manner) -> dict[str, ApplyResult]:
+def bring_up(deployment: Deployment, options: UpOptions) -> dict[str, ApplyResult]:
     """Return, by service, what was applied and where it is reached, once all run."""
     client, namespace = deployment.client, deployment.namespace
     tell_differences(deployment.conversion)
     values = read_values(deployment.conversion.needs)
-    orphans = list_orphans(deployment) if manner.remove_orphans else []
-    if not manner.remove_orphans:
+    orphans = list_orphans(deployment) if options.remove_orphans else []
+    if not options.remove_orphans:
         require_no_orphan_beside(deployment, list_orphans(deployment), deployment.conversion.manifests)
     require_no_data_covered(deployment)
     warnings = deployment.check(leaving=orphans)
-    values = review_deployment(deployment, values, warnings, assume_yes=manner.assume_yes)
-    if not manner.assume_yes:
-        confirm_renewal(deployment, _list_renewing(deployment, manner))
-    move = decide_move(deployment, manner.take_over)
+    values = review_deployment(deployment, values, warnings, assume_yes=options.assume_yes)
+    if not options.assume_yes:
+        confirm_renewal(deployment, _list_renewing(deployment, options))
+    move = decide_move(deployment, options.take_over)
     if move is None or not move.is_wanted:
         require_none_in_docker(deployment)
     written = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
     deployment.supply(values, later=written)
     if orphans:
-        remove_workloads(client, orphans, manner.timeout_s)
+        remove_workloads(client, orphans, options.timeout_s)
         click.echo(f"removed {_name(orphans)}", err=True)
     folders = deployment.conversion.needs.folders
     with move.made() if move is not None else nullcontext(), _telling_kept_files(deployment):
         deployment.save_record()
         push_folders(client, namespace, [one for name, one in folders.items() if name in written], deployment.stock)
-        if renewing := _list_renewing(deployment, manner):
-            delete_anonymous_volumes(deployment, renewing, manner.timeout_s)
-        results = apply_and_start(deployment, list(deployment.conversion.manifests), values, manner, warnings)
+        if renewing := _list_renewing(deployment, options):
+            delete_anonymous_volumes(deployment, renewing, options.timeout_s)
+        results = apply_and_start(deployment, list(deployment.conversion.manifests), values, options, warnings)
     for result in results.values():
         if result.HasField("exposure"):
-            result.exposure.CopyFrom(wait_exposed(client, result, manner.timeout_s))
+            result.exposure.CopyFrom(wait_exposed(client, result, options.timeout_s))
     _tell_leftovers(deployment)
     return results
 
@@ -96,7 +96,7 @@ def apply_and_start(
     deployment: Deployment,
     services: Sequence[str],
     values: Values,
-    manner: Manner,
+    options: UpOptions,
     reported: Mapping[str, Sequence[str]],
 ) -> dict[str, ApplyResult]:
     """Apply the manifests of services whose images, folders and values are there, and wait until they run.
@@ -111,24 +111,24 @@ def apply_and_start(
     now = observe_project(client, deployment.namespace)
     chosen = {service: one for service, one in now.services.items() if service in manifests}
     outdated = list_outdated(client, deployment.namespace, values)
-    forced = list(chosen) if manner.recreate else _list_renewing(deployment, manner)
+    forced = list(chosen) if options.recreate else _list_renewing(deployment, options)
     renewed = _renew(deployment, now, outdated, forced, list(chosen), held)
     for service, result in results.items():
         result.action = "changed" if result.action == "unchanged" and service in renewed else result.action
-        _tell_result(service, result, reported.get(service, ()), outdated=result.name in outdated)
+        _report_result(service, result, reported.get(service, ()), outdated=result.name in outdated)
     dependents = {service: one for service, one in now.services.items() if service in chosen or service in renewed}
     for service in held:
         if service not in renewed:
             tell_started_again(service)
     # What has ended only since the apply has had its run.
     under_way = {service for service, one in before.items() if not has_ended(one)}
-    run_services(client, dependents, manner.timeout_s, renewed | under_way)
+    run_services(client, dependents, options.timeout_s, renewed | under_way)
     return results
 
 
-def _list_renewing(deployment: Deployment, manner: Manner) -> list[str]:
+def _list_renewing(deployment: Deployment, options: UpOptions) -> list[str]:
     """Return the services that `-V` applies to: the named services or all, but not their dependencies."""
-    return list(deployment.wish.services or deployment.conversion.manifests) if manner.renew_volumes else []
+    return list(deployment.wish.services or deployment.conversion.manifests) if options.renew_volumes else []
 
 
 def _list_held(before: Mapping[str, Workload], manifests: Mapping[str, Manifest], outdated: set[str]) -> list[str]:
@@ -196,7 +196,7 @@ def _has_new_template(before: Mapping[str, Workload], service: str, workload: Wo
     return service in before and before[service].record.rollout_generation != workload.record.rollout_generation
 
 
-def _tell_result(service: str, result: ApplyResult, reported: Sequence[str], *, outdated: bool) -> None:
+def _report_result(service: str, result: ApplyResult, reported: Sequence[str], *, outdated: bool) -> None:
     if result.action != "unchanged":
         fields = ", ".join((*result.changed_fields, *(["secrets or configs"] if outdated else [])))
         click.echo(f"{service} {result.action}{f': {fields}' if fields else ''}", err=True)

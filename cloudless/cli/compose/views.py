@@ -21,7 +21,7 @@ from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest, Task, Workload
 
 if TYPE_CHECKING:
-    from cloudless.cli.compose.record import ProjectRecord
+    from cloudless.cli.compose.identity.record import ProjectRecord
     from cloudless.core.compose.convert.ledger import Verdict
     from cloudless.core.compose.convert.values import Content, Conversion
 

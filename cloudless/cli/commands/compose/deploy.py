@@ -63,10 +63,10 @@ def up(services: tuple[str, ...], detach: bool, **given: Any) -> None:
     --wait-timeout. Ctrl-C leaves them running.
     """
     from cloudless.cli.compose.deployment import Deployment, Wish
-    from cloudless.cli.compose.up import Manner, bring_up
+    from cloudless.cli.compose.up import UpOptions, bring_up
 
     wish = Wish(services=services, with_awaited=not given["no_deps"], build=given["build"], scale=given["scale"])
-    manner = Manner(
+    up_options = UpOptions(
         timeout_s=given["wait_timeout"],
         take_over=given["take_over"],
         remove_orphans=given["remove_orphans"],
@@ -75,7 +75,7 @@ def up(services: tuple[str, ...], detach: bool, **given: Any) -> None:
         assume_yes=given["yes"],
     )
     with current().client() as client:
-        results = bring_up(Deployment(client, chosen(), wish), manner)
+        results = bring_up(Deployment(client, chosen(), wish), up_options)
         _show_results(client, results)
     if not detach:
         _follow({service: one for service, one in results.items() if not services or service in services})

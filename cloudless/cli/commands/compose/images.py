@@ -31,7 +31,7 @@ _OF_IMAGES = ("build", "image", "platform", "pull_policy")
 @same_project_option
 def build(services: tuple[str, ...], no_cache: bool, pull: bool, arguments: tuple[str, ...], push: bool) -> None:
     """Build the images of the services with this machine's Docker, and push them. The next `up` rolls them out."""
-    from cloudless.cli.compose.ownership import open_project
+    from cloudless.cli.compose.identity.ownership import open_project
     from cloudless.cli.compose.supplies import build_images, push_images
     from cloudless.cli.output.formats import show_done
 
@@ -54,7 +54,7 @@ def build(services: tuple[str, ...], no_cache: bool, pull: bool, arguments: tupl
 @wait_option
 def pull(services: tuple[str, ...], wait_timeout: float) -> None:
     """Have every node that may run a service fetch its image anew. `restart` then starts tasks of the new one."""
-    from cloudless.cli.compose.ownership import open_project
+    from cloudless.cli.compose.identity.ownership import open_project
     from cloudless.cli.compose.pulling import pull_images
     from cloudless.cli.compose.supplies import observe_stock
 

@@ -75,7 +75,7 @@ def observe_chosen(client: Client) -> Deployed:
 
 def open_chosen(client: Client) -> Deployed:
     """Like `observe_chosen`, for a command that changes the project. Raises Conflict if it is a different project."""
-    from cloudless.cli.compose.ownership import open_project
+    from cloudless.cli.compose.identity.ownership import open_project
 
     return open_project(client, chosen(), chosen().find_project())[0]
 

@@ -59,7 +59,7 @@ def ps(services: tuple[str, ...], ended_too: bool, quiet: bool, only_names: bool
 def ls() -> None:
     """List the projects of all namespaces, or of --namespace, with who last deployed them and from where."""
     from cloudless.cli.compose.deployed import list_workloads
-    from cloudless.cli.compose.record import list_records
+    from cloudless.cli.compose.identity.record import list_records
     from cloudless.cli.compose.views import PROJECTS, list_projects
     from cloudless.cli.output.formats import show_list
 

@@ -14,7 +14,7 @@ from cloudless.cli.compose.converted import Manifest
 from cloudless.cli.compose.deployed import list_volumes, strip_slot
 from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.orders import delete_volume, stop_workloads
-from cloudless.cli.compose.questions import confirm_deletion
+from cloudless.cli.compose.safeguards.questions import confirm_deletion
 from cloudless.cli.operations import left_volumes
 from cloudless.core.compose.names import PART_LENGTH_MAX, name_path
 from cloudless.core.volumes.names import IMAGE_VOLUME

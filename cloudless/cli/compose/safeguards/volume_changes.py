@@ -12,8 +12,8 @@ from cloudless.cli.compose import docker
 from cloudless.cli.compose.converted import Manifest, list_values
 from cloudless.cli.compose.deployed import list_volumes, mounts, strip_slot
 from cloudless.cli.compose.deployment import Deployment
-from cloudless.cli.compose.questions import confirm
-from cloudless.cli.compose.record import list_records
+from cloudless.cli.compose.identity.record import list_records
+from cloudless.cli.compose.safeguards.questions import confirm
 from cloudless.cli.operations import left_volumes
 from cloudless.core.compose.claims import list_volume_names
 from cloudless.core.compose.names import PART_LENGTH_MAX, name_path

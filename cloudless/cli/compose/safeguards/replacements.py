@@ -9,7 +9,7 @@ import click
 
 from cloudless.cli.client.methods import COMPARE_SECRET, GET_CONFIG
 from cloudless.cli.compose.deployment import Deployment
-from cloudless.cli.compose.questions import confirm
+from cloudless.cli.compose.safeguards.questions import confirm
 from cloudless.cli.compose.supplies import Values, list_stored
 from cloudless.cli.operations import left_volumes
 from cloudless.core.keys import Kind

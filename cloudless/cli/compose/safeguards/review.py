@@ -6,12 +6,12 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import click
 
-from cloudless.cli.compose.checkout import detect_origin
 from cloudless.cli.compose.deployment import Deployment
-from cloudless.cli.compose.folder_deletions import describe_folder_deletions
-from cloudless.cli.compose.replacements import review_values
+from cloudless.cli.compose.identity.checkout import detect_origin
+from cloudless.cli.compose.safeguards.folder_deletions import describe_folder_deletions
+from cloudless.cli.compose.safeguards.replacements import review_values
+from cloudless.cli.compose.safeguards.volume_changes import describe_adoptions, review_volumes
 from cloudless.cli.compose.supplies import Values
-from cloudless.cli.compose.volume_changes import describe_adoptions, review_volumes
 
 NEW_VALUES_FLAG = "--new-values"
 """Part of the coordinator's warning about outdated secrets, which `up` resolves itself."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 from contextlib import suppress
 
 from cloudless.cli.client.sync_client import Client
-from cloudless.cli.compose.checkout import detect_origin
 from cloudless.cli.compose.choice import Choice
 from cloudless.cli.compose.deployed import Deployed, list_volumes, observe_project, strip_slot
-from cloudless.cli.compose.record import ProjectRecord, read_record
+from cloudless.cli.compose.identity.checkout import detect_origin
+from cloudless.cli.compose.identity.record import ProjectRecord, read_record
 from cloudless.core.compose.identity import find_mismatch, list_images
 from cloudless.core.compose.project import Project
 from cloudless.errors import Conflict, UserError

@@ -1,0 +1,1 @@
+"""Check and confirm the steps of a deployment that replace, delete or abandon data."""
