@@ -25,7 +25,7 @@ _ATTEMPTS = 3
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProjectRecord:
-    """An empty record stands for a project that has none.
+    """An empty record represents a project that has none.
 
     `origins`: the checkouts that have deployed the project, the latest first.
     `images`: the services of the latest deployment, as `list_images` returns them.
