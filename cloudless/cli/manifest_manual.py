@@ -21,7 +21,7 @@ apiVersion: cloudless/v1     # or cloudless.io/v1
 kind: Workload
 metadata:
   name: web                  # 1 to 63 lower-case letters, digits, "-" or "."; DNS can find it
-  namespace: default
+  namespace: default         # optional; defaults to -n, CLOUDLESS_NAMESPACE or the context
   labels: {app: web}
   annotations: {}
 spec:

@@ -55,7 +55,7 @@ def up(state_dir: Path, port_offset: int, manifest: str | None, detach: bool, ti
     from cloudless.cli.dev.layout import build_layout
     from cloudless.cli.dev.processes import ProcessTable
     from cloudless.cli.dev.up import Start
-    from cloudless.cli.operations.manifest_namespace import apply_namespace
+    from cloudless.cli.operations.manifests.namespace import apply_namespace
 
     start = Start(apply_namespace(read_manifests((manifest,)), given_options()).text if manifest else "", timeout)
     state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)

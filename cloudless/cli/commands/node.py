@@ -122,7 +122,7 @@ def describe(node_id: str) -> None:
     their tasks, and no events.
     """
     from cloudless.cli.client.methods import LIST_EVENTS
-    from cloudless.cli.operations.bound_namespaces import list_bound_namespaces
+    from cloudless.cli.identity.bound_namespaces import list_bound_namespaces
     from cloudless.cli.output.formats import show_list, show_plain
     from cloudless.cli.output.plain import to_plain
     from cloudless.cli.output.views import EVENTS, NODES, TASKS

@@ -14,7 +14,7 @@ from click.testing import CliRunner
 
 from cloudless.adapters.yaml_documents import load_documents
 from cloudless.cli.main import cli
-from cloudless.cli.operations.first_manifest import Program, write_first_manifest
+from cloudless.cli.operations.manifests.first_manifest import Program, write_first_manifest
 from cloudless.core.manifest import parse_manifests
 from cloudless.core.model import ExecutorKind, RestartCondition, RolloutPhase
 from cloudless.testing.builders import build_workload

@@ -18,7 +18,7 @@ from cloudless.cli.options.global_options import Command, given_options
 from cloudless.cli.output.terminal import echo_lines
 
 if TYPE_CHECKING:
-    from cloudless.cli.operations.first_manifest import Program
+    from cloudless.cli.operations.manifests.first_manifest import Program
     from cloudless.errors import AlreadyExists
 
 _STDOUT = "-"
@@ -70,7 +70,7 @@ def init(
     Without an image, COMMAND starts in an empty directory on a node. Copy your program to every node and give its
     absolute path, or write it into the manifest's `files`.
     """
-    from cloudless.cli.operations.first_manifest import Program, write_first_manifest
+    from cloudless.cli.operations.manifests.first_manifest import Program, write_first_manifest
 
     if health and not port:
         raise click.UsageError("--health needs --port, the port that it is asked at")
@@ -96,7 +96,7 @@ def init(
 
 def _keep_secrets(program: Program, wanted: bool | None) -> Program:
     """Return the program with its passwords as secrets if that is wanted; say so if they stay in clear."""
-    from cloudless.cli.operations.first_manifest import find_secrets, use_secrets
+    from cloudless.cli.operations.manifests.first_manifest import find_secrets, use_secrets
 
     found = find_secrets(program)
     if not found or wanted is False:
@@ -191,7 +191,7 @@ def _ask_for(
 
 def _check(program: Program, file: str | None) -> None:
     """Raise InvalidSpec for what is known already and cannot be so, AlreadyExists if the file is there."""
-    from cloudless.cli.operations.first_manifest import write_first_manifest
+    from cloudless.cli.operations.manifests.first_manifest import write_first_manifest
 
     runs = program.image or program.command
     write_first_manifest(replace(program, name=program.name or "web", command=program.command if runs else ("true",)))

@@ -31,7 +31,7 @@ def plan(manifests: Manifests, new_defaults: bool) -> None:
     later choose other, equally good nodes. Exits with 0 if nothing would change, with 1 if something would.
     """
     from cloudless.cli.client.methods import PLAN_WORKLOAD
-    from cloudless.cli.operations.manifest_namespace import apply_namespace, reject_duplicates_of_default
+    from cloudless.cli.operations.manifests.namespace import apply_namespace, reject_duplicates_of_default
     from cloudless.rpc.v1.workload_pb2 import PlanWorkloadRequest
 
     options = current()

@@ -76,7 +76,7 @@ def apply(
     """
     from cloudless.cli.client.methods import APPLY_WORKLOAD
     from cloudless.cli.operations.early_warnings import drop_printed, warn_before_apply
-    from cloudless.cli.operations.manifest_namespace import apply_namespace, reject_duplicates_of_default
+    from cloudless.cli.operations.manifests.namespace import apply_namespace, reject_duplicates_of_default
     from cloudless.cli.operations.rollouts import wait_rolled_out
     from cloudless.cli.operations.several import several
     from cloudless.cli.operations.waiting import wait_exposed
@@ -291,8 +291,8 @@ def delete(
 
 
 def _name_workloads(filenames: tuple[str, ...]) -> list[str]:
-    from cloudless.cli.operations.manifest_names import list_workload_names
-    from cloudless.cli.operations.manifest_namespace import apply_namespace
+    from cloudless.cli.operations.manifests.names import list_workload_names
+    from cloudless.cli.operations.manifests.namespace import apply_namespace
 
     manifests = apply_namespace(read_manifests(filenames), current())
     with manifests.named():

@@ -27,7 +27,7 @@ def apply_namespace(manifests: Manifests, options: Options) -> Manifests:
         return manifests
     # Imported late: without a namespace, the command line does not need to load the YAML parser.
     from cloudless.adapters.yaml_documents import load_documents
-    from cloudless.cli.operations.namespace_insertion import insert_namespace
+    from cloudless.cli.operations.manifests.namespace_insertion import insert_namespace
 
     if not NAME_PATTERN.fullmatch(namespace):
         message = f"{namespace!r} is not a valid namespace: use 1 to 63 lower-case letters, digits, '-' or '.'"
@@ -109,7 +109,7 @@ def _exists(client: Client, namespace: str, name: str) -> bool:
 
 
 def _may_read_default(client: Client) -> bool:
-    from cloudless.cli.operations.bound_namespaces import list_bound_namespaces
+    from cloudless.cli.identity.bound_namespaces import list_bound_namespaces
 
     bound = list_bound_namespaces(client)
     return not bound or _DEFAULT in bound

@@ -1,0 +1,1 @@
+"""Write, read and edit manifests on the client."""
