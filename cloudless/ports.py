@@ -291,6 +291,9 @@ class StartRequest:
 
     `sources`: what is mounted for a volume that is a folder, or of which the task sees a part. The directory above that
     of a claim is the node's own; `locks` name what one task at a time may have of claims.
+
+    `inherits_from` are task ids, in order of preference. A container starts with the files that the last container of
+    the first of these tasks that has one wrote outside of its volumes.
     """
 
     task_id: str
@@ -308,6 +311,7 @@ class StartRequest:
     resolver: Dns | None = None
     networks: dict[str, tuple[str, ...]] = field(default_factory=dict)
     address: str = ""
+    inherits_from: tuple[str, ...] = ()
 
 
 class Artifacts(Protocol):

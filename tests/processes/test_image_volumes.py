@@ -4,7 +4,9 @@ import asyncio
 import contextlib
 import io
 import json
+import os
 import signal
+import stat
 import tarfile
 from dataclasses import replace
 
@@ -102,6 +104,10 @@ def node(docker_daemon, agent, pair):
         directory = tarfile.TarInfo(PATH.lstrip("/"))
         directory.type, directory.mode, directory.uid, directory.gid = tarfile.DIRTYPE, 0o750, 999, 999
         archive.addfile(directory)
+        for name, kind, target in (("run", tarfile.DIRTYPE, ""), ("var/run", tarfile.SYMTYPE, "/run")):
+            member = tarfile.TarInfo(name)
+            member.type, member.mode, member.linkname = kind, 0o755, target
+            archive.addfile(member)
     with contextlib.closing(docker_daemon.client()) as client:
         repository, _, tag = IMAGE.rpartition(":")
         client.import_image_from_data(layer.getvalue(), repository=repository, tag=tag, changes=[f"VOLUME {PATH}"])
@@ -229,6 +235,20 @@ async def test_data_of_an_earlier_release_is_reused_and_migrated_only_after_the_
     assert node.sh("t2", "cat rows") == "committed\n"
 
 
+async def test_data_of_a_task_that_release_0_3_had_replaced_never_reappears(node, release_0_3):
+    await node.boot(release_0_3)
+    for task_id in ("t1", "t2"):
+        await node.run(task_id, PARENT)
+        node.sh(task_id, f"echo {task_id} > rows")
+    await node.boot()
+    for _ in range(2):
+        await node.crash("t2")
+    await until(lambda: len(node.docker_volumes()) == 1 and not list(node.agent.data_dir.glob("docker-volumes/*")))
+    await node.boot()
+    await node.crash("t2")
+    assert node.sh("t2", "cat rows") == "t2\n"
+
+
 async def test_a_migration_does_not_overwrite_its_destination(node, release_0_3):
     await upgrade_with_data(node, release_0_3, PARENT)
     (node.directory() / "data/rows").write_text("other\n")
@@ -264,3 +284,51 @@ async def test_data_of_a_compose_task_that_left_before_the_upgrade_finished_beco
     adopted = {"volume_ids": {"image-volumes": node.image_volumes()[0].id}, "agent_id": node.stream.hello.info.agent_id}
     await node.run("t2", keeps_image_volumes=True, workload_uid="u2", **adopted)
     assert node.sh("t2", "cat rows") == "committed\n"
+
+
+WRITE = """
+mkdir -p /opt/app/many /var/lib/db/beside /run; cd /opt/app
+echo kept > file; chown 7:8 file; chmod 640 file; ln file hard; ln -s file soft; echo long > $(printf %0200d 0)
+for n in $(seq 60); do echo $n > many/$n; echo $n > /etc/new-$n; done
+echo changed > /etc/mark; echo beside > /var/lib/db/beside/file; echo "é ü" > "/tmp/é ü"; chown 7 /data
+"""
+READ = """
+cd /opt/app; cat file hard soft $(printf %0200d 0) many/60 /etc/new-60 /etc/mark /var/lib/db/beside/file "/tmp/é ü"
+stat -c '%u:%g %a' file /data /tmp
+"""
+WRITTEN = "kept\nkept\nkept\nlong\n60\n60\nchanged\nbeside\né ü\n7:8 640\n7:0 755\n0:0 1777\n"
+
+
+async def test_a_compose_service_keeps_the_files_outside_of_volumes_until_it_is_recreated(node):
+    await node.boot()
+    await node.run("t1", keeps_image_volumes=True)
+    assert node.sh("t1", WRITE) == ""
+    os.mknod(f"/proc/{node.report('t1').pid}/root/data/socket", stat.S_IFSOCK | 0o600)
+    for _ in range(2):
+        await node.crash("t1")
+        assert (node.sh("t1", READ), node.report("t1").message) == (WRITTEN, "")
+    await node.run("t2", keeps_image_volumes=True)
+    await node.run("t3", keeps_image_volumes=True, task_generation=2, resumes=True)
+    assert node.sh("t3", READ) == WRITTEN
+    await node.run("t4", keeps_image_volumes=True, task_generation=3)
+    assert node.sh("t4", "ls /tmp") == ""
+
+
+async def test_a_mount_behind_a_symlink_is_not_copied_as_a_file_of_the_container(node, tmp_path):
+    (tmp_path / "settings").write_text("mounted\n")
+    volume = Volume(
+        name="settings", mount_path="/var/run/settings", host_path=str(tmp_path / "settings"), read_only=True
+    )
+    await node.boot()
+    await node.run("t1", volume, keeps_image_volumes=True)
+    node.sh("t1", "echo kept > /run/file")
+    await node.crash("t1")
+    assert (node.sh("t1", "cat /run/settings /run/file"), node.report("t1").message) == ("mounted\nkept\n", "")
+
+
+async def test_other_workloads_restart_with_the_files_of_their_image(node):
+    await node.boot()
+    await node.run("t1")
+    node.sh("t1", "touch /tmp/file")
+    await node.crash("t1")
+    assert node.sh("t1", "ls /tmp") == ""

@@ -30,15 +30,12 @@ from cloudless.adapters.docker.endings import Endings
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.execution import DockerExecution
 from cloudless.adapters.docker.faults import Refused, Unanswered, explain_start
-from cloudless.adapters.docker.filling import make_volumes
 from cloudless.adapters.docker.given_files import write_given_files
 from cloudless.adapters.docker.healthcheck import read_healthcheck, require_healthcheck
 from cloudless.adapters.docker.host_paths import HostPaths
-from cloudless.adapters.docker.image_volumes import AnonymousVolumes
 from cloudless.adapters.docker.images import Images, Say, inspect_image
 from cloudless.adapters.docker.instance import Container, read_container, read_row, row_name, row_names
 from cloudless.adapters.docker.measuring import measure
-from cloudless.adapters.docker.mount_points import make_mount_points
 from cloudless.adapters.docker.networks import join_networks
 from cloudless.adapters.docker.preparing import fetch_image, until_engine_answers
 from cloudless.adapters.docker.pushed_images import PushedImages, tag_of
@@ -53,6 +50,10 @@ from cloudless.adapters.docker.request import (
     container_name,
     exclusive_volumes,
 )
+from cloudless.adapters.docker.storage.filling import make_volumes
+from cloudless.adapters.docker.storage.image_volumes import AnonymousVolumes
+from cloudless.adapters.docker.storage.mount_points import make_mount_points
+from cloudless.adapters.docker.storage.writable_layer import copy_changed_files
 from cloudless.adapters.docker.stream import ask_stream, json_lines
 from cloudless.adapters.docker.tasklogs import ask_logs, read_frames, read_terminal
 from cloudless.core.model import Instance, Probe, TaskSpec
@@ -72,7 +73,10 @@ Tell = Callable[[str, int, str], None]
 
 
 class DockerExecutor:
-    """Implements `ports.Executor` with the containers of one agent. `run` has to run beside it."""
+    """Implements `ports.Executor` with the containers of one agent. `run` has to run beside it.
+
+    `remark` adds a lasting warning to the status of a task.
+    """
 
     name = "docker"
 
@@ -83,7 +87,9 @@ class DockerExecutor:
         *,
         tell: Tell = lambda task_id, attempt, words: None,
         artifacts: Artifacts | None = None,
+        remark: Callable[[str, str], None] = lambda task_id, text: None,
     ) -> None:
+        self._remark = remark
         self._engine = engine
         self._agent_id = agent_id
         self._tell = tell
@@ -319,6 +325,7 @@ class DockerExecutor:
             if existing is None:
                 with tracing.child("create container"):
                     await self._create(name, document)
+            remark = await self._inherit_files(request, name, document)
             with tracing.child("start container"):
                 await self._begin(name, document, request.networks)
             started = await self._own(name)
@@ -327,7 +334,34 @@ class DockerExecutor:
             raise
         if started is None or not started.begun:
             raise Temporary(f"the container of task {request.task_id} vanished when it had been started")
+        if remark:
+            logger.warning("task {task}: {}", remark, task=request.task_id)
+            self._remark(request.task_id, remark)
         return started.instance
+
+    async def _inherit_files(self, request: StartRequest, name: str, document: dict[str, Any]) -> str:
+        """Give a new container the files of its predecessor. Return a warning if it has to start without them."""
+        source = await self._find_predecessor(request)
+        target = await self._inspect(name) if source is not None else None
+        if source is None or target is None or source["Image"] != target["Image"]:
+            return ""
+        try:
+            with tracing.child("copy files"):
+                await copy_changed_files(self._engine, source, name)
+        except (Refused, Unanswered) as error:
+            if not await self._engine.probe():  # an engine that rejects an upload may simply close the connection
+                raise
+            await self._remove(name)  # it may have part of the files
+            await self._create(name, document)
+            return f"started without the files that the previous container wrote outside of volumes: {error.message}"
+        return ""
+
+    async def _find_predecessor(self, request: StartRequest) -> dict[str, Any] | None:
+        """Return the inspected container whose files the attempt inherits, if there is one."""
+        for task_id in request.inherits_from:
+            if (row := _find_last_exited(await self._list(task_id))) is not None:
+                return await self._inspect(row["Id"])
+        return None
 
     async def _create(self, name: str, document: dict[str, Any]) -> None:
         try:
@@ -360,7 +394,10 @@ class DockerExecutor:
         rows = await self._list(request.task_id)
         if any(int(row["Labels"][LABEL_ATTEMPT]) > request.attempt for row in rows):
             raise Temporary(f"task {request.task_id} has a later attempt than {request.attempt}")
-        for row in rows:
+        inherited = (
+            _find_last_exited(rows) if request.inherits_from else None
+        )  # later attempts may have had no container
+        for row in (row for row in rows if row is not inherited):
             attempt = int(row["Labels"][LABEL_ATTEMPT])
             lives = row["State"] not in ("exited", "dead")
             if attempt < request.attempt and (lives or attempt <= request.attempt - ATTEMPTS_KEPT):
@@ -516,6 +553,11 @@ class DockerExecutor:
 
     def _lock(self, task_id: str) -> asyncio.Lock:
         return self._locks.setdefault(task_id, asyncio.Lock())
+
+
+def _find_last_exited(rows: list[dict[str, Any]]) -> dict[str, Any] | None:
+    exited = (row for row in rows if row["State"] == "exited")
+    return max(exited, key=lambda row: int(row["Labels"][LABEL_ATTEMPT]), default=None)
 
 
 async def _while_some_end(tasks: list[asyncio.Task[None]], silence_s: float) -> None:

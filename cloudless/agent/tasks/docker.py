@@ -109,7 +109,9 @@ class DockerSupply:
         if not await engine.probe():
             self._say(engine.fault)
             return
-        executor = DockerExecutor(engine, self._agent_id, tell=self._runner.tell, artifacts=self._artifacts)
+        executor = DockerExecutor(
+            engine, self._agent_id, tell=self._runner.tell, artifacts=self._artifacts, remark=self._runner.remark
+        )
         running = asyncio.create_task(executor.run(), name="docker-executor")
         try:
             if self._image_volumes is not None:

@@ -226,6 +226,11 @@ class TaskRunner:
         """Say what an executor has to say of a living attempt ("": nothing any more)."""
         self._tell(task_id, Noted(attempt, words))
 
+    def remark(self, task_id: str, text: str) -> None:
+        """Add a warning about a task's files to all of its later reports."""
+        if self._mounts is not None:
+            self._mounts.remarks[task_id] = text
+
     def report_again(self, task_id: str) -> None:
         """Send a new report of a running task, because the details that `TaskMounts` adds to it have changed."""
         self._tell(task_id, Annotated())

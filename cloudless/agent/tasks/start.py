@@ -28,6 +28,7 @@ from cloudless.agent.tasks.volume_use import LENT, VolumeUse
 from cloudless.agent.tasks.writer_guard import WriterGuard
 from cloudless.core.model import Port, TaskState
 from cloudless.core.tasks.local_task import LocalTask, Started, StartFailed, StartFault
+from cloudless.core.tasks.predecessors import list_predecessors
 from cloudless.errors import ExecutorAway, ExecutorError, Permanent, PortTaken, Temporary
 from cloudless.observability import tracing
 from cloudless.settings import AgentSettings
@@ -113,6 +114,7 @@ class Starter:
                 ports = self._ports[task.id] = self._resolve_ports(task)
                 request = build_request(task.desired, attempt, ports, self._settings)
                 request = self._gpus.add_to(self._files.add_to(request, task.desired), task.desired)
+                request = replace(request, inherits_from=list_predecessors(task.desired, self._tasks))
                 with tracing.child("network"):
                     request = await self._hook.before_start(task.desired, request)
                 async with (

@@ -60,8 +60,10 @@ def _as_assigned(view: View, task: Task) -> TaskDesired:
     """An ended task is never to run again, not even by an agent that has lost its memory of it."""
     desired = replace(task.desired, desired=Desired.STOPPED) if task.ended else task.desired
     workload = view.workloads.get((desired.namespace, desired.workload))
-    keeps = workload is not None and keeps_image_volumes(workload.record)
-    return replace(desired, keeps_image_volumes=True) if keeps else desired
+    if workload is None or not keeps_image_volumes(workload.record):
+        return desired
+    resumes = desired.task_generation == workload.record.resumed_generation
+    return replace(desired, keeps_image_volumes=True, resumes=resumes)
 
 
 def _unreadable_tasks(view: View) -> list[str]:

@@ -22,7 +22,10 @@ from cloudless.core.orchestration.orders import pause, promote, restart, resume,
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.secrets import list_versions, relying, renew_secrets, require_kept
 from cloudless.core.state import View
+from cloudless.core.state.view import feature_level_of
 from cloudless.core.tasks.template import with_template
+from cloudless.core.versions import has_reached
+from cloudless.core.volumes import image_volumes
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
@@ -86,6 +89,8 @@ class Rollouts:
                 require_kept(view, changed.record)
                 require_pushed(view, changed.record)
             record = replace(changed.record, updated_at_ms=self._access.clock.wall_ms())
+            if request.keep_files and has_reached(feature_level_of(view), image_volumes.LEVEL):
+                record = replace(record, resumed_generation=record.task_generation)
             key = keys.workload(record.namespace, record.name)
             restarting = request.action == pb.ROLLOUT_ACTION_RESTART
             what = "restarted" if restarting else f"rollout {_DONE[request.action]}"
@@ -164,3 +169,5 @@ def _check_order(request: pb.UpdateRolloutRequest) -> None:
         raise InvalidSpec([Problem("to_generation", "is allowed only with the action UNDO")])
     if request.new_values and request.action != pb.ROLLOUT_ACTION_RESTART:
         raise InvalidSpec([Problem("new_values", "is allowed only with the action RESTART")])
+    if request.keep_files and request.action != pb.ROLLOUT_ACTION_RESTART:
+        raise InvalidSpec([Problem("keep_files", "is allowed only with the action RESTART")])

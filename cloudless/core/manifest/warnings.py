@@ -24,12 +24,17 @@ def find_warnings(
     `changed_fields` are those that differ from what runs, as `text.diff_fields` names them; `before` its volumes.
     `list_names` returns the names under which `cloudless volume list` shows a persistent volume of `before`.
     """
-    replaces = any(path.partition(".")[0] not in _REPLACES_NO_TASK for path in changed_fields)
+    replaces = replaces_tasks(changed_fields)
     emptied = (
         (*_find_emptied(spec.volumes, before), *_find_dropped(spec.volumes, before, list_names)) if replaces else ()
     )
     of_spec = (_find_overlap(spec), _find_clear_secrets(spec), _find_drives(spec), _find_strangers(spec))
     return (*emptied, *(warning for found in of_spec for warning in found))
+
+
+def replaces_tasks(changed_fields: Collection[str]) -> bool:
+    """Return whether a change of these fields replaces the workload's tasks."""
+    return any(path.partition(".")[0] not in _REPLACES_NO_TASK for path in changed_fields)
 
 
 def _find_drives(spec: WorkloadSpec) -> tuple[str, ...]:

@@ -102,7 +102,8 @@ class TaskDesired(Evolving):
     said that it runs no more, though its node is silent. `folder_times_ms`: since when its workload has wanted the
     version of each folder that fills a claim, by the volume's name.
 
-    `keeps_image_volumes` is set only in the assignment that an agent receives (`core.volumes.image_volumes`).
+    `keeps_image_volumes` (`core.volumes.image_volumes`) and `resumes` (`core.tasks.predecessors`) are set only in the
+    assignment that an agent receives.
     """
 
     id: str
@@ -126,6 +127,7 @@ class TaskDesired(Evolving):
     given_up: bool = False
     folder_times_ms: Mapping[str, int] = field(default_factory=dict)
     keeps_image_volumes: bool = False
+    resumes: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -166,6 +166,8 @@ class WorkloadRecord(Evolving):
     that the cluster had when the workload was created ("": 0.1), whose permissions it keeps; `defaults_level` the one
     whose defaults hold for what its manifest leaves out. `env_names` has the variables in the order of the manifest
     (none: in that of the alphabet).
+
+    `resumed_generation` is the task generation whose containers keep the files of the containers that they replace.
     """
 
     namespace: str
@@ -188,3 +190,4 @@ class WorkloadRecord(Evolving):
     created_level: str = ""
     env_names: tuple[str, ...] = ()
     defaults_level: str = ""
+    resumed_generation: int = 0

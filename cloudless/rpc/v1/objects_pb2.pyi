@@ -2677,6 +2677,7 @@ class WorkloadRecord(_message.Message):
     CREATED_LEVEL_FIELD_NUMBER: _builtins.int
     ENV_NAMES_FIELD_NUMBER: _builtins.int
     DEFAULTS_LEVEL_FIELD_NUMBER: _builtins.int
+    RESUMED_GENERATION_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     uid: _builtins.str
@@ -2695,6 +2696,8 @@ class WorkloadRecord(_message.Message):
     """The cluster's feature level when it was created; empty: 0.1."""
     defaults_level: _builtins.str
     """The feature level whose defaults hold for what its manifest leaves out; empty: 0.1."""
+    resumed_generation: _builtins.int
+    """The task generation whose containers keep the files of the containers that they replace. 0: none."""
     @_builtins.property
     def spec(self) -> Global___WorkloadSpec: ...
     @_builtins.property
@@ -2730,10 +2733,11 @@ class WorkloadRecord(_message.Message):
         created_level: _builtins.str = ...,
         env_names: _abc.Iterable[_builtins.str] | None = ...,
         defaults_level: _builtins.str = ...,
+        resumed_generation: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "created_at_ms", b"created_at_ms", "created_level", b"created_level", "defaults_level", b"defaults_level", "deleted_at_ms", b"deleted_at_ms", "env_names", b"env_names", "generation", b"generation", "history", b"history", "labels", b"labels", "name", b"name", "namespace", b"namespace", "paused_generation", b"paused_generation", "promoted_generation", b"promoted_generation", "rollback_of", b"rollback_of", "rollout_generation", b"rollout_generation", "spec", b"spec", "task_generation", b"task_generation", "traceparent", b"traceparent", "uid", b"uid", "updated_at_ms", b"updated_at_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "created_at_ms", b"created_at_ms", "created_level", b"created_level", "defaults_level", b"defaults_level", "deleted_at_ms", b"deleted_at_ms", "env_names", b"env_names", "generation", b"generation", "history", b"history", "labels", b"labels", "name", b"name", "namespace", b"namespace", "paused_generation", b"paused_generation", "promoted_generation", b"promoted_generation", "resumed_generation", b"resumed_generation", "rollback_of", b"rollback_of", "rollout_generation", b"rollout_generation", "spec", b"spec", "task_generation", b"task_generation", "traceparent", b"traceparent", "uid", b"uid", "updated_at_ms", b"updated_at_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3217,6 +3221,7 @@ class TaskDesired(_message.Message):
     GIVEN_UP_FIELD_NUMBER: _builtins.int
     FOLDER_TIMES_MS_FIELD_NUMBER: _builtins.int
     KEEPS_IMAGE_VOLUMES_FIELD_NUMBER: _builtins.int
+    RESUMES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     workload: _builtins.str
@@ -3241,6 +3246,8 @@ class TaskDesired(_message.Message):
     """A person has said that it runs no more, on a node that is silent."""
     keeps_image_volumes: _builtins.bool
     """Whether the paths that the image declares with VOLUME survive an update. Set only in assignments to agents."""
+    resumes: _builtins.bool
+    """Whether the task is of the workload's `resumed_generation`. Set only in assignments to agents."""
     @_builtins.property
     def spec(self) -> Global___TaskSpec: ...
     @_builtins.property
@@ -3275,10 +3282,11 @@ class TaskDesired(_message.Message):
         given_up: _builtins.bool = ...,
         folder_times_ms: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         keeps_image_volumes: _builtins.bool = ...,
+        resumes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "namespace", b"namespace", "node_id", b"node_id", "reason", b"reason", "restart_attempt", b"restart_attempt", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "namespace", b"namespace", "node_id", b"node_id", "reason", b"reason", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

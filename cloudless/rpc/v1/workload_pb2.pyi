@@ -972,6 +972,7 @@ class UpdateRolloutRequest(_message.Message):
     ACTION_FIELD_NUMBER: _builtins.int
     TO_GENERATION_FIELD_NUMBER: _builtins.int
     NEW_VALUES_FIELD_NUMBER: _builtins.int
+    KEEP_FILES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     action: Global___RolloutAction.ValueType
@@ -979,6 +980,8 @@ class UpdateRolloutRequest(_message.Message):
     """Of UNDO: the template to put back; 0: the one before."""
     new_values: _builtins.bool
     """Of RESTART: the newest versions of secrets and configuration files, also after a rollback."""
+    keep_files: _builtins.bool
+    """With RESTART of a Compose service: the new containers keep the files that the old ones wrote outside of volumes."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     def __init__(
@@ -990,10 +993,11 @@ class UpdateRolloutRequest(_message.Message):
         action: Global___RolloutAction.ValueType = ...,
         to_generation: _builtins.int = ...,
         new_values: _builtins.bool = ...,
+        keep_files: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "name", b"name", "namespace", b"namespace", "new_values", b"new_values", "options", b"options", "to_generation", b"to_generation"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "keep_files", b"keep_files", "name", b"name", "namespace", b"namespace", "new_values", b"new_values", "options", b"options", "to_generation", b"to_generation"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -19,11 +19,12 @@ from pathlib import Path
 
 from loguru import logger
 
-from cloudless.adapters.docker.image_volumes import AnonymousVolume
+from cloudless.adapters.docker.storage.image_volumes import AnonymousVolume
 from cloudless.adapters.host.durable import remove_durably, write_durably
 from cloudless.core.model import TaskDesired
 from cloudless.core.tasks.image_paths import Cover, find_cover, is_mounted
 from cloudless.core.tasks.local_task import LocalTask
+from cloudless.core.tasks.predecessors import may_have_run
 from cloudless.core.tasks.states import is_final
 
 DIRECTORY = "docker-volumes"
@@ -178,7 +179,7 @@ class Ledger:
 def _has_successor(task: TaskDesired, tasks: Mapping[str, LocalTask]) -> bool:
     """Return whether a later task of the slot has run on this node."""
     later = (other for other in tasks.values() if other.desired.created_at_ms > task.created_at_ms)
-    return any(slot_key_of(other.desired) == slot_key_of(task) and other.started_at_ms for other in later)
+    return any(slot_key_of(other.desired) == slot_key_of(task) and may_have_run(other) for other in later)
 
 
 def _build_entry(volume: AnonymousVolume, task: TaskDesired) -> Entry:

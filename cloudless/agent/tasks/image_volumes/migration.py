@@ -17,7 +17,7 @@ from pathlib import Path
 
 from loguru import logger
 
-from cloudless.adapters.docker.image_volumes import AnonymousVolumes
+from cloudless.adapters.docker.storage.image_volumes import AnonymousVolumes
 from cloudless.adapters.host import archive, tree_copy
 from cloudless.agent.tasks.image_volumes.ledger import Entry, Ledger, Phase
 from cloudless.core.model import Volume

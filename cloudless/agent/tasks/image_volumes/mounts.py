@@ -10,7 +10,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from cloudless.adapters.docker.image_volumes import AnonymousVolumes
+from cloudless.adapters.docker.storage.image_volumes import AnonymousVolumes
 from cloudless.adapters.host import pins
 from cloudless.adapters.host.beneath import open_beneath
 from cloudless.agent.state.volumes import UNFINISHED
@@ -22,6 +22,7 @@ from cloudless.agent.tasks.image_volumes.store import name_subdirectory
 from cloudless.agent.tasks.volume_use import MAY_RUN
 from cloudless.core.model import ExecutorKind, TaskDesired, TaskState, Volume
 from cloudless.core.tasks.image_paths import Cover, find_cover, is_mounted
+from cloudless.core.tasks.states import is_final
 from cloudless.errors import ExecutorAway, ExecutorError
 from cloudless.ports import StartRequest
 
@@ -83,7 +84,10 @@ class ImageVolumeMounts:
             await asyncio.to_thread(pins.remove, place)
 
     async def _record(self, start: _Start) -> None:
-        self.state.ledger.record(await start.docker.list_mounted(start.task.workload), self.state.list_tasks())
+        volumes = await start.docker.list_mounted(start.task.workload)
+        # The volumes of ended tasks were recorded earlier, and may since have been replaced by newer data.
+        tasks = {task.id: task for task in self.state.list_tasks().values() if not is_final(task.state)}
+        self.state.ledger.record(volumes, tasks)
 
     async def _mount_path(self, start: _Start, path: str) -> None:
         cover = find_cover(start.task.spec, path)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field, replace
 from weakref import WeakValueDictionary
 
-from cloudless.adapters.docker.image_volumes import AnonymousVolumes
+from cloudless.adapters.docker.storage.image_volumes import AnonymousVolumes
 from cloudless.agent.tasks.image_volumes.ledger import Entry, Ledger, Phase
 from cloudless.agent.tasks.image_volumes.store import ImageVolumeStore
 from cloudless.core.model import TaskObserved, TaskState

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
-from cloudless.core.manifest.warnings import find_warnings
+from cloudless.core.manifest.warnings import find_warnings, replaces_tasks
 from cloudless.core.model import Volume, WorkloadRecord, WorkloadSpec
 from cloudless.core.state import View
+from cloudless.core.tasks.image_paths import find_cover
 from cloudless.core.volumes.claims import list_known
+from cloudless.core.volumes.copies import find_volume
 from cloudless.core.volumes.names import name_volume, parse_name
 from cloudless.core.volumes.writer_warnings import find_writer_warnings
 
@@ -19,7 +21,10 @@ def find_spec_warnings(
     """Return the warnings about applying `spec`. They name volumes as `cloudless volume list` does."""
     if before is None:
         return find_warnings(spec)
-    return find_warnings(spec, changed_fields, before.spec.volumes, lambda volume: _list_names(view, before, volume))
+    warnings = find_warnings(
+        spec, changed_fields, before.spec.volumes, lambda volume: _list_names(view, before, volume)
+    )
+    return (*(_find_discarded_paths(view, before, spec) if replaces_tasks(changed_fields) else ()), *warnings)
 
 
 def find_scale_warnings(view: View, record: WorkloadRecord, replicas: int) -> list[str]:
@@ -28,6 +33,27 @@ def find_scale_warnings(view: View, record: WorkloadRecord, replicas: int) -> li
         return []
     scaled = replace(record, spec=replace(record.spec, replicas=replicas))
     return find_writer_warnings(view, [(record, scaled)]).get((record.namespace, record.name), [])
+
+
+def _find_discarded_paths(view: View, before: WorkloadRecord, spec: WorkloadSpec) -> tuple[str, ...]:
+    """Warn about the paths that the image declares and whose data is discarded with the running tasks."""
+    tasks = (view.tasks[task_id] for task_id in view.tasks_of(before.namespace, before.name))
+    paths = {path for task in tasks if task.active and task.observed for path in task.observed.ephemeral_paths}
+    discarded = sorted(path for path in paths if not _is_taken_over(view, before, spec, path))
+    if not discarded:
+        return ()
+    return (
+        f"spec.volumes: this update discards the data in {', '.join(discarded)}, which the image declares as a VOLUME; "
+        "to keep the data, mount a new persistent volume there",
+    )
+
+
+def _is_taken_over(view: View, record: WorkloadRecord, spec: WorkloadSpec, path: str) -> bool:
+    """Return whether the new specification mounts a new persistent volume, which receives the data of a path."""
+    cover = find_cover(spec, path)
+    if cover is None or not cover.volume.persistent or cover.volume.folder:
+        return False
+    return find_volume(view, record.namespace, name_volume(record.name, cover.volume, 0)) is None
 
 
 def _list_names(view: View, record: WorkloadRecord, volume: Volume) -> list[str]:

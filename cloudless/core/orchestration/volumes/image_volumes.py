@@ -102,16 +102,26 @@ def find_previous_node(view: View, record: WorkloadRecord, template: Template, s
 
     This data is not in a recorded volume, so the node is only a preference.
     """
-    unrecorded = keeps_image_volumes(record) and (record.spec.replicas == 1 or not _is_enabled(view, record))
+    is_service = keeps_image_volumes(record)
     if binding.place is not None or template.spec.executor is not ExecutorKind.DOCKER:
         return ""
-    previous = _list_newest_tasks(view, record).get(slot) if unrecorded or binding.fresh else None
+    previous = _list_newest_tasks(view, record).get(slot) if is_service or binding.fresh else None
     if previous is None:
         return ""
     paths = previous.observed.ephemeral_paths if previous.observed is not None else ()
-    failed = previous.wanted and previous.ended and _is_enabled(view, record)  # its node has had time to report
-    is_preferred = (unrecorded and not failed) or any(find_cover(template.spec, path) for path in paths)
-    return previous.desired.node_id if is_preferred else ""
+    if any(find_cover(template.spec, path) for path in paths):
+        return previous.desired.node_id
+    return previous.desired.node_id if is_service and _continues(view, record, template, previous) else ""
+
+
+def _continues(view: View, record: WorkloadRecord, template: Template, previous: Task) -> bool:
+    """Return whether the next task of a Compose service may need the container or volumes of the previous task."""
+    if not _is_enabled(view, record) or template.generation == record.resumed_generation:
+        return True
+    if previous.wanted and previous.ended:  # it has failed, perhaps because of its node
+        return False
+    # With one replica the preference costs no spreading, and covers a volume whose report is still on its way.
+    return record.spec.replicas == 1 or template.generation == previous.desired.task_generation
 
 
 def may_have_image_volumes(view: View, record: WorkloadRecord) -> bool:

@@ -6,7 +6,7 @@ import tarfile
 
 import pytest
 
-from cloudless.adapters.docker.filling import fill
+from cloudless.adapters.docker.storage.filling import fill
 
 
 def build_archive(*members):

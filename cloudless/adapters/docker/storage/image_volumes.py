@@ -12,10 +12,10 @@ from typing import Any
 
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.faults import Refused
-from cloudless.adapters.docker.filling import make_volumes
 from cloudless.adapters.docker.host_paths import MOUNTS, find_own_id
 from cloudless.adapters.docker.images import inspect_image
 from cloudless.adapters.docker.request import LABEL_AGENT, LABEL_ATTEMPT, LABEL_TASK
+from cloudless.adapters.docker.storage.filling import make_volumes
 from cloudless.core.model import Volume
 from cloudless.core.tasks.image_paths import normalize_paths
 from cloudless.ports import StartRequest

@@ -1,0 +1,146 @@
+"""Copy the files that a stopped container has added or changed into the container that replaces it.
+
+Docker Compose restarts the same container, so files outside of volumes survive a restart. Here every attempt is a new
+container. The engine lists the changed paths; they are read and written as tar streams, and nothing is staged on disk.
+The engine has no way to delete a file in a container, so a file of the image that was deleted reappears.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import posixpath
+import tarfile
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import closing
+from typing import Any
+
+from cloudless.adapters.docker.engine import Engine
+from cloudless.adapters.docker.faults import Refused
+from cloudless.adapters.docker.stream import ask_stream
+
+ADDED, DELETED = 1, 2
+SINGLE_READS_MAX = 50
+"""A directory with more changes is read as a whole, unchanged files included, instead of one request per change."""
+CHUNK_BYTES = 1 << 20
+SILENCE_S = 300.0
+
+
+async def copy_changed_files(engine: Engine, source: Mapping[str, Any], target_name: str) -> None:
+    """Copy from an inspected container into one that has not started yet. Raises Refused or Unanswered."""
+
+    def copy(client: Any) -> Iterator[None]:
+        changes = {change["Path"]: change["Kind"] for change in _ask_changes(client, source["Id"])}
+        mounts = [mount["Destination"] for mount in source.get("Mounts") or ()]
+        resolved = [path if path in changes else _resolve(client, source["Id"], path) for path in mounts]
+        if changed := select_changes(changes, resolved):
+            archive = _read_changes(client, source["Id"], plan_reads(changed, resolved), changed)
+            url = f"/containers/{target_name}/archive"
+            ask_stream(client, "PUT", url, params={"path": "/"}, body=archive, silence_s=SILENCE_S).close()
+        yield None
+
+    # A stream, unlike a call, has no time limit once it is open.
+    async with engine.stream(_Connection, lambda connection: copy(connection.client)) as done:
+        async for _ in done:
+            pass
+
+
+def select_changes(changes: Mapping[str, int], mounts: Collection[str]) -> dict[str, int]:
+    """Return the changes that can be copied: no deletions and no mount points."""
+    return {
+        path: kind
+        for path, kind in changes.items()
+        if kind != DELETED and not any(path == mount or path.startswith(f"{mount}/") for mount in mounts)
+    }
+
+
+def plan_reads(changed: Mapping[str, int], mounts: Collection[str]) -> Iterator[tuple[str, bool]]:
+    """Yield the paths to read, outermost first, each with whether to read the tree below it too.
+
+    A tree that contains a mount is never read as a whole, because the engine would send the volume's files too.
+    """
+    children: defaultdict[str, list[str]] = defaultdict(list)
+    for path in sorted(changed, reverse=True):
+        children[posixpath.dirname(path)].append(path)
+    sizes = Counter(ancestor for path in changed for ancestor in _list_ancestors(path))
+    around_mounts = {ancestor for mount in mounts for ancestor in _list_ancestors(mount)}
+    pending = list(children["/"])
+    while pending:
+        path = pending.pop()
+        is_whole = path not in around_mounts and (changed[path] == ADDED or sizes[path] > SINGLE_READS_MAX)
+        yield path, is_whole
+        if not is_whole:
+            pending.extend(children[path])
+
+
+class _Connection:
+    """Takes the place of a response, so that a stream's thread can send several requests."""
+
+    def __init__(self, client: Any) -> None:
+        self.client = client
+
+    def __enter__(self) -> None:
+        return None
+
+    def __exit__(self, *error: object) -> None:
+        return None
+
+
+def _request(client: Any, method: str, resource: str, **params: str) -> closing[Any]:
+    return closing(ask_stream(client, method, f"/containers/{resource}", params=params, silence_s=SILENCE_S))
+
+
+def _ask_changes(client: Any, container: str) -> list[dict[str, Any]]:
+    with _request(client, "GET", f"{container}/changes") as response:
+        return response.json() or []
+
+
+def _resolve(client: Any, container: str, path: str) -> str:
+    """Return a path without symlinks: the engine lists the mount point `/var/run/x` as `/run/x`."""
+    resolved = "/"
+    for name in path.strip("/").split("/"):
+        resolved = posixpath.join(resolved, name)
+        with _request(client, "HEAD", f"{container}/archive", path=resolved) as response:
+            status = json.loads(base64.b64decode(response.headers["X-Docker-Container-Path-Stat"]))
+        resolved = status.get("linkTarget") or resolved
+    return resolved
+
+
+def _read_changes(
+    client: Any, container: str, reads: Iterable[tuple[str, bool]], changed: Collection[str]
+) -> Iterator[bytes]:
+    """Yield one tar archive of all changed paths."""
+    for path, is_whole in reads:
+        with _request(client, "GET", f"{container}/archive", path=path) as response:
+            response.raw.decode_content = True
+            try:
+                yield from _relocate(response.raw, posixpath.dirname(path), changed, is_whole=is_whole)
+            except tarfile.TarError as error:
+                raise Refused(500, f"cannot read {path}: {error}") from error
+    yield bytes(2 * tarfile.BLOCKSIZE)
+
+
+def _relocate(stream: Any, parent: str, changed: Collection[str], *, is_whole: bool) -> Iterator[bytes]:
+    """Yield the changed members of an archive, or only its first member, with names relative to the root."""
+    with tarfile.open(fileobj=stream, mode="r|") as archive:
+        for member in archive:
+            path = posixpath.join(parent, member.name)
+            if path in changed:
+                content = archive.extractfile(member) if member.isfile() else None
+                member.name = path.lstrip("/")
+                if member.islnk():
+                    member.linkname = posixpath.join(parent, member.linkname).lstrip("/")
+                member.pax_headers = {k: v for k, v in member.pax_headers.items() if k not in ("path", "linkpath")}
+                yield member.tobuf(tarfile.PAX_FORMAT)
+                while content is not None and (chunk := content.read(CHUNK_BYTES)):
+                    yield chunk
+                if content is not None and (padding := -member.size % tarfile.BLOCKSIZE):
+                    yield bytes(padding)
+            if not is_whole:
+                return
+
+
+def _list_ancestors(path: str) -> Iterator[str]:
+    while (path := posixpath.dirname(path)) != "/":
+        yield path
