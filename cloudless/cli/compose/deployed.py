@@ -8,7 +8,8 @@ from dataclasses import dataclass
 from cloudless.cli.client.methods import LIST_TASKS, LIST_VOLUMES, LIST_WORKLOADS
 from cloudless.cli.client.paging import pages
 from cloudless.cli.client.sync_client import Client
-from cloudless.core.compose.names import PROJECT_LABEL, SERVICE_ANNOTATION, name_object
+from cloudless.core.compose.names import SERVICE_ANNOTATION, name_object
+from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
 from cloudless.core.volumes.choices import COPY
 from cloudless.errors import Conflict, NotFound
 from cloudless.rpc.v1.objects_pb2 import RESTART_CONDITION_NEVER
@@ -17,7 +18,6 @@ from cloudless.rpc.v1.workload_pb2 import ListTasksRequest, ListWorkloadsRequest
 
 NAME_ANNOTATION = "cloudless.io/compose-name"
 """The project's own name: `-n` may send two projects to one namespace."""
-ONE_OFF_ANNOTATION = "cloudless.io/compose-one-off"
 STOPPED_ANNOTATION = "cloudless.io/compose-stopped"
 """Of a stopped service: how many replicas it has when it runs, or PER_NODE."""
 

@@ -21,7 +21,7 @@ from cloudless.cli.client.sync_client import Client
 from cloudless.cli.compose import docker
 from cloudless.cli.compose.applying import apply_manifests
 from cloudless.cli.compose.converted import Manifest, copy_manifest, tell_differences
-from cloudless.cli.compose.deployed import ONE_OFF_ANNOTATION, list_tasks
+from cloudless.cli.compose.deployed import list_tasks
 from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.interruptions import ending_in_order, undisturbed
 from cloudless.cli.compose.offer import find_move, refuse_undecided
@@ -43,6 +43,7 @@ from cloudless.cli.operations.task_orders import ENDED
 from cloudless.cli.operations.waiting import wait_for
 from cloudless.core.compose.identity import list_images
 from cloudless.core.compose.names import NAME_LENGTH_MAX
+from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.volumes.programs import find_started_servers
 from cloudless.errors import CloudlessError, Permanent
 from cloudless.rpc.v1.workload_pb2 import GetRolloutRequest, GetTaskRequest, ReadLogsRequest, Task

@@ -72,11 +72,18 @@ def start_workload(client: Client, workload: Workload) -> None:
     _change(client, workload, as_started)
 
 
-def restart_workload(client: Client, workload: Workload, *, new_values: bool = False) -> None:
-    """Have all tasks replaced, ended ones too. The new ones wait for what the workload depends on."""
+def restart_workload(client: Client, workload: Workload, *, new_values: bool = False, recreate: bool = False) -> None:
+    """Have all tasks replaced, ended ones too. The new ones wait for what the workload depends on.
+
+    The new containers keep the files that the old ones wrote outside of volumes, unless `recreate` is set.
+    """
     record = workload.record
     request = UpdateRolloutRequest(
-        namespace=record.namespace, name=record.name, action=ROLLOUT_ACTION_RESTART, new_values=new_values
+        namespace=record.namespace,
+        name=record.name,
+        action=ROLLOUT_ACTION_RESTART,
+        new_values=new_values,
+        keep_files=not recreate,
     )
     client.call(UPDATE_ROLLOUT, request)
 

@@ -14,12 +14,13 @@ from cloudless.cli.client.methods import GET_ROLLOUT
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.compose.applying import apply_manifests
 from cloudless.cli.compose.converted import Manifest
-from cloudless.cli.compose.deployed import ONE_OFF_ANNOTATION, list_tasks
+from cloudless.cli.compose.deployed import list_tasks
 from cloudless.cli.compose.one_off import name_anew, removed_afterwards
 from cloudless.cli.compose.supplies import Stock, list_local_images
 from cloudless.cli.operations.task_orders import ENDED
 from cloudless.cli.operations.waiting import wait_for
 from cloudless.core.compose.convert.values import Conversion
+from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.errors import ImageMissing
 from cloudless.rpc.v1.workload_pb2 import GetRolloutRequest, Task
 

@@ -7,11 +7,12 @@ from contextlib import suppress
 
 from cloudless.cli.compose import docker
 from cloudless.cli.compose.converted import Manifest
-from cloudless.cli.compose.deployed import ONE_OFF_ANNOTATION, has_ended, is_stopped
+from cloudless.cli.compose.deployed import has_ended, is_stopped
 from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.old_project import Container, list_containers
 from cloudless.core.compose.convert.local_paths import is_of_system
 from cloudless.core.compose.convert.placement import NODE_LABEL
+from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.errors import Conflict, Unavailable
 from cloudless.rpc.v1.workload_pb2 import Workload
 

@@ -187,7 +187,7 @@ def _renew(
         is_wanted = service in held or not is_stopped(workload)
         follows = is_wanted and not updated.isdisjoint(restarts.get(service, ()))
         if needs_values or (service not in renewed and (follows or service in forced)):
-            restart_workload(deployment.client, workload, new_values=needs_values)
+            restart_workload(deployment.client, workload, new_values=needs_values, recreate=service in forced)
             updated.add(service)
     return renewed | updated
 

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 
 from cloudless.cli.client.methods import GET_WORKLOAD
 from cloudless.cli.client.sync_client import Client
-from cloudless.cli.compose.deployed import NAME_ANNOTATION, ONE_OFF_ANNOTATION, is_stopped, list_tasks, service_of
+from cloudless.cli.compose.deployed import NAME_ANNOTATION, is_stopped, list_tasks, service_of
 from cloudless.cli.operations.task_orders import ENDED
 from cloudless.cli.options.durations import format_age
 from cloudless.cli.output.formats import Column, Listing
 from cloudless.cli.output.views import format_exit, format_ready, now_ms
-from cloudless.core.compose.names import PROJECT_LABEL
 from cloudless.core.compose.project import format_path
+from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
 from cloudless.rpc.v1.network_pb2 import Exposure
 from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest, Task, Workload

@@ -5,8 +5,6 @@ from __future__ import annotations
 import hashlib
 import re
 
-from cloudless.core.volumes.image_volumes import PROJECT_LABEL as PROJECT_LABEL
-
 NAME_LENGTH_MAX = 63
 PART_LENGTH_MAX = 32
 

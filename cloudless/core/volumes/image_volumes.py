@@ -7,14 +7,11 @@ of the task's specification, so an upgrade changes no template and restarts no t
 
 from __future__ import annotations
 
+from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
 from cloudless.core.model import ExecutorKind, TaskDesired, Volume, WorkloadMode, WorkloadRecord
 from cloudless.core.volumes.names import IMAGE_VOLUME, name_volume
 
 LEVEL = "0.4"
-PROJECT_LABEL = "cloudless.io/compose-project"
-"""Marks every workload of a Compose project. Its value is the namespace."""
-ONE_OFF_ANNOTATION = "cloudless.io/compose-one-off"
-"""Marks the workload of a `compose run`."""
 
 IMAGE_MOUNT = Volume(name=IMAGE_VOLUME, mount_path="", persistent=True)
 """Represents the image volume in a list of a task's volumes."""

@@ -24,8 +24,9 @@ from cloudless.core.compose.convert.traefik.routes import Routers
 from cloudless.core.compose.convert.unsupported import judge_unsupported
 from cloudless.core.compose.convert.values import Conversion, Facts, Needs
 from cloudless.core.compose.convert.warnings import list_warnings
-from cloudless.core.compose.names import PROJECT_LABEL, name_object
+from cloudless.core.compose.names import name_object
 from cloudless.core.compose.project import Project
+from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.manifest.document import parse_manifest
 from cloudless.errors import InvalidSpec
 

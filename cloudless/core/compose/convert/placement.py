@@ -6,7 +6,7 @@ import re
 
 from cloudless.core.compose.convert.draft import Draft
 from cloudless.core.compose.convert.ledger import Line
-from cloudless.core.compose.names import PROJECT_LABEL
+from cloudless.core.compose_labels import PROJECT_LABEL
 
 NODE_LABEL = "cloudless.io/node"
 _CONSTRAINT = re.compile(r"\s*([\w./-]+)\s*(==|!=)\s*(.*?)\s*")

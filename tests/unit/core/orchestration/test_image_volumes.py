@@ -5,10 +5,11 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys
+from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
 from cloudless.core.model import ClusterRecord, ExecutorKind, HeldVolume, Rollout, TaskState, Volume, WorkloadMode
 from cloudless.core.orchestration.rebalance import may_move
 from cloudless.core.volumes.copies import find_volume
-from cloudless.core.volumes.image_volumes import ONE_OFF_ANNOTATION, PROJECT_LABEL, keeps_image_volumes
+from cloudless.core.volumes.image_volumes import keeps_image_volumes
 from cloudless.core.volumes.listing import list_volumes
 from cloudless.testing.builders import build_placement, build_workload
 from tests.unit.core.orchestration.rollouts import CAPACITY
