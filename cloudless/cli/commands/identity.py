@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.lazy import LazyGroup
-from cloudless.cli.options.applicability import cluster_wide, rejects_namespace
+from cloudless.cli.options.applicability import cluster_wide, ignores_namespace
 from cloudless.cli.options.confirmation import describe_cluster
 from cloudless.cli.options.global_options import Command, current
 
@@ -26,7 +26,7 @@ def identity() -> None:
 
 @identity.command("list", cls=Command)
 @click.option("--kind", type=click.Choice(KINDS), help="Only identities of this kind.")
-@rejects_namespace("identities belong to the whole cluster. Omit the option.")
+@ignores_namespace("identities belong to the whole cluster.")
 def list_identities(kind: str | None) -> None:
     """List identities, their roles and the tokens they joined with."""
     from cloudless.cli.client.methods import LIST_IDENTITIES

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.lazy import LazyGroup
-from cloudless.cli.options.applicability import cluster_wide, rejects_namespace
+from cloudless.cli.options.applicability import cluster_wide, ignores_namespace
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
@@ -132,7 +132,7 @@ def _find_coordinators(client: Client, options: Options) -> str:
 
 @token.command("list", cls=Command)
 @click.option("--all", "-a", "everything", is_flag=True, help="Include expired, used and revoked tokens.")
-@rejects_namespace("tokens belong to the whole cluster. Omit the option.")
+@ignores_namespace("tokens belong to the whole cluster.")
 def list_tokens(everything: bool) -> None:
     """List tokens, without their secrets."""
     from cloudless.cli.client.methods import LIST_TOKENS

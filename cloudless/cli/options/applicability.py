@@ -1,7 +1,8 @@
-"""Decorators that reject a common option which a command cannot honor, before the command runs.
+"""Decorators for a common option that a command cannot honor. Place a decorator directly above `def`.
 
-Use them where ignoring the option would give a wrong result. Only the command line is checked: variables and the
-context apply to a whole session, so they must not make a command fail. Place a decorator directly above `def`.
+Reject the option if ignoring it could change something that the user did not intend. Otherwise only warn, because
+wrapper scripts pass the same options to every command. Only the command line is checked: variables and the context
+apply to a whole session, so they must not make a command fail.
 """
 
 from __future__ import annotations
@@ -28,40 +29,53 @@ def is_given(name: str) -> bool:
 
 def rejects_namespace(reason: str) -> Callable[[Callback], Callback]:
     """Reject `-n` on a command that it would appear to limit."""
-    return _rejects({"--namespace": lambda options: bool(options.namespace_option)}, reason)
+    return _check({"--namespace": lambda options: bool(options.namespace_option)}, reason, _reject)
 
 
 def rejects_cluster(reason: str) -> Callable[[Callback], Callback]:
     """Reject `-c` and `--context` on a command that does not use the selected cluster."""
     checks = {"--coordinator": lambda _: is_given("coordinator"), "--context": lambda _: is_given("context")}
-    return _rejects(checks, reason)
+    return _check(checks, reason, _reject)
 
 
-def rejects_formats(formats: tuple[str, ...], reason: str) -> Callable[[Callback], Callback]:
-    """Reject the values of `-o` that a command cannot print."""
+def ignores_namespace(reason: str) -> Callable[[Callback], Callback]:
+    """Warn about `-n` on a command that it would appear to limit, and that does no harm in other namespaces."""
+    return _check({"--namespace": lambda options: bool(options.namespace_option)}, reason, _warn)
+
+
+def ignores_formats(formats: tuple[str, ...], reason: str) -> Callable[[Callback], Callback]:
+    """Warn about the values of `-o` that a command cannot print."""
 
     def is_selected(name: str, options: Options) -> bool:
         return options.output == name
 
-    return _rejects({f"--output {name}": functools.partial(is_selected, name) for name in formats}, reason)
+    return _check({f"--output {name}": functools.partial(is_selected, name) for name in formats}, reason, _warn)
 
 
-def _rejects(checks: dict[str, Any], reason: str) -> Callable[[Callback], Callback]:
+def _reject(option: str, reason: str) -> None:
+    raise click.UsageError(f"{option} cannot be used with this command: {reason}")
+
+
+def _warn(option: str, reason: str) -> None:
+    click.echo(f"warning: {option} has no effect on this command: {reason}", err=True)
+
+
+def _check(checks: dict[str, Any], reason: str, react: Callable[[str, str], None]) -> Callable[[Callback], Callback]:
     def decorate(callback: Callback) -> Callback:
         @functools.wraps(callback)
         def checked(*args: Any, **kwargs: Any) -> Any:
             options = click.get_current_context().ensure_object(Options)
             for option, is_used in checks.items():
                 if is_used(options):
-                    raise click.UsageError(f"{option} cannot be used with this command: {reason}")
+                    react(option, reason)
             return callback(*args, **kwargs)
 
-        checked.__dict__["rejected_options"] = (*getattr(callback, "rejected_options", ()), *checks)
+        checked.__dict__["inapplicable_options"] = (*getattr(callback, "inapplicable_options", ()), *checks)
         return checked
 
     return decorate
 
 
 cluster_wide = rejects_namespace("it applies to all namespaces. Omit the option to run it for the whole cluster.")
-text_only = rejects_formats(("json", "yaml", "name"), "it prints only text. Omit the option.")
-no_names = rejects_formats(("name",), "it prints no object names. Use `-o json` or `-o yaml`.")
+text_only = ignores_formats(("json", "yaml", "name"), "it prints only text.")
+no_names = ignores_formats(("name",), "it prints no object names. Use `-o json` or `-o yaml`.")

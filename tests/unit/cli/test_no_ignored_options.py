@@ -1,4 +1,4 @@
-"""Every option of every command takes effect, is rejected, or is listed here as harmless to ignore.
+"""Every option of every command takes effect, is rejected, causes a warning, or is listed here as harmless to ignore.
 
 If a new command fails here, make it use the option or add a decorator from `cli/options/applicability.py`.
 """
@@ -59,7 +59,7 @@ REVIEWED = {
     "dev down": ("--output name", "--namespace"),
     "dev up": _TEXT,
 }
-"""The options that commands in NOT_RUN must reject."""
+"""The options that commands in NOT_RUN must reject or warn about."""
 
 
 @pytest.fixture(scope="module")
@@ -75,14 +75,14 @@ def run(coordinator, tmp_path, monkeypatch):
     environment = prepare_directory(tmp_path) | {"CLOUDLESS_COORDINATORS": coordinator.address}
 
     def run(path, *options, **variables):
-        """Return the result, or None if the command rejected the options without sending a request."""
+        """Return the result, or None if the command rejected the options without sending a request, or warned."""
         coordinator.requests.clear()
         arguments = [*options, *build_arguments(path)]
         result = CliRunner().invoke(cli, arguments, env=environment | variables, catch_exceptions=False)
         if result.exit_code == 2 and "cannot be used with this command" in result.stderr and not coordinator.requests:
             return None
         assert result.exit_code in (0, 1), result.stderr
-        return result
+        return None if "has no effect on this command" in result.stderr else result
 
     return run
 
@@ -132,7 +132,7 @@ def test_commands_that_only_read_use_the_consistency(coordinator, run, path):
 
 @pytest.mark.parametrize("path", REVIEWED)
 def test_commands_that_cannot_run_here_declare_what_they_reject(path):
-    assert set(COMMANDS[path].callback.rejected_options) == set(REVIEWED[path])
+    assert set(COMMANDS[path].callback.inapplicable_options) == set(REVIEWED[path])
 
 
 @pytest.mark.parametrize("path", COMMANDS)

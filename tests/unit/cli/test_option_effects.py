@@ -52,10 +52,8 @@ def sent(coordinator, method):
     ("line", "message"),
     [
         ("node drain n1 -n staging", "applies to all namespaces"),
-        ("-n staging cluster snapshot save", "applies to all namespaces"),
-        ("identity list -n staging", "belong to the whole cluster"),
+        ("-n staging cluster snapshot prune", "applies to all namespaces"),
         ("context use web -n staging", "cloudless login -n NAME"),
-        ("workload logs web -o json", "prints only text"),
         ("workload scale web 3 --replicas 5", "REPLICAS is 3, but --replicas is 5"),
         ("cluster snapshot save --key-file key", "need FILE"),
         ("cluster snapshot save --unencrypted", "need FILE"),
@@ -70,6 +68,12 @@ def test_an_option_that_cannot_take_effect_is_rejected_before_any_request(coordi
     result = run(line)
     assert (result.exit_code, coordinator.requests) == (2, [])
     assert message in result.stderr
+
+
+@pytest.mark.parametrize("line", ["identity list -n staging", "workload logs web -o json"])
+def test_an_option_that_is_harmless_to_ignore_only_causes_a_warning(coordinator, run, line):
+    result = run(line)
+    assert (result.exit_code, result.stderr.count("has no effect on this command")) == (0, 1)
 
 
 @pytest.mark.parametrize(

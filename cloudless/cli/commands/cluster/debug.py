@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from cloudless.cli.options.applicability import cluster_wide, no_names
+from cloudless.cli.options.applicability import ignores_namespace, no_names
 from cloudless.cli.options.global_options import Command, current
 
 
@@ -26,7 +26,7 @@ from cloudless.cli.options.global_options import Command, current
     help="Include recent logs from this coordinator's data directory. Coordinators are asked only if given with -c.",
 )
 @click.option("--dry-run", is_flag=True, help="Only list the contents.")
-@cluster_wide
+@ignores_namespace("the bundle covers all namespaces.")
 @no_names
 def debug(target: Path | None, data_dir: Path | None, dry_run: bool) -> None:
     """Collect status, members, digests, events, metrics, settings, findings and recent logs in one archive.

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cloudless.cli.lazy import LazyGroup
-from cloudless.cli.options.applicability import cluster_wide, is_given, no_names, text_only
+from cloudless.cli.options.applicability import cluster_wide, ignores_namespace, is_given, no_names, text_only
 from cloudless.cli.options.backup_key import key_file_option
 from cloudless.cli.options.global_options import Command, current, given_options
 from cloudless.cli.options.names import BACKUP
@@ -36,7 +36,7 @@ def snapshot() -> None:
 @key_file_option
 @click.option("--unencrypted", is_flag=True, help="Write it without encryption: whoever has the file can read it.")
 @click.option("--quick", is_flag=True, help="Skip the restore test.")
-@cluster_wide
+@ignores_namespace("a backup contains all namespaces.")
 @no_names
 def save(file: Path | None, key_file: Path | None, unencrypted: bool, quick: bool) -> None:
     """Save a backup to FILE on this machine, in place of an earlier one there. Without FILE, save it to the target of
@@ -280,7 +280,7 @@ def prune(dry_run: bool) -> None:
 @click.option("--keep-weekly", type=click.IntRange(0), metavar="N")
 @click.option("--verify/--no-verify", default=None, help="Test each backup by restoring it. Default: yes.")
 @click.option("--on/--off", "enabled", default=None, help="Enable scheduled backups. Default: on.")
-@cluster_wide
+@ignores_namespace("a backup contains all namespaces.")
 @no_names
 def schedule(
     every: str | None,

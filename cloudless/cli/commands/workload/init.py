@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from cloudless.cli.options.applicability import rejects_formats
+from cloudless.cli.options.applicability import ignores_formats
 from cloudless.cli.options.global_options import Command, given_options
 from cloudless.cli.output.terminal import echo_lines
 
@@ -47,7 +47,7 @@ _STDOUT = "-"
 @click.option("--replicas", type=click.IntRange(0), help="Number of replicas. Default: 1.")
 @click.option("--job", is_flag=True, help="The program ends by itself, and is to run again only if it fails.")
 @click.option("--file", "-f", "file", metavar="FILE|-", help="Where to write it. Default: NAME.yaml; - prints it.")
-@rejects_formats(("json", "name"), "it writes a YAML manifest. Omit the option.")
+@ignores_formats(("json", "name"), "it writes a YAML manifest.")
 def init(
     name: str,
     command: tuple[str, ...],
