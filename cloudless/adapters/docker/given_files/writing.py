@@ -17,15 +17,13 @@ import io
 import os
 import tarfile
 import time
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from cloudless.adapters.docker.engine import Engine
-from cloudless.adapters.docker.faults import Refused
 from cloudless.adapters.docker.given_files.accounts import needs_lookup, resolve_names
 from cloudless.adapters.docker.images import inspect_image
-from cloudless.adapters.docker.request import LABEL_AGENT, LABEL_ATTEMPT, LABEL_TASK, container_name
+from cloudless.adapters.docker.storage.helper_container import helper_container
 from cloudless.adapters.host.memory_files import DIRECTORY, write_files
 from cloudless.core.tasks.file_permissions import PRIVATE, WORLD_READABLE, Permissions, RequestedPermissions
 from cloudless.errors import Temporary
@@ -86,7 +84,7 @@ async def _resolve_owners(
     groups = {file.gid for files in requested for file in files.values() if needs_lookup(file.gid)}
     if not users and not groups:
         return {}, {}
-    async with _helper_container(engine, request, agent_id) as container:
+    async with helper_container(engine, request, agent_id) as container:
         user_ids = await resolve_names(engine, container, "user", users)
         return user_ids, await resolve_names(engine, container, "group", groups)
 
@@ -121,34 +119,5 @@ async def _upload(
             member.mode, member.uid, member.gid = mode, uid or 0, gid or 0
             files.addfile(member, io.BytesIO(content))
     mount = {"Type": "bind", "Source": given.directory, "Target": _UPLOAD_PATH}
-    async with _helper_container(engine, request, agent_id, [mount]) as name:
+    async with helper_container(engine, request, agent_id, [mount]) as name:
         await engine.call(lambda client: client.put_archive(name, _UPLOAD_PATH, archive.getvalue()), about=name)
-
-
-@asynccontextmanager
-async def _helper_container(
-    engine: Engine, request: StartRequest, agent_id: str, mounts: Sequence[Mapping[str, str]] = ()
-) -> AsyncIterator[str]:
-    """Create a container of the task's image without starting it, yield its name, and remove it."""
-    name = container_name(request.task_id, 0)  # real attempts start at 1
-    document = {
-        "Image": request.spec.image,
-        "Entrypoint": ["/none"],
-        "Cmd": [],
-        "Labels": {LABEL_AGENT: agent_id, LABEL_TASK: request.task_id, LABEL_ATTEMPT: "0"},
-        "HostConfig": {"Mounts": list(mounts)},
-    }
-    await _remove_container(engine, name)  # left over from an interrupted start
-    await engine.call(lambda client: client.create_container_from_config(document, name), about=name)
-    try:
-        yield name
-    finally:
-        await _remove_container(engine, name)
-
-
-async def _remove_container(engine: Engine, name: str) -> None:
-    try:
-        await engine.call(lambda client: client.remove_container(name, v=True, force=True), about=name)
-    except Refused as refused:
-        if refused.status != 404:
-            raise

@@ -24,7 +24,7 @@ from typing import Any
 
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.faults import Refused
-from cloudless.adapters.docker.request import LABEL_AGENT, LABEL_ATTEMPT, LABEL_TASK, container_name
+from cloudless.adapters.docker.storage.helper_container import helper_container
 from cloudless.adapters.docker.stream import ask_stream
 from cloudless.adapters.host.durable import sync_filesystem
 from cloudless.ports import StartRequest
@@ -46,16 +46,9 @@ async def make_volumes(engine: Engine, request: StartRequest, agent_id: str) -> 
     missing = await asyncio.to_thread(_find_missing, request) if request.volumes else []
     if not missing:
         return
-    name = container_name(request.task_id, 0)  # no attempt has that number
-    labels = {LABEL_AGENT: agent_id, LABEL_TASK: request.task_id, LABEL_ATTEMPT: "0"}
-    document = {"Image": request.spec.image, "Entrypoint": ["/none"], "Cmd": [], "Labels": labels}
-    await _remove(engine, name)  # of a try that was broken off
-    await engine.call(lambda client: client.create_container_from_config(document, name), about=name)
-    try:
+    async with helper_container(engine, request, agent_id) as name:
         for mount_path, take in missing:
             await _copy(engine, name, mount_path, take)
-    finally:
-        await _remove(engine, name)
 
 
 def _find_missing(request: StartRequest) -> list[tuple[str, Take]]:
@@ -74,14 +67,6 @@ def _find_missing(request: StartRequest) -> list[tuple[str, Take]]:
             else:
                 fill(path, ())
     return missing
-
-
-async def _remove(engine: Engine, name: str) -> None:
-    try:
-        await engine.call(lambda client: client.remove_container(name, v=True, force=True), about=name)
-    except Refused as refused:
-        if refused.status != 404:
-            raise
 
 
 async def _copy(engine: Engine, container: str, mount_path: str, take: Take) -> None:

@@ -1,0 +1,40 @@
+"""A container that is never started, through which the engine reads the files of an image or writes to a mount."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+
+from cloudless.adapters.docker.engine import Engine
+from cloudless.adapters.docker.faults import Refused
+from cloudless.adapters.docker.request import LABEL_AGENT, LABEL_ATTEMPT, LABEL_TASK, container_name
+from cloudless.ports import StartRequest
+
+
+@asynccontextmanager
+async def helper_container(
+    engine: Engine, request: StartRequest, agent_id: str, mounts: Sequence[Mapping[str, str]] = ()
+) -> AsyncIterator[str]:
+    """Create a container of the task's image without starting it, yield its name, and remove it."""
+    name = container_name(request.task_id, 0)  # real attempts start at 1
+    document = {
+        "Image": request.spec.image,
+        "Entrypoint": ["/none"],
+        "Cmd": [],
+        "Labels": {LABEL_AGENT: agent_id, LABEL_TASK: request.task_id, LABEL_ATTEMPT: "0"},
+        "HostConfig": {"Mounts": list(mounts)},
+    }
+    await _remove_container(engine, name)  # left over from an interrupted start
+    await engine.call(lambda client: client.create_container_from_config(document, name), about=name)
+    try:
+        yield name
+    finally:
+        await _remove_container(engine, name)
+
+
+async def _remove_container(engine: Engine, name: str) -> None:
+    try:
+        await engine.call(lambda client: client.remove_container(name, v=True, force=True), about=name)
+    except Refused as refused:
+        if refused.status != 404:
+            raise
