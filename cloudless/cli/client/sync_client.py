@@ -109,7 +109,10 @@ class Client:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        self.close()
+        # After Ctrl-C the process is about to exit. Closing a channel would wait forever for a call that gRPC had
+        # created, but not yet started to poll, when the interrupt arrived.
+        if not isinstance(error, KeyboardInterrupt):
+            self.close()
 
     def close(self) -> None:
         while self._channels:

@@ -39,7 +39,7 @@ OURS = (
     "cloudless.adapters.pki.private", "cloudless.core.compose.names", "cloudless.core.compose.project",
     "cloudless.core.discovery", "cloudless.core.identity.names", "cloudless.core.identity.renewal",
     "cloudless.core.keys", "cloudless.core.tasks.shortfalls", "cloudless.core.text", "cloudless.core.value_limits",
-    "cloudless.core.volumes.choices",
+    "cloudless.core.volumes.choices", "cloudless.core.compose_labels",
 )  # fmt: skip
 """With the modules in them, and the packages that they are in."""
 

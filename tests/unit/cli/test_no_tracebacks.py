@@ -7,7 +7,9 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 
+import psutil
 import pytest
 
 from cloudless.cli.client import methods
@@ -193,8 +195,10 @@ def test_ctrl_c_ends_a_prompt(coordinator, start, words, prompt):
     controller, terminal = pty.openpty()
     process = start(words, stdin=terminal, stdout=terminal, stderr=terminal)
     read_until(controller, prompt)
+    deadline_s = time.monotonic() + TIMEOUT_S
+    while psutil.Process(process.pid).status() != psutil.STATUS_SLEEPING:  # Python misses a signal just before read()
+        assert time.monotonic() < deadline_s
     process.send_signal(signal.SIGINT)
-    os.write(controller, b"\n")  # a signal that arrives just before read() is handled only when read() returns
     assert (process.wait(TIMEOUT_S), coordinator.requests) == (130, [])
     os.close(controller)
     os.close(terminal)

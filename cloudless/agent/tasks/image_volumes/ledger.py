@@ -68,6 +68,11 @@ class Entry:
     fault: str = ""
 
     @property
+    def short_name(self) -> str:
+        """The beginning of the name. Logs would hide the whole name because it looks like a secret."""
+        return self.name[:12]
+
+    @property
     def slot_key(self) -> tuple[str, str, int]:
         return self.namespace, self.workload, self.slot
 
@@ -153,7 +158,9 @@ class Ledger:
         key = entry.slot_key, entry.path, entry.destination
         rivals = [other for other in self.entries if (other.slot_key, other.path, other.destination) == key]
         for older in rivals[1:] if entry.destination else ():
-            logger.warning("Docker volume {} has older data of {} and is no longer managed", older.name, older.path)
+            logger.warning(
+                "Docker volume {} has older data of {} and is no longer managed", older.short_name, older.path
+            )
             self.drop(older)
 
     def _write(self, name: str, entry: Entry | None) -> None:

@@ -64,13 +64,15 @@ async def migrate(
             await asyncio.to_thread(tree_copy.install, tree, destination.top, destination.path)
     except (ExecutorError, OSError) as error:
         if entry.phase is Phase.INSTALLING:  # the source must not change while part of its copy is installed
-            raise Temporary(f"cannot finish moving {entry.path} out of Docker volume {entry.name}: {error}") from error
-        logger.warning("{} stays in Docker volume {}: {}", entry.path, entry.name, error)
+            raise Temporary(
+                f"cannot finish moving {entry.path} out of Docker volume {entry.short_name}: {error}"
+            ) from error
+        logger.warning("{} stays in Docker volume {}: {}", entry.path, entry.short_name, error)
         ledger.put(replace(entry, fault=str(error)))
         return False
     ledger.put(replace(entry, phase=Phase.MIGRATED, fault=""))
     await ledger.flush()
-    logger.info("moved {} from Docker volume {} to {}", entry.path, entry.name, destination.top / destination.path)
+    logger.info("task {task}: moved {} out of Docker volume {}", entry.path, entry.short_name, task=entry.task_id)
     with suppress(OSError):  # the volume itself can only be removed with the last container that refers to it
         await asyncio.to_thread(tree_copy.clear, source)
     return True

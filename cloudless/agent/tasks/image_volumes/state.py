@@ -74,7 +74,7 @@ class ImageVolumeState:
     def _describe_unmigrated(self, entry: Entry) -> str:
         if entry.is_ephemeral:
             return ""
-        where = f"{entry.path} is still stored in Docker volume {entry.name[:12]} on this node"
+        where = f"{entry.path} is still stored in Docker volume {entry.short_name} on this node"
         if entry.fault:
             return f"{where} because {entry.fault}"
         when = "next restart" if self.may_migrate else "first restart after `cloudless cluster upgrade --finish`"
