@@ -44,7 +44,7 @@ class Node:
             return data_path(self.path, volume_id, volume)
         return self.path / "tasks" / task_id / "volumes" / volume.name
 
-    async def start(self, task_id, script, volume=None, volume_id=""):
+    async def start(self, task_id, script, volume=None, volume_id="", security=None):
         kept = {}
         if volume is not None and volume.persistent:
             await self.store.open(build(volume=volume, volume_id=volume_id))
@@ -52,7 +52,7 @@ class Node:
         spec = TaskSpec(
             command=("sh", "-c", script),
             volumes=(volume,) if volume else (),
-            security_context=SecurityContext(run_as_non_root=True),
+            security_context=security or SecurityContext(run_as_non_root=True),
         )
         request = StartRequest(task_id=task_id, attempt=1, spec=spec, volumes=kept)
         self.pids[task_id] = (await self.executor.start(request)).pid
@@ -63,8 +63,8 @@ class Node:
         await until((data / "ready").exists)
         return data
 
-    async def run(self, task_id, script, volume=None, volume_id=""):
-        await self.start(task_id, f"exec 2>&1; {script}", volume, volume_id)
+    async def run(self, task_id, script, volume=None, volume_id="", security=None):
+        await self.start(task_id, f"exec 2>&1; {script}", volume, volume_id, security)
         async with asyncio.timeout(DEADLINE_S):
             await self.executor.wait(task_id, 1)
         return b"".join([chunk.data async for chunk in self.executor.read_logs(task_id, LogQuery())]).decode()
@@ -85,8 +85,9 @@ async def node():
 
 
 def run_as(uid, script):
-    command = ["sh", "-c", f"exec 2>&1; {script}"]
-    return subprocess.run(command, user=uid, group=uid, extra_groups=[], capture_output=True, text=True).stdout
+    # Not `subprocess.run(user=...)`: it forks, which can crash the child while gRPC has threads.
+    command = ["setpriv", f"--reuid={uid}", f"--regid={uid}", "--clear-groups", "sh", "-c", f"exec 2>&1; {script}"]
+    return subprocess.run(command, capture_output=True, text=True).stdout
 
 
 @pytest.mark.parametrize("volume", [SLOT, CLAIM, SCRATCH], ids=["slot", "claim", "scratch"])

@@ -26,6 +26,7 @@ from typing import NamedTuple
 from urllib.parse import quote, unquote
 
 from cloudless.adapters.process.controllers import explain_absence
+from cloudless.adapters.process.raw_disks import deny_raw_disks
 from cloudless.core.model import Limits, Resources
 from cloudless.core.tasks.usage import UNKNOWN, Usage
 from cloudless.errors import Permanent, Temporary
@@ -46,7 +47,7 @@ _NAME_MAX = 255
 
 @dataclass(frozen=True, slots=True)
 class Hierarchy:
-    """A mounted hierarchy, with those of the controllers (`cpuacct` too) that it has."""
+    """A mounted hierarchy, with those of the controllers (`cpuacct` and `devices` too) that it has."""
 
     mount: Path
     controllers: frozenset[str]
@@ -78,6 +79,13 @@ class TaskGroup:
         if "memory" not in self.places:
             return ""
         return str(self.places["memory"] / ("memory.events" if "memory" in self.unified else "memory.oom_control"))
+
+    def deny_raw_disks(self) -> None:
+        """Keep its processes from opening disks, if it has a hierarchy that can enforce this. Raises OSError."""
+        if "devices" in self.places:
+            deny_raw_disks(self.places["devices"], unified=False)
+        elif unified := sorted(self.unified.intersection(self.places)):
+            deny_raw_disks(self.places[unified[0]], unified=True)
 
     def members(self) -> frozenset[int]:
         """Return the processes in it."""
@@ -255,7 +263,7 @@ def find_hierarchies(mountinfo: str, controllers_of: Mapping[Path, str]) -> tupl
             continue
         mount = Path(fields[4].encode().decode("unicode_escape"))
         words = controllers_of.get(mount, "").split() if kind == "cgroup2" else options.split(",")
-        controllers = frozenset(words) & {*CONTROLLERS, "cpuacct"}
+        controllers = frozenset(words) & {*CONTROLLERS, "cpuacct", "devices"}
         if controllers:
             found.append(Hierarchy(mount, controllers, kind == "cgroup2"))
     return tuple(found)

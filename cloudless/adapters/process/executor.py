@@ -36,7 +36,7 @@ from loguru import logger
 
 from cloudless.adapters.host import procfs
 from cloudless.adapters.process.attempt import Attempt, attempt_numbers, end_leftovers
-from cloudless.adapters.process.cgroups import CONTROLLERS, ControlGroups, look_for_hierarchies
+from cloudless.adapters.process.cgroups import CONTROLLERS, ControlGroups, TaskGroup, look_for_hierarchies
 from cloudless.adapters.process.command import build_argv, build_environment, find_executable, find_work, signal_number
 from cloudless.adapters.process.confinement import (
     build_confinement,
@@ -57,7 +57,7 @@ from cloudless.adapters.process.resolver_files import write_resolver_files
 from cloudless.adapters.process.shim_code import BOOT, shim_code
 from cloudless.adapters.process.tasklogs import LogReader
 from cloudless.adapters.process.uid_reuse import UidReuse
-from cloudless.adapters.process.users import find_user, may_run
+from cloudless.adapters.process.users import find_user, is_unprivileged, may_run
 from cloudless.core.model import Instance, KillMode, Probe, SecurityContext, TaskSpec
 from cloudless.core.tasks.usage import UNKNOWN, Usage
 from cloudless.errors import NotFound, Permanent, Temporary
@@ -103,6 +103,7 @@ class ProcessExecutor:
         restrict_task_volumes(self._root)
         self._log_bytes_max = log_bytes_max
         self._open_files = open_files
+        self._warned_about_disks = False
         self._groups = ControlGroups(look_for_hierarchies(), self._root, cgroup_parent)
         self._threads = ThreadPoolExecutor(THREADS_MAX, thread_name_prefix="executor")
         # Apart: starts that are slow must not keep probes waiting.
@@ -249,6 +250,8 @@ class ProcessExecutor:
                 kept = request.volumes | request.sources
                 order["confinement"] = build_confinement(security, spec.volumes, task_dir, kept, groups)
                 group = self._groups.prepare(attempt.task_id, spec.limits, spec.requests)
+                if security.run_as_user and is_unprivileged(spec.security_context):
+                    self._deny_raw_disks(group)
                 order |= {"entrances": group.entrances, "deaths_file": group.deaths_file, "volume_locks": locks}
                 self._spawn(attempt, order, (lock, *locks))
         except BaseException:
@@ -260,6 +263,15 @@ class ProcessExecutor:
         if started is None:
             raise Temporary(f"the supervisor of task {attempt.task_id} left no state")
         return started
+
+    def _deny_raw_disks(self, group: TaskGroup) -> None:
+        """A failure does not prevent the start: some kernels, and most containers, do not support the filter."""
+        try:
+            group.deny_raw_disks()
+        except OSError as error:
+            if not self._warned_about_disks:
+                logger.warning("cannot deny unprivileged process tasks raw access to disks: {}", error)
+            self._warned_about_disks = True
 
     def _order(self, attempt: Attempt, request: StartRequest, lock: int, security: SecurityContext) -> dict[str, Any]:
         task_dir = attempt.path.parent

@@ -52,6 +52,12 @@ def find_user(
     return replace(security, run_as_user=user, run_as_group=group, add_capabilities=added)
 
 
+def is_unprivileged(security: SecurityContext) -> bool:
+    """Return whether a task requests neither a specific user or group nor a capability that is a privilege."""
+    names_ids = security.names_user or security.run_as_group is not None
+    return bool(security.run_as_non_root) and not names_ids and set(security.add_capabilities) <= {BIND}
+
+
 def _find_uid(name: str) -> int:
     try:
         return pwd.getpwnam(name).pw_uid
@@ -91,7 +97,7 @@ def _find_number(task_dir: Path, numbers: range) -> int:
         return owner
     taken = frozenset(_owners(task_dir.parent))
     random = SystemRandom()
-    while (number := random.choice(numbers)) in taken or _is_account(number):
+    while (number := random.choice(numbers)) in taken or is_account(number):
         pass
     return number
 
@@ -102,7 +108,8 @@ def _owners(root: Path) -> Iterator[int]:
             yield (root / name / "home").stat().st_uid
 
 
-def _is_account(number: int) -> bool:
+def is_account(number: int) -> bool:
+    """Return whether the UID belongs to an account of this node."""
     try:
         pwd.getpwuid(number)
     except KeyError:
