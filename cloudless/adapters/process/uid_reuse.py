@@ -3,7 +3,7 @@
 A task normally reuses that UID, so that it can write the files of its predecessor. But the owner of a volume is not
 trustworthy: a container or an imported archive can set any owner, and in a small UID range two tasks can draw the same
 number at different times. Processes with the same UID can read each other's volumes through `/proc/PID/root`, so a UID
-is never shared between namespaces.
+is never shared with another namespace, an account, or a container that does not mount the same volume.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from cloudless.adapters.process.users import is_account
 from cloudless.ports import StartRequest
 
 
@@ -28,21 +29,24 @@ class UidReuse:
     def adopt_owner(self, request: StartRequest, rejected: set[int], dynamic_uids: range) -> int | None:
         """Assign the owner of a volume to the task and return it, or return None if the task needs its own UID.
 
-        Owners that are in use by another namespace are added to `rejected`.
+        Owners that are in use outside of the task's namespace are added to `rejected`.
         """
         owners = [path.stat().st_uid for path in request.volumes.values() if path.is_dir()]
         owners = [owner for owner in owners if owner in dynamic_uids]
         if not owners:
             return None
         with self._lock:  # tasks start concurrently
-            rejected.update(self._find_foreign_uids(request.task_id).intersection(owners))
+            own, foreign = self._find_task_uids(request.task_id)
+            for uid in set(owners) - own:
+                if uid in foreign or is_account(uid) or _has_unrelated_process(uid, request):
+                    rejected.add(uid)
             owner = next((owner for owner in owners if owner not in rejected), None)
             if owner is not None:
                 os.chown(self._root / request.task_id / "home", owner, -1)
             return owner
 
-    def _find_foreign_uids(self, task_id: str) -> set[int]:
-        """Return the UIDs that only tasks of other namespaces have."""
+    def _find_task_uids(self, task_id: str) -> tuple[set[int], set[int]]:
+        """Return the UIDs of the process tasks in the task's namespace, and those in other namespaces."""
         namespace = self._find_namespace(task_id)
         own: set[int] = set()
         foreign: set[int] = set()
@@ -51,4 +55,18 @@ class UidReuse:
                 with suppress(FileNotFoundError):
                     uid = (self._root / other_id / "home").stat().st_uid
                     (own if other_namespace == namespace else foreign).add(uid)
-        return foreign - own
+        return own, foreign
+
+
+def _has_unrelated_process(uid: int, request: StartRequest) -> bool:
+    """Return whether a process, for example in a container, runs as `uid` and mounts none of the task's volumes."""
+    claims = {volume.name for volume in request.spec.volumes if volume.claim}
+    volume_ids = {(path.parent if name in claims else path).name for name, path in request.volumes.items()}
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        with suppress(OSError):  # the process has ended
+            if f"\nUid:\t{uid}\t".encode() in Path(f"/proc/{pid}/status").read_bytes():
+                mounts = os.fsdecode(Path(f"/proc/{pid}/mountinfo").read_bytes()).splitlines()
+                sources = (mount.split(" ")[3] for mount in mounts)
+                if all(volume_ids.isdisjoint(source.split("/")) for source in sources):
+                    return True
+    return False
