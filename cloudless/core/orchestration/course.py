@@ -23,6 +23,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.orchestration.census import Census, Slot
 from cloudless.core.orchestration.revisions import find_template
+from cloudless.core.orchestration.slots import is_second_server
 from cloudless.core.state.view import View
 from cloudless.core.tasks import network_drives
 
@@ -114,8 +115,10 @@ def hold_back(
 ) -> None:
     """Let those of `slots` that may not change yet aim at what they have; empty ones among them are to be filled.
 
-    The first to change are those that serve nobody. Of tasks that belong to their nodes, those on nodes out of reach
-    are the last, and no trial: they are given up when it is their turn, so all would be over before anything was tried.
+    A blocked second database server changes last, because its task cannot prove the new template.
+    Otherwise the first to change are those that serve nobody. Of tasks that belong to their nodes, those on nodes out
+    of reach are the last, and no trial: they are given up when it is their turn, so all would be over before anything
+    was tried.
     """
     if course.open_max is None:
         return
@@ -124,7 +127,7 @@ def hold_back(
     bound = record.spec.mode is WorkloadMode.PER_NODE
     away = [slot for slot in rest if bound and slot.away]
     within = [slot for slot in rest if not (bound and slot.away)]
-    within.sort(key=lambda slot: (_serves(slot), slot.number))
+    within.sort(key=lambda slot: (is_second_server(slot), _serves(slot), slot.number))
     open_max = max(0, course.open_max - begun)
     held = [*within[open_max:], *away] if course.trial else [*within, *away][open_max:]
     for slot in held:

@@ -14,7 +14,7 @@ from cloudless.core.orchestration.census import Census, Occupant, Slot
 from cloudless.core.orchestration.changes import Decider, stop_task
 from cloudless.core.orchestration.course import OPEN, Course
 from cloudless.core.orchestration.reconcile import choose, find_settling_s, may_return, may_win
-from cloudless.core.orchestration.slots import by_merit
+from cloudless.core.orchestration.slots import by_merit, is_blocked_by_replica
 from cloudless.core.orchestration.succession import remaining_s, take_back
 from cloudless.core.orchestration.wants import Leaver, why_lost
 from cloudless.core.plan import Change
@@ -168,8 +168,13 @@ class StopPlanner:
         return [*idle, *[occupant for occupant in movers if occupant.available][:spare]]
 
     def _stop_first(self, kept: Sequence[Slot], outdated: Sequence[Occupant], least: int) -> None:
-        """Stop outdated tasks ahead of their replacements, as many as may be missing."""
+        """Stop outdated tasks ahead of their replacements, as many as may be missing.
+
+        A replica that is blocked as a second database server is not waited for: it never runs beside the first.
+        """
         available = self._available(kept)
+        blocked = [slot for slot in kept if any(map(is_blocked_by_replica, self._present(slot)))]
+        least -= sum(1 for slot in blocked if not self._is_available(slot))
         unready = [o for o in outdated if o.running and not o.available]
         ready = [o for o in outdated if o.available]
         going = [*unready[: max(0, available + len(unready) - least)], *ready[: max(0, available - least)]]

@@ -39,6 +39,7 @@ from cloudless.core.orchestration.census import Census, Slot
 from cloudless.core.orchestration.changes import Decider
 from cloudless.core.orchestration.course import OPEN, PATIENCE_S, Course, batch_size, build_course, trial_size
 from cloudless.core.orchestration.revisions import Noted, find_revision, find_rollout, put_back
+from cloudless.core.orchestration.slots import is_blocked_by_replica
 from cloudless.core.orchestration.start_order.conditions import Awaited
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.view import View, Workload
@@ -73,12 +74,17 @@ class RolloutStep:
 
 @dataclass(frozen=True, slots=True)
 class RolloutCounts:
-    """How far a rollout is: `updated` slots have an available task of its generation, or are done."""
+    """How far a rollout is: `updated` slots have an available task of its generation, or are done.
+
+    `blocked` slots have a task of its generation that is a second database server beside an updated replica. The
+    rollout does not wait for them: that would roll back a healthy server, and the previous template is blocked too.
+    """
 
     replicas: int
     updated: int
     progress: int
     complete: bool
+    blocked: int = 0
 
 
 def plan_rollout(
@@ -156,8 +162,10 @@ def take_tally(record: WorkloadRecord, census: Census, kept: Sequence[Slot], rep
     updated = sum(1 for slot in kept if slot.updated)
     outdated = sum(1 for slot in census.slots.values() if any(o.outdated for o in slot.occupants))
     ending = sum(1 for occupant in census.stopping if occupant.outdated and occupant.absent_s is None)
-    complete = updated >= replicas and not outdated
-    return RolloutCounts(replicas, updated, 2 * updated + max(0, replicas - outdated) - ending, complete)
+    waiting = (slot for slot in kept if updated and not slot.updated)
+    blocked = sum(1 for slot in waiting if any(map(is_blocked_by_replica, slot.occupants)))
+    complete = updated + blocked >= replicas and not outdated
+    return RolloutCounts(replicas, updated, 2 * updated + max(0, replicas - outdated) - ending, complete, blocked)
 
 
 # --- the notes ---
@@ -221,13 +229,13 @@ def _carry_over(notes: RolloutRecord, decider: Decider) -> RolloutRecord:
 def _next_notes(record: WorkloadRecord, notes: RolloutRecord, tally: RolloutCounts, now_ms: int) -> RolloutRecord:
     """Return what has to be noted now, the very same notes if nothing has."""
     if tally.complete:
-        what = _say_back("is rolled back", notes.rollback_of, notes.cause) or "all tasks are available"
+        what = _say_back("is rolled back", notes.rollback_of, notes.cause) or _describe_completion(tally)
         return _enter(notes, _P.COMPLETED, what, tally, now_ms)
     if is_paused(record):
         return _enter(notes, _P.PAUSED, "paused; `workload rollout resume` goes on", tally, now_ms)
     trial = trial_size(record, tally.replicas)
     if trial and not notes.promoted:
-        proven = tally.updated >= trial
+        proven = tally.updated + tally.blocked >= trial
         by_person = record.promoted_generation == record.rollout_generation
         if by_person or (proven and record.spec.rollout.auto_promote):
             allowed = trial + batch_size(record, tally.replicas)
@@ -243,6 +251,12 @@ def _next_notes(record: WorkloadRecord, notes: RolloutRecord, tally: RolloutCoun
     return after if after is not notes else _stamp(record, notes, tally, now_ms)
 
 
+def _describe_completion(tally: RolloutCounts) -> str:
+    if not tally.blocked:
+        return "all tasks are available"
+    return f"{tally.updated} of {tally.replicas} tasks are available; the others are blocked as second database servers"
+
+
 def _enter(notes: RolloutRecord, phase: RolloutPhase, reason: str, tally: RolloutCounts, now_ms: int) -> RolloutRecord:
     if (notes.phase, notes.reason) == (phase, reason):
         return notes
@@ -253,7 +267,7 @@ def _enter(notes: RolloutRecord, phase: RolloutPhase, reason: str, tally: Rollou
 def _next_batch(record: WorkloadRecord, notes: RolloutRecord, tally: RolloutCounts, now_ms: int) -> RolloutRecord:
     """Return the notes with the next batch opened, or with the rest before it begun."""
     size = batch_size(record, tally.replicas)
-    if not size or notes.allowed >= tally.replicas or tally.updated < notes.allowed:
+    if not size or notes.allowed >= tally.replicas or tally.updated + tally.blocked < notes.allowed:
         return notes
     pause_ms = int(record.spec.rollout.pause_s * 1000)
     if pause_ms and not notes.rest_from_ms:

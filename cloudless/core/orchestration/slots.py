@@ -62,6 +62,13 @@ def is_second_server(slot: Slot) -> bool:
     return any(report is not None and parse_block(report.message) is not None for report in reports)
 
 
+def is_blocked_by_replica(occupant: Occupant) -> bool:
+    """Return whether the task is up to date, and blocked because another replica of its workload is the server."""
+    observed = occupant.task.observed
+    holder = parse_block(observed.message) if observed is not None and not occupant.running else None
+    return holder is not None and holder.workload == occupant.task.desired.workload and not occupant.outdated
+
+
 def _worth(slot: Slot) -> int:
     if slot.ending.done is not None:
         return 8 if slot.ending.done.state is TaskState.COMPLETED else 0
