@@ -8,19 +8,19 @@ from __future__ import annotations
 import os
 import stat
 from collections import deque
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path, PurePosixPath
 
-from cloudless.core.volumes.databases import SERVER_MARKERS, SQLITE, SQLITE_HEADER
+from cloudless.core.volumes.databases import MARKER_SIGNATURES, SERVER_MARKERS, SQLITE, SQLITE_HEADER
 
 DEPTH_MAX = 4
 DIRECTORIES_MAX = 200
 ENTRIES_MAX = 200
 """The number of entries listed per directory. Marker files are looked up by name, so this limit does not hide them."""
 
+_START_BYTES = 512
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
@@ -32,18 +32,21 @@ class Database:
     path: PurePosixPath
 
 
-def find_databases(top: Path) -> Iterator[Database]:
-    """Yield the databases below `top`, outermost first. Directories that cannot be read are skipped."""
+def find_databases(top: Path, on_error: Callable[[OSError], None] = lambda error: None) -> Iterator[Database]:
+    """Yield the databases below `top`, outermost first. Unreadable directories are reported to `on_error`."""
     pending = deque([PurePosixPath()])
     for _ in range(DIRECTORIES_MAX):
         if not pending:
             return
         path = pending.popleft()
-        with suppress(OSError):
+        try:
             databases, subdirectories = _inspect(top, path)
-            if len(path.parts) < DEPTH_MAX:
-                pending.extend(subdirectories)
-            yield from databases
+        except OSError as error:
+            on_error(error)
+            continue
+        if len(path.parts) < DEPTH_MAX:
+            pending.extend(subdirectories)
+        yield from databases
 
 
 def _inspect(top: Path, path: PurePosixPath) -> tuple[list[Database], list[PurePosixPath]]:
@@ -51,7 +54,7 @@ def _inspect(top: Path, path: PurePosixPath) -> tuple[list[Database], list[PureP
     directory = _open_directory(top, path)
     try:
         for marker, kind in SERVER_MARKERS.items():
-            if _is_file(directory, marker):
+            if _has_marker(directory, marker):
                 return [Database(kind, path)], []
         with os.scandir(directory) as listing:
             entries = sorted(islice(listing, ENTRIES_MAX), key=lambda entry: entry.name)
@@ -73,21 +76,29 @@ def _open_directory(top: Path, path: PurePosixPath) -> int:
     return directory
 
 
-def _is_file(directory: int, name: str) -> bool:
+def _has_marker(directory: int, name: str) -> bool:
     try:
-        return stat.S_ISREG(os.stat(name, dir_fd=directory, follow_symlinks=False).st_mode)
+        if not stat.S_ISREG(os.stat(name, dir_fd=directory, follow_symlinks=False).st_mode):
+            return False
     except OSError:
         return False
+    start = _read_start(directory, name) if name in MARKER_SIGNATURES else None
+    return start is None or MARKER_SIGNATURES[name] in start
 
 
 def _is_sqlite(directory: int, name: str) -> bool:
+    return (_read_start(directory, name) or b"").startswith(SQLITE_HEADER)
+
+
+def _read_start(directory: int, name: str) -> bytes | None:
+    """Return the first bytes of a regular file, or None if it cannot be read."""
     try:
         file = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=directory)
     except OSError:
-        return False
+        return None
     try:
-        return stat.S_ISREG(os.fstat(file).st_mode) and os.read(file, len(SQLITE_HEADER)) == SQLITE_HEADER
+        return os.read(file, _START_BYTES) if stat.S_ISREG(os.fstat(file).st_mode) else None
     except OSError:
-        return False
+        return None
     finally:
         os.close(file)

@@ -15,10 +15,14 @@ from cloudless.errors import Permanent
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    """`databases` are the kinds of database in a directory, such as "PostgreSQL". A missing directory is empty."""
+    """`databases` are the kinds of database in a directory, such as "PostgreSQL". A missing directory is empty.
+
+    `is_restricted`: the agent may not read all of it. An agent that is not root cannot read most databases.
+    """
 
     is_empty: bool = False
     databases: tuple[str, ...] = ()
+    is_restricted: bool = False
 
 
 InspectClaim = Callable[[str, str], Awaitable[Contents]]
@@ -31,7 +35,7 @@ async def skip_inspection(volume_id: str, sub_path: str) -> Contents:
 
 
 async def inspect_claim(data_dir: Path, volume_id: str, sub_path: str) -> Contents:
-    """Return the contents of `sub_path` in a claim. A path that cannot be read contains no databases."""
+    """Return the contents of `sub_path` in a claim."""
     return await asyncio.to_thread(_inspect, volume_path(data_dir, volume_id) / CLAIM_DATA, sub_path)
 
 
@@ -44,7 +48,11 @@ def _inspect(top: Path, sub_path: str) -> Contents:
             directory = Path(f"/proc/self/fd/{found.handle}")
             with os.scandir(directory) as entries:
                 is_empty = next(entries, None) is None
-            return Contents(is_empty, tuple(dict.fromkeys(database.kind for database in find_databases(directory))))
+            errors: list[OSError] = []
+            kinds = tuple(dict.fromkeys(database.kind for database in find_databases(directory, errors.append)))
+            return Contents(is_empty, kinds, any(isinstance(error, PermissionError) for error in errors))
+    except PermissionError:
+        return Contents(is_restricted=True)
     except FileNotFoundError:
         return Contents(is_empty=True)
     except (OSError, Permanent):

@@ -8,7 +8,7 @@ the journal shows which tasks have run.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from cloudless.core.model import TaskDesired, TaskState
 from cloudless.core.tasks.local_task import LocalTask
@@ -19,21 +19,28 @@ from cloudless.ports import Clock
 RESERVATION_S = 15.0
 """How long the slot of an ended task stays reserved while the leader has not assigned a replacement."""
 
+SlotId = tuple[str, str, int]
+"""Namespace, workload and slot number."""
+Peer = tuple[SlotId, str]
+"""Another writer's slot, and the claim that both write to."""
+
 
 @dataclass(slots=True)
 class Writer:
     """An admitted task.
 
     `found_empty`: a claim was empty at the admission, so the task may be about to create a database.
-    `coexists`: the task was seen running beside another writer on a server's data directory.
+    `peers`: the instances of the same server beside which the task, or its predecessor, was seen running.
     `unconfirmed_attempt`: the previous agent process was starting this attempt, and may not have admitted it.
+    `has_exited`: the task has ended without being stopped.
     """
 
     desired: TaskDesired
     found_empty: bool = False
-    coexists: bool = False
+    peers: set[Peer] = field(default_factory=set)
     unconfirmed_attempt: int = 0
     ended_s: float | None = None
+    has_exited: bool = False
 
 
 class ClaimWriters:
@@ -53,10 +60,10 @@ class ClaimWriters:
                 elif task.state is TaskState.STARTING:
                     self._writers[task.id] = Writer(task.desired, found_empty=True, unconfirmed_attempt=task.attempt)
 
-    def add(self, desired: TaskDesired, *, found_empty: bool) -> None:
+    def add(self, desired: TaskDesired, peers: set[Peer], *, found_empty: bool) -> None:
         """Admit a task. It takes over the reservation of its slot."""
         self.release_slot(desired)
-        self._writers[desired.id] = Writer(desired, found_empty)
+        self._writers[desired.id] = Writer(desired, found_empty, peers)
 
     def release_slot(self, desired: TaskDesired) -> None:
         """End the reservation of the task's slot."""
@@ -76,6 +83,9 @@ class ClaimWriters:
             if not is_final(task.state) and _has_run(task) and list_writable_claims(task.desired.spec.volumes):
                 self._writers.setdefault(task.id, Writer(task.desired)).unconfirmed_attempt = 0
         self._writers = {task_id: writer for task_id, writer in self._writers.items() if self._update(writer)}
+        slots = {_slot_of(writer.desired) for writer in self._writers.values()}
+        for writer in self._writers.values():
+            writer.peers = {peer for peer in writer.peers if peer[0] in slots}
         return list(self._writers.values())
 
     def list_predecessors(self, desired: TaskDesired) -> list[Writer]:
@@ -112,6 +122,7 @@ class ClaimWriters:
             return True
         if writer.ended_s is None:
             writer.ended_s = self._clock.monotonic_s()
+            writer.has_exited = task is not None and task.state is not TaskState.STOPPED
         return self._clock.monotonic_s() - writer.ended_s < RESERVATION_S or self._has_replacement(writer)
 
     def _has_replacement(self, writer: Writer) -> bool:
@@ -129,9 +140,14 @@ def list_overlaps(desired: TaskDesired, other: TaskDesired) -> list[Overlap]:
     return [overlap for overlap in overlaps if desired.volume_ids.get(overlap.mount.name) in other.volume_ids.values()]
 
 
+def identify_peer(writer: Writer, overlap: Overlap) -> Peer:
+    """Return the entry of `Writer.peers` for a rival."""
+    return _slot_of(writer.desired), overlap.mount.claim
+
+
 def _has_run(task: LocalTask) -> bool:
     return task.state is TaskState.RUNNING or task.started_at_ms > 0 or task.exit_code >= 0 or task.signal > 0
 
 
-def _slot_of(desired: TaskDesired) -> tuple[str, str, int]:
+def _slot_of(desired: TaskDesired) -> SlotId:
     return desired.namespace, desired.workload, desired.slot

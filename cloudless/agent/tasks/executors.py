@@ -47,6 +47,8 @@ class Executors:
     async def find_image_command(self, desired: TaskDesired) -> tuple[str, ...]:
         """Return the entrypoint and default command of a task's image, or () if unknown. Raises ExecutorError."""
         executor = self._found.get(desired.spec.executor.value)
+        if executor is None and desired.spec.executor.value in self.awaited:
+            raise ExecutorAway(f"cannot inspect the image of task {desired.id} until its Docker engine responds")
         return await executor.find_image_command(desired.spec) if executor is not None else ()
 
     async def adopt(self, awaited: Collection[str]) -> list[Instance]:

@@ -14,7 +14,7 @@ from contextlib import suppress
 from weakref import WeakValueDictionary
 
 from cloudless.agent.state.claim_contents import Contents, InspectClaim
-from cloudless.agent.tasks.claim_writers import ClaimWriters, Writer
+from cloudless.agent.tasks.claim_writers import ClaimWriters, Peer, Writer, identify_peer
 from cloudless.core.model import TaskDesired, TaskState
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.core.volumes.databases import SQLITE
@@ -73,10 +73,11 @@ class WriterGuard:
                 self._writers.refresh()
                 if self._writers.confirm(task.id):
                     return
-                note = "" if self._replaces_coexisting_writer(desired) else await self._check(task, since_s)
+                note = await self._check(task, since_s)
                 if not note:
                     self._blocked.discard(task.id)
-                    self._writers.add(desired, found_empty=await self._has_empty_claim(desired))
+                    peers = await self._inherit_peers(desired)
+                    self._writers.add(desired, peers, found_empty=await self._has_empty_claim(desired))
                     return
             self._set_note(task.id, task.attempt, note)
             await asyncio.sleep(STARTUP_POLL_S)
@@ -118,14 +119,29 @@ class WriterGuard:
 
     async def _find_block(self, task: LocalTask, age_max_s: float) -> str:
         desired = task.desired
-        rivals = self._writers.list_rivals(desired, was_blocked=task.id in self._blocked or task.repeated > 0)
-        for overlap in dict.fromkeys((overlap.mount.name, overlap.path) for _, overlap in rivals):
-            writers = [(writer, found) for writer, found in rivals if (found.mount.name, found.path) == overlap]
-            contents = await self._read(desired, writers[0][1], age_max_s)
-            for kind in (kind for kind in contents.databases if kind != SQLITE):
-                if holder := await self._find_instance(desired, [writer for writer, _ in writers], kind):
-                    return describe_block(Holder(writers[0][1].mount.claim, holder.workload, holder.slot), kind)
+        users: dict[tuple[str, str], list[Writer]] = {}
+        for writer, overlap in await self._list_rivals(
+            desired, was_blocked=task.id in self._blocked or task.repeated > 0
+        ):
+            contents = await self._read(desired, overlap, age_max_s)
+            for kind in await self._list_servers(contents, desired, writer.desired):
+                users.setdefault((overlap.mount.claim, kind), []).append(writer)
+        for (claim, kind), writers in users.items():
+            if holder := await self._find_instance(desired, writers, kind):
+                return describe_block(Holder(claim, holder.workload, holder.slot), kind)
         return ""
+
+    async def _list_servers(self, contents: Contents, first: TaskDesired, second: TaskDesired) -> list[str]:
+        """Return the servers whose data two tasks share. If the agent cannot read the data, their programs decide."""
+        kinds = [kind for kind in contents.databases if kind != SQLITE]
+        if contents.is_restricted and not kinds:
+            return sorted((await self._identify(first)).servers & (await self._identify(second)).servers)
+        return kinds
+
+    async def _list_rivals(self, desired: TaskDesired, *, was_blocked: bool) -> list[tuple[Writer, Overlap]]:
+        peers = await self._inherit_peers(desired)
+        rivals = self._writers.list_rivals(desired, was_blocked=was_blocked)
+        return [rival for rival in rivals if identify_peer(*rival) not in peers]
 
     async def _find_instance(self, desired: TaskDesired, writers: list[Writer], kind: str) -> TaskDesired | None:
         """Return the writer of which the task would be a second instance."""
@@ -137,7 +153,7 @@ class WriterGuard:
 
     async def _find_starting_instance(self, desired: TaskDesired, since_s: float) -> str:
         starting = []
-        for writer, overlap in self._writers.list_rivals(desired, was_blocked=False):
+        for writer, overlap in await self._list_rivals(desired, was_blocked=False):
             program, other = await self._identify(desired), await self._identify(writer.desired)
             servers = program.servers | other.servers
             if writer.ended_s is None and any(is_same_server(program, other, kind) for kind in servers or {""}):
@@ -157,17 +173,20 @@ class WriterGuard:
             return False
         return now_s - task.begun_s < (SERVER_STARTUP_S if is_server else PROGRAM_STARTUP_S)
 
-    def _replaces_coexisting_writer(self, desired: TaskDesired) -> bool:
-        """Return whether the task is an update of a replica that already ran beside another writer."""
-        return any(
-            writer.coexists
-            and writer.desired.workload_uid == desired.workload_uid
-            and writer.desired.task_generation < desired.task_generation
-            and writer.desired.spec.volumes == desired.spec.volumes
-            and identify_program(writer.desired.spec).command == identify_program(desired.spec).command
-            and identify_program(writer.desired.spec).repository == identify_program(desired.spec).repository
-            for writer in self._writers.list_predecessors(desired)
-        )
+    async def _inherit_peers(self, desired: TaskDesired) -> set[Peer]:
+        """Return the instances that the task may run beside, because the task that it replaces already did.
+
+        A replica that is added again after scaling down is a new writer. So is a sidecar that becomes a server.
+        """
+        peers: set[Peer] = set()
+        for writer in self._writers.list_predecessors(desired):
+            before = writer.desired
+            is_replaced = writer.has_exited or before.task_generation != desired.task_generation
+            if writer.peers and is_replaced and before.workload_uid == desired.workload_uid:
+                servers = (await self._identify(desired)).servers
+                if servers <= (await self._identify(before)).servers:
+                    peers |= writer.peers
+        return peers
 
     async def _find_warning(self, writer: Writer) -> str:
         """Return the warning for a running writer. Of two writers, only the newer task gets it."""
@@ -178,8 +197,13 @@ class WriterGuard:
                 continue
             # Back off: a volume is inspected often only shortly after a start, when a database is likely to appear.
             age_max_s = (self._clock.monotonic_s() - max(task.begun_s, other.begun_s)) / 2
-            databases = (await self._read(desired, overlap, age_max_s)).databases
-            writer.coexists |= any(kind != SQLITE for kind in databases)
+            contents = await self._read(desired, overlap, age_max_s)
+            databases = contents.databases
+            with suppress(ExecutorError):
+                for kind in await self._list_servers(contents, desired, other.desired):
+                    databases = databases or (kind,)
+                    if await self._find_instance(desired, [rival], kind):
+                        writer.peers.add(identify_peer(rival, overlap))
             if databases and (desired.created_at_ms, desired.id) > (other.desired.created_at_ms, other.id):
                 warning = warning or (
                     f"{_WARNING}{overlap.mount.claim} contains {databases[0]} data, and task {other.id} writes to it "

@@ -18,6 +18,9 @@ SERVER_MARKERS: Mapping[str, str] = {
 }
 """Maps the name of a marker file to the database server whose data directory contains it."""
 
+MARKER_SIGNATURES: Mapping[str, bytes] = {"CURRENT": b"MANIFEST-", "meta.properties": b".id="}
+"""Other programs use these file names too. Such a file is a marker only if its beginning contains the signature."""
+
 SQLITE = "SQLite"
 SQLITE_HEADER = b"SQLite format 3\0"
 """The first bytes of every SQLite database file."""

@@ -1,5 +1,9 @@
 """The inspection of a claim finds databases below a subPath and never leaves the volume."""
 
+import os
+
+import pytest
+
 from cloudless.agent.state.claim_contents import Contents, inspect_claim
 from cloudless.agent.state.volumes import CLAIM_DATA, volume_path
 
@@ -20,3 +24,17 @@ async def test_only_the_mounted_part_of_a_claim_is_inspected(tmp_path):
         "link": Contents(),
         "missing": Contents(is_empty=True),
     }
+
+
+@pytest.mark.parametrize("closed", ["data", "docker"])
+async def test_a_directory_that_the_agent_may_not_read_is_reported(tmp_path, monkeypatch, closed):
+    (volume_path(tmp_path, "v1") / CLAIM_DATA / "18/docker").mkdir(parents=True)
+    open_path = os.open
+
+    def open_unless_closed(path, *args, **options):
+        if os.path.basename(path) == closed:
+            raise PermissionError
+        return open_path(path, *args, **options)
+
+    monkeypatch.setattr(os, "open", open_unless_closed)
+    assert await inspect_claim(tmp_path, "v1", "") == Contents(is_restricted=True)

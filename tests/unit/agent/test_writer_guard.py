@@ -12,7 +12,7 @@ from cloudless.agent.state.journal import _from_entry, _to_entry
 from cloudless.agent.tasks.claim_writers import RESERVATION_S
 from cloudless.agent.tasks.reports import ReportBook
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.model import Desired, RestartPolicy, TaskState, Volume
+from cloudless.core.model import Desired, RestartCondition, RestartPolicy, TaskState, Volume
 from cloudless.core.volumes.writers import Holder, parse_block
 from cloudless.errors import Temporary
 from cloudless.settings import AgentSettings
@@ -46,12 +46,12 @@ class Node:
     """An agent with one claim. `databases` is the content of the claim."""
 
     def __init__(self, databases):
-        self.databases = databases
+        self.databases, self.is_restricted = databases, False
         self.machine = FakeMachine(VirtualClock())
         self.runner = None
 
     async def inspect(self, volume_id, sub_path):
-        return Contents(not self.databases, self.databases)
+        return Contents(not self.databases and not self.is_restricted, self.databases, self.is_restricted)
 
     async def boot(self):
         """Start the agent, with the journal of the previous agent process if there was one."""
@@ -249,3 +249,86 @@ async def test_writers_that_already_run_are_restarted_and_updated_with_a_warning
         await node.start("a2", generation=2)
         await node.stop("b")
         await node.block("scaled-up-again", slot=1)
+
+
+POSTGRES = {"image": "postgres", "command": ()}
+
+
+async def upgrade_with_two_writers(node, **options):
+    """Start tasks `a` and `b` of generation 2 as an agent of 0.3 does, and restart the agent."""
+    await node.start("a", generation=2, **options)
+    await node.start("b", generation=2, slot=1, **options)
+    node.leave()
+    node.databases = ("PostgreSQL",)
+    await node.boot()
+    await eventually(lambda: "writes to it too" in node.message("b"), within_s=LONG_S)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"generation": 1},
+        {"generation": 3, "command": ("run", "v2")},
+        {"generation": 3, "volumes": (CLAIM, Volume(name="cache", mount_path="/cache"))},
+    ],
+    ids=["rollback", "new command", "new volume"],
+)
+@virtually
+async def test_writers_that_already_run_can_be_changed(change):
+    async with open_node() as node:
+        await upgrade_with_two_writers(node)
+        for slot, task_id in enumerate("ab"):
+            await node.stop(task_id)
+            await node.start(f"{task_id}2", slot=slot, **change)
+        await node.block("third", slot=2, **change)
+
+
+@virtually
+async def test_a_writer_that_already_ran_is_replaced_after_it_has_failed():
+    async with open_node() as node:
+        await upgrade_with_two_writers(node, restart_policy=RestartPolicy(condition=RestartCondition.NEVER))
+        node.machine.end("b", 1, exit_code=1)
+        await eventually(lambda: node.runner.tasks["b"].state is TaskState.FAILED)
+        await node.start("b2", generation=2, slot=1)
+
+
+@virtually
+async def test_an_update_that_never_ran_can_be_rolled_back_beside_the_other_writer():
+    async with open_node() as node:
+        await upgrade_with_two_writers(node)
+        await node.stop("b")
+        node.machine.refuse += [Temporary("no such file")]
+        node.assign("b2", generation=3, slot=1)
+        await eventually(lambda: node.runner.tasks["b2"].state is TaskState.BACKOFF)
+        await node.stop("b2")
+        await node.start("b3", generation=2, slot=1)
+
+
+@virtually
+async def test_sidecars_that_already_run_cannot_become_two_servers():
+    async with open_node() as node:
+        await upgrade_with_two_writers(node, command=SIDECAR)
+        await node.stop("a")
+        await node.start("a2", generation=3, **POSTGRES)
+        await node.stop("b")
+        await node.block("b2", generation=3, slot=1, **POSTGRES)
+
+
+@virtually
+async def test_an_application_may_have_replicas_while_a_server_uses_a_subdirectory_of_its_claim():
+    async with open_node("PostgreSQL") as node:
+        await node.start("server", mount=replace(CLAIM, sub_path="pg"), **POSTGRES)
+        for slot in range(2):
+            await node.start(f"app-{slot}", workload="app", slot=slot, command=SIDECAR)
+
+
+@virtually
+async def test_a_known_server_is_blocked_even_if_the_agent_cannot_read_the_data():
+    async with open_node() as node:
+        node.is_restricted = True
+        await node.start("first", **POSTGRES)
+        await node.block("second", slot=1, **POSTGRES)
+        for slot in range(2):
+            await node.start(f"app-{slot}", workload="app", slot=slot, command=SIDECAR)
+        await asyncio.sleep(LONG_S)
+        assert node.running == {"first", "app-0", "app-1"}

@@ -30,6 +30,20 @@ def test_a_server_is_recognised_by_its_marker_file(tmp_path, files, expected):
     assert found(tmp_path) == expected
 
 
+@pytest.mark.parametrize(
+    ("name", "content", "expected"),
+    [
+        ("CURRENT", "MANIFEST-000004\n", [("LevelDB", ".")]),
+        ("CURRENT", "release-17\n", []),
+        ("meta.properties", "#Mon Jan 01\nversion=1\nnode.id=1\n", [("Kafka", ".")]),
+        ("meta.properties", "title=Holiday\n", []),
+    ],
+)
+def test_a_marker_with_a_common_name_is_recognised_by_its_content(tmp_path, name, content, expected):
+    (tmp_path / name).write_text(content)
+    assert found(tmp_path) == expected
+
+
 def test_sqlite_is_recognised_by_its_header(tmp_path):
     with closing(sqlite3.connect(tmp_path / "state")) as connection:
         connection.execute("create table t (n)")
