@@ -286,11 +286,11 @@ class Components:
             self._docker,
             self._reach,
             self._volumes,
+            self._trash,
             self._devices,
             self._drives,
             counts_gpus=self._settings.capacity.gpus == DETECT,
             describe_network=self.network.describe,
-            describe_trash=self._trash.describe,
         )
 
     def _build_links(self) -> None:

@@ -15,13 +15,14 @@ from cloudless.agent.state.devices import DeviceWatch
 from cloudless.agent.state.disk_space import DiskWatch
 from cloudless.agent.state.drives import DriveWatch
 from cloudless.agent.state.reach import Reachability
+from cloudless.agent.state.trash import VolumeTrash
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.docker import NAME as DOCKER
 from cloudless.agent.tasks.docker import DockerSupply
-from cloudless.core.model import NodeInfo, NodeNetwork, TrashedVolume
+from cloudless.core.model import NodeInfo, NodeNetwork
 from cloudless.core.tasks.gpus import GpuVendor
 from cloudless.core.tasks.network_drives import DRIVER
-from cloudless.core.tasks.node_features import BE_REACHED, CONTAINER_GPUS, GPUS, START, WORDS
+from cloudless.core.tasks.node_features import BE_REACHED, CONTAINER_GPUS, GPUS, RETAIN_VOLUMES, START, WORDS
 
 GOODBYE_S = 1.0
 """An agent that stops waits so long for the cluster to hear of it."""
@@ -39,12 +40,12 @@ class NodeDescription:
     docker: DockerSupply
     reach: Reachability
     volumes: VolumeStore
+    trash: VolumeTrash
     devices: DeviceWatch
     drives: DriveWatch
     counts_gpus: bool = False
     restarting: bool = False
     describe_network: Callable[[], NodeNetwork | None] = lambda: None
-    describe_trash: Callable[[], tuple[TrashedVolume, ...]] = tuple
 
     def __post_init__(self) -> None:
         for feature, why_not in self.start.unable.items():
@@ -55,6 +56,7 @@ class NodeDescription:
         faults = {
             START: "its agent restarts" if self.restarting else self.disk_space.fault,
             BE_REACHED: self.reach.fault,
+            RETAIN_VOLUMES: self.trash.fault,
         }
         containers = self.docker.offered
         gpus = max(self.start.capacity.gpus, len(self.devices.gpus) if self.counts_gpus else 0)
@@ -68,7 +70,7 @@ class NodeDescription:
             restarting=self.restarting,
             network=self.describe_network(),
             volumes=self.volumes.held,
-            trash=self.describe_trash(),
+            trash=self.trash.describe(),
             devices=self.devices.paths if containers else (),
             capacity=replace(self.start.capacity, gpus=gpus),
             capabilities=(

@@ -20,6 +20,7 @@ from cloudless.adapters.etcd.store import EtcdStore
 from cloudless.adapters.pki.vault import Vault
 from cloudless.adapters.system import RandomIds, SystemClock
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
+from cloudless.coordinator.agents.purge_events import PurgeEvents
 from cloudless.coordinator.agents.reach import Reach
 from cloudless.coordinator.agents.secrets import OpenSealed
 from cloudless.coordinator.agents.sessions import Sessions, SessionSettings
@@ -403,6 +404,7 @@ class Components:
             on_namesake=lambda node_id, words: self.auditor.namesake(node_id, words),
             reach=Reach(),
             open_sealed=self._open_sealed,
+            purge_events=PurgeEvents(self.settings.node_id, self.leases.events, self.clock),
         )
         self.map_progress = self.sessions.maps.progress
 

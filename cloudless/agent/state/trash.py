@@ -10,6 +10,7 @@ extends the retention.
 from __future__ import annotations
 
 import asyncio
+import errno
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -35,6 +36,8 @@ HEADROOM_BYTES, HEADROOM_SHARE = 1 << 30, 0.05
 """Purging starts when less than the smaller of these is free above the disk reserve, so before tasks are affected."""
 PURGE_REPORTS_MAX = 100
 """The part of `NODE_TRASH_MAX` that is reserved for reporting early purges."""
+PURGE_REPORT_S = 7 * 24 * 3600.0
+"""How long after its expiry an early purge is still reported, because the node may be cut off until then."""
 
 
 @dataclass(slots=True)
@@ -48,7 +51,10 @@ class _Entry:
 
 
 class VolumeTrash:
-    """The deleted volumes of this node. `on_change` is called when the result of `describe` has changed."""
+    """The deleted volumes of this node. `on_change` is called when `fault` or the result of `describe` has changed.
+
+    `fault` is why a volume would be purged right after its deletion, or "" if it would be retained.
+    """
 
     def __init__(
         self, data_dir: Path, volumes: VolumeStore, reserve_mb: int, clock: Clock, on_change: Callable[[], None]
@@ -61,6 +67,9 @@ class VolumeTrash:
         self._on_change = on_change
         self._entries: dict[str, _Entry] = {}
         self._purging: set[str] = set()
+        self._unresolved: set[str] = set()
+        """The volumes whose restore was interrupted and could not be finished or rolled back yet."""
+        self.fault = ""
         self._lock = asyncio.Lock()
         self._is_changed = False
         self._checkpoint_due_s = 0.0
@@ -120,6 +129,8 @@ class VolumeTrash:
         async with self._lock:
             if not self.has(volume_id):
                 return
+            if volume_id in self._unresolved:
+                raise OSError(errno.EBUSY, "its restore is unfinished")
             await asyncio.to_thread(self._files.mark_purging, volume_id)
             self._purging.add(volume_id)
             entry = self._entries[volume_id]
@@ -162,30 +173,71 @@ class VolumeTrash:
 
     async def run(self) -> None:
         """Maintain the trash until cancelled."""
+        last_errno: int | None = 0
         while True:
             try:
                 await self.maintain()
+                last_errno = 0
             except OSError as error:
-                logger.warning("cannot maintain the trash of deleted volumes: {}", error)
+                if error.errno != last_errno:
+                    logger.warning("cannot maintain the trash of deleted volumes: {}", error)
+                last_errno = error.errno
             await asyncio.sleep(CHECK_PERIOD_S)
 
     async def maintain(self) -> None:
         """Purge expired volumes, then the oldest volumes for as long as space is short. Raises OSError."""
+        if self._unresolved:
+            async with self._lock:
+                await self._recover_restores()
         now_s = self._clock.monotonic_s()
-        for volume_id in [id for id, entry in self._entries.items() if entry.expires_s <= now_s]:
-            await self.purge(volume_id)
-            if self._entries.pop(volume_id, None) is not None:
-                self._mark_changed()
+        await self._expire(now_s)
         await self._remove_purged_data()
-        while (oldest := next(filter(self.has, self._entries), "")) and (reason := await self._find_shortage()):
-            await self.purge(oldest, reason)
-            await self._remove_purged_data()
+        await self._relieve_shortage()
+        await self._update_fault()
         if self._entries and abs(self._measure_wall_offset() - self._wall_offset_ms) > CLOCK_DRIFT_MAX_MS:
             self._mark_changed()
         if self._is_changed or (self._entries and now_s >= self._checkpoint_due_s):
             await self._write_checkpoint()
 
+    async def _expire(self, now_s: float) -> None:
+        for volume_id, entry in list(self._entries.items()):
+            if entry.purge_reason:
+                if entry.expires_s + PURGE_REPORT_S <= now_s:
+                    self._entries.pop(volume_id, None)
+                    self._mark_changed()
+            elif entry.expires_s <= now_s and volume_id not in self._unresolved:
+                await self.purge(volume_id)
+
+    async def _relieve_shortage(self) -> None:
+        retained_max = NODE_TRASH_MAX - PURGE_REPORTS_MAX
+        for volume_id in list(filter(self.has, self._entries)):
+            if not self.has(volume_id) or volume_id in self._unresolved:
+                continue
+            note = self._entries[volume_id].note
+            if sum(map(self.has, self._entries)) > retained_max:
+                reason = f"the node retains at most {retained_max} deleted volumes"
+            elif not (reason := await self._confirm_disk_shortage()):
+                return
+            elif not await asyncio.to_thread(self._files.has_data, note):
+                continue  # its disk is not mounted, so the shortage is on another disk
+            await self.purge(volume_id, reason)
+            with suppress(OSError):  # the report must survive a crash during a long removal, but the disk may be full
+                await self._write_checkpoint()
+            await self._remove_purged_data()
+
+    async def _update_fault(self) -> None:
+        has_volumes = await asyncio.to_thread(self._volumes_dir.is_dir)
+        is_short = has_volumes and bool(await asyncio.to_thread(self._find_disk_shortage))
+        if is_short != bool(self.fault):
+            self.fault = "its disk is short of space" if is_short else ""
+            self._on_change()
+
     def _get_restorable(self, volume_id: str, restored: HeldVolume) -> Note:
+        if volume_id in self._unresolved:
+            raise Temporary(
+                "an earlier undelete of the volume was interrupted by a disk error",
+                hint="check the node's disk and its agent's log, then try again",
+            )
         if self._volumes.has(volume_id):
             raise Temporary("the node has not finished deleting the volume", hint="try again in a moment")
         if not self.has(volume_id):
@@ -197,11 +249,11 @@ class VolumeTrash:
         return self._entries[volume_id].note
 
     async def _recover_restores(self) -> None:
-        for volume_id, restored in await asyncio.to_thread(self._files.recover_restores):
+        results = await asyncio.to_thread(self._files.recover_restores)
+        self._unresolved = {volume_id for volume_id, restored in results if restored is None}
+        for volume_id, restored in results:
             if restored is not None:
                 self._complete_restore(volume_id, restored)
-            elif self._entries.pop(volume_id, None) is not None:
-                self._mark_changed()
 
     def _complete_restore(self, volume_id: str, restored: Note) -> None:
         self._entries.pop(volume_id, None)
@@ -219,11 +271,8 @@ class VolumeTrash:
             else:
                 self._purging.discard(volume_id)
 
-    async def _find_shortage(self) -> str:
-        """Return why the oldest volume has to be purged, or "" if it can stay."""
-        retained_max = NODE_TRASH_MAX - PURGE_REPORTS_MAX
-        if sum(map(self.has, self._entries)) > retained_max:
-            return f"the node retains at most {retained_max} deleted volumes"
+    async def _confirm_disk_shortage(self) -> str:
+        """Return what the disk is short of, or "" if it has enough space."""
         if not await asyncio.to_thread(self._find_disk_shortage):
             return ""
         with suppress(OSError):  # some file systems count the space of removed files as free only after a sync
@@ -246,7 +295,11 @@ class VolumeTrash:
             Retention(entry.note, entry.deleted_at_ms, entry.expires_s - now_s, entry.purge_reason)
             for entry in self._entries.values()
         ]
-        await asyncio.to_thread(self._files.write_retention, entries)
+        try:
+            await asyncio.to_thread(self._files.write_retention, entries)
+        except OSError:
+            self._is_changed = True  # retry as soon as there is space
+            raise
 
     def _mark_changed(self) -> None:
         self._is_changed = True

@@ -113,7 +113,7 @@ class TrashFiles:
         return (path / CLAIM_DATA if is_claim(note.held.name) else path).is_dir()
 
     def recover_restores(self) -> list[tuple[str, Note | None]]:
-        """Finish or roll back interrupted restores, and return the deleted volumes that are no longer in the trash.
+        """Finish or roll back interrupted restores, and return those that were not rolled back.
 
         Each result is a volume id and the note of the restored volume. The note is None if the outcome is unknown,
         for example because the disk is not mounted; such a volume must not be purged.

@@ -21,7 +21,7 @@ from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.volume_pb2 import DeleteVolumeResponse, InspectVolumesRequest, PersistentVolume, VolumeDetails
 
 _UNDO = "can be undone for 24 hours with `cloudless volume undelete`, unless the node runs short of space"
-_NO_UNDO = "Undoing a deletion requires a 0.4 agent on the node and `cloudless cluster upgrade --finish`."
+_NO_UNDO = "Undoing a deletion requires free disk space, a 0.4 agent and `cloudless cluster upgrade --finish`."
 
 
 def confirm(prompt: str) -> None:

@@ -13,6 +13,7 @@ from loguru import logger
 
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.agents.node_info import check_info, shorten_network
+from cloudless.coordinator.agents.purge_events import PurgeEvents
 from cloudless.coordinator.state.commit import Committer, PreconditionFailed
 from cloudless.coordinator.state.replica import Replica
 from cloudless.core import keys
@@ -23,7 +24,7 @@ from cloudless.core.network.settings import LEVEL as NETWORK_LEVEL
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.view import feature_level_of
 from cloudless.core.versions import has_reached
-from cloudless.errors import CloudlessError, FormationRefused, NodeTaken, NoSpace, Unavailable
+from cloudless.errors import CloudlessError, FormationRefused, LeaseLost, NodeTaken, NoSpace, Unavailable
 from cloudless.ports import Clock
 from cloudless.rpc.v1 import agent_pb2 as pb
 
@@ -58,6 +59,7 @@ class AgentAdmission:
         period_least_s: float,
         require_place: Callable[[], None],
         on_namesake: OnNamesake = lambda node_id, words: None,
+        purge_events: PurgeEvents | None = None,
     ) -> None:
         self._replica = replica
         self._committer = committer
@@ -67,6 +69,7 @@ class AgentAdmission:
         self._period_least_s = period_least_s
         self._require_place = require_place
         self._on_namesake = on_namesake
+        self._purge_events = purge_events
         self._refused_s: dict[tuple[str, str, int], float] = {}
         self._under_way = 0
         self._put_off: dict[str, NodeInfo] = {}
@@ -142,12 +145,12 @@ class AgentAdmission:
             if known == info:
                 return
             key = keys.node_info(info.id)
-            change = Change(
-                puts=(PutRecord(key, info),),
-                preconditions=(Precondition(key, self._replica.machine.mod_revision(key)),),
-                reason=f"node {info.id} enrols",
-            )
+            unchanged = Precondition(key, self._replica.machine.mod_revision(key))
             try:
+                events = await self._purge_events.build(known, info) if self._purge_events is not None else []
+                change = Change(
+                    puts=(PutRecord(key, info), *events), preconditions=(unchanged,), reason=f"node {info.id} enrols"
+                )
                 committed = await self._committer.commit(change, timeout_s=ENROL_TIMEOUT_S)
                 await self._replica.wait_for(committed.revision, timeout_s=CATCH_UP_TIMEOUT_S)
                 what = "changed" if known else "enrolled"
@@ -155,6 +158,9 @@ class AgentAdmission:
                 return
             except PreconditionFailed as error:
                 await self._replica.wait_for(error.revision, timeout_s=CATCH_UP_TIMEOUT_S)
+            except LeaseLost:
+                assert self._purge_events is not None, "only events have a lease"
+                self._purge_events.renew_lease()
             except NoSpace:
                 if known is None or known.agent_id != info.agent_id:
                     raise

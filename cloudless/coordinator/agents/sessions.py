@@ -26,6 +26,7 @@ from cloudless.coordinator.agents.assignments import build_assignments
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.agents.map.publisher import MapPublisher
 from cloudless.coordinator.agents.node_info import check_info
+from cloudless.coordinator.agents.purge_events import PurgeEvents
 from cloudless.coordinator.agents.reach import Reach
 from cloudless.coordinator.agents.registry_logins import build_registries
 from cloudless.coordinator.agents.reports import ReportWriter
@@ -95,6 +96,7 @@ class Sessions:
         on_namesake: OnNamesake = lambda node_id, words: None,
         reach: Reach | None = None,
         open_sealed: OpenSealed | None = None,
+        purge_events: PurgeEvents | None = None,
     ) -> None:
         self._replica = replica
         self._committer = committer
@@ -114,6 +116,7 @@ class Sessions:
             period_least_s=settings.heartbeat_period_s,
             require_place=self._require_place,
             on_namesake=on_namesake,
+            purge_events=purge_events,
         )
         self._sessions: dict[str, AgentSession] = {}
         self._enrolled: list[objects_pb2.IdentityRecord] | None = None

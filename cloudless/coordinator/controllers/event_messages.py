@@ -58,8 +58,6 @@ def describe(transition: Transition) -> Iterator[EventMessage]:
     match transition.before, transition.after:
         case None, NodeInfo() as info:
             yield "NodeEnrolled", f"node/{info.id}", f"in zone {info.zone or '-'}", Severity.INFO
-        case NodeInfo() as previous, NodeInfo() as info:
-            yield from _describe_early_purges(previous, info)
         case before, NodeStatus() as status if not isinstance(before, NodeStatus) or (
             before.reachability is not status.reachability
         ):
@@ -94,16 +92,6 @@ def describe(transition: Transition) -> Iterator[EventMessage]:
             yield from _describe_replacement(volume, now)
         case before, TaskObserved() as seen:
             yield from _describe_report(before if isinstance(before, TaskObserved) else None, seen)
-
-
-def _describe_early_purges(previous: NodeInfo, info: NodeInfo) -> Iterator[EventMessage]:
-    """Report the deleted volumes that a node has purged before they expired."""
-    reported = {entry.volume.id for entry in previous.trash if entry.purge_reason}
-    for entry in info.trash:
-        volume = entry.volume
-        if entry.purge_reason and volume.id not in reported:
-            message = f"node {info.id} purged the deleted volume early because {entry.purge_reason}"
-            yield "VolumePurged", f"volume/{volume.namespace}/{volume.name}", message, Severity.WARNING
 
 
 def _describe_move(before: VolumeRecord, now: VolumeRecord) -> Iterator[EventMessage]:

@@ -25,6 +25,7 @@ MOUNTS = "mounts"
 SECRETS, FILES, KEEP_VOLUMES = "secrets", "files", "keep-volumes"
 GPUS, CONTAINER_GPUS = "give-gpus", "give-containers-gpus"
 MOVE_VOLUMES = "move-volumes"
+RETAIN_VOLUMES = "retain-deleted-volumes"
 CONFIGS = "configs"
 SERVICE_MAP = "service-map"
 """Had by every agent since 0.3."""
@@ -55,6 +56,7 @@ WORDS: Mapping[str, str] = {
     GPUS: "hand over GPUs",
     CONTAINER_GPUS: "hand GPUs over to containers",
     MOVE_VOLUMES: "move persistent volumes to and from other nodes",
+    RETAIN_VOLUMES: "retain deleted volumes",
     START: "start tasks",
     BE_REACHED: "be reached by coordinators",
 }

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from cloudless.core.model import TrashedVolume
 from cloudless.core.state.view import Node, View, feature_level_of
-from cloudless.core.tasks.node_features import FIELDS_OF_0_4
+from cloudless.core.tasks.node_features import FIELDS_OF_0_4, RETAIN_VOLUMES
 from cloudless.core.text.qualified import qualified
 from cloudless.core.versions import has_reached
 from cloudless.core.volumes.choices import DELETED, choose_data
@@ -29,8 +29,11 @@ def has_trash(view: View, node_id: str) -> bool:
 
 
 def is_undoable(view: View, volume: VolumeStatus) -> bool:
-    """Return whether deleting `volume` without `purge` can be undone."""
-    return volume.state != "LOST" and has_trash(view, volume.node_id)
+    """Return whether deleting `volume` without `purge` can be undone. A node that is short of space would purge it."""
+    if volume.state == "LOST" or not has_trash(view, volume.node_id):
+        return False
+    info = view.nodes[volume.node_id].info
+    return info is not None and RETAIN_VOLUMES not in info.unable
 
 
 def list_deleted(view: View) -> list[VolumeStatus]:

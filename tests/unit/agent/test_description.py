@@ -17,7 +17,8 @@ def describe(*gpus, counted=0, runtimes=("runc",), **more):
     fine = SimpleNamespace(fault="", held=(), features=(), paths=(), gpus=gpus)
     docker = SimpleNamespace(offered=True, runtimes=frozenset(runtimes), volume_drivers=())
     start = NodeInfo(id="n1", capacity=Resources(gpus=counted))
-    return NodeDescription(start, fine, docker, fine, fine, fine, fine, **more).read()
+    trash = SimpleNamespace(fault="", describe=tuple)
+    return NodeDescription(start, fine, docker, fine, fine, trash, fine, fine, **more).read()
 
 
 @pytest.mark.parametrize(

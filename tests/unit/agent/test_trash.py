@@ -11,7 +11,7 @@ import pytest
 
 from cloudless.adapters.host.disk import DiskSpace
 from cloudless.agent.state import trash as trash_module
-from cloudless.agent.state.trash import RETENTION_S, VolumeTrash
+from cloudless.agent.state.trash import PURGE_REPORT_S, RETENTION_S, VolumeTrash
 from cloudless.agent.state.trash_files import TrashFiles
 from cloudless.agent.state.volumes import VolumeStore, data_path, volume_path
 from cloudless.agent.tasks.volume_deletion import VolumeDeleter
@@ -270,3 +270,90 @@ async def test_orders_wait_for_running_tasks_and_outdated_orders_have_no_effect(
     await asyncio.gather(*started)
     await agent.advance(0)
     assert (agent.directories(), agent.read_rows()) == (["new"], "1 2 3")
+
+
+def set_free_space(monkeypatch, free_bytes):
+    monkeypatch.setattr(trash_module, "measure_space", lambda path: DiskSpace(free_bytes, 100 * GIB, 10**6, 10**6))
+
+
+async def test_a_node_reports_while_it_cannot_retain_deleted_volumes(tmp_path, monkeypatch):
+    agent = await start(tmp_path)
+    await agent.advance(0)
+    await agent.create()
+    for free_bytes, fault in ((GIB, "its disk is short of space"), (2 * GIB, "")):
+        set_free_space(monkeypatch, free_bytes)
+        await agent.advance(0)
+        assert agent.trash.fault == fault
+
+
+async def test_a_shortage_does_not_purge_volumes_whose_disk_is_not_mounted(tmp_path, monkeypatch):
+    agent = await start(tmp_path)
+    await agent.create_deleted()
+    volume_path(tmp_path, "v1").rename(tmp_path / "unmounted")
+    set_free_space(monkeypatch, 0)
+    await agent.advance(1)
+    (tmp_path / "unmounted").rename(volume_path(tmp_path, "v1"))
+    await agent.restore()
+    await agent.advance(1)
+    assert agent.read_rows() == "1 2 3"
+
+
+async def test_an_early_purge_is_still_reported_after_a_crash_and_a_long_partition(tmp_path, monkeypatch):
+    def crash(*_):
+        raise Crash
+
+    agent = await start(tmp_path)
+    await agent.create_deleted()
+    await agent.advance(RETENTION_S - 10)
+    set_free_space(monkeypatch, 0)
+    with monkeypatch.context() as patched:
+        patched.setattr(TrashFiles, "remove_data", crash)
+        with pytest.raises(Crash):
+            await agent.advance(1)
+    agent = await start(tmp_path)
+    await agent.advance(RETENTION_S)
+    assert [entry.purge_reason for entry in agent.trash.describe()] == ["only 0Mi of disk space was free"]
+    await agent.advance(PURGE_REPORT_S)
+    assert (agent.trash.describe(), agent.directories()) == ((), [])
+
+
+async def test_a_restore_on_a_full_disk_fails_and_can_be_repeated(tmp_path, monkeypatch):
+    def fail(*_):
+        raise OSError(errno.ENOSPC, "full")
+
+    agent = await start(tmp_path)
+    await agent.create_deleted()
+    with monkeypatch.context() as patched:
+        patched.setattr("cloudless.agent.state.trash_files.write_durably", fail)
+        with pytest.raises(OSError, match="full"):
+            await agent.restore()
+    await agent.restore()
+    assert agent.read_rows() == "1 2 3"
+
+
+@pytest.mark.parametrize("is_renamed", [False, True])
+async def test_a_restore_that_a_lasting_disk_error_interrupts_is_resolved_later(tmp_path, monkeypatch, is_renamed):
+    rename = Path.rename
+
+    def fail(*_, **__):
+        raise OSError(errno.EROFS, "read-only")
+
+    def rename_until_error(path, target):
+        return rename(path, target) if is_renamed and path.name == "v1" else fail()
+
+    agent = await start(tmp_path)
+    await agent.create_deleted()
+    with monkeypatch.context() as patched:
+        patched.setattr(Path, "rename", rename_until_error)
+        patched.setattr(Path, "unlink", lambda path, **_: fail() if path.suffix == ".restoring" else None)
+        patched.setattr(TrashFiles, "write_retention", lambda *_: None)
+        with pytest.raises(OSError, match="read-only"):
+            await agent.restore()
+        set_free_space(patched, 0)
+        await agent.advance(1)
+        with pytest.raises(Temporary, match="interrupted by a disk error"):
+            await agent.restore()
+    await agent.advance(1)
+    assert (agent.trash.has("v1"), agent.volumes.has("new")) == (not is_renamed, is_renamed)
+    await agent.restore()
+    assert agent.read_rows() == "1 2 3"

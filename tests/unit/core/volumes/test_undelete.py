@@ -7,7 +7,7 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, HeldVolume, TrashedVolume
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.tasks.node_features import FIELDS_OF_0_4
+from cloudless.core.tasks.node_features import FIELDS_OF_0_4, RETAIN_VOLUMES
 from cloudless.core.volumes.copies import list_copies
 from cloudless.core.volumes.orders import delete
 from cloudless.core.volumes.trash import list_deleted
@@ -182,3 +182,10 @@ def test_a_record_from_a_backup_does_not_block_the_undelete_of_its_own_data():
     case.report_trashed()
     assert states(case.stage) == [("LOST", case.node_id)]
     assert case.undelete().restored.id == case.stage.volume().id
+
+
+def test_a_deletion_on_a_node_that_is_short_of_space_is_reported_as_permanent():
+    case = Case()
+    case.report(unable={RETAIN_VOLUMES: "its disk is short of space"})
+    assert not case.delete().undoable
+    assert case.spec.trashed_volumes == (case.volume.id,), "the node still retains it if space is freed in time"

@@ -1,0 +1,47 @@
+"""Build the events for deleted volumes that a node has purged before they expired.
+
+The events are written in the same transaction as the node's report. Each purge is therefore recorded exactly once,
+even if the report arrives while the cluster has no leader, as it often does after an outage.
+"""
+
+from __future__ import annotations
+
+from cloudless.coordinator.state.record_leases import RollingLease
+from cloudless.core import keys
+from cloudless.core.model import EventRecord, NodeInfo, Severity
+from cloudless.core.plan import PutRecord
+from cloudless.ports import Clock
+
+
+class PurgeEvents:
+    """Builds the `VolumePurged` events of the coordinator `own_id`. They expire with `lease`."""
+
+    def __init__(self, own_id: str, lease: RollingLease, clock: Clock) -> None:
+        self._own_id = own_id
+        self._lease = lease
+        self._clock = clock
+
+    async def build(self, stored: NodeInfo | None, info: NodeInfo) -> list[PutRecord]:
+        """Return an event for each purge in `info` that `stored` does not have. Raises NoSpace, Unavailable."""
+        recorded = {entry.volume.id for entry in stored.trash if entry.purge_reason} if stored is not None else set()
+        purged = [entry for entry in info.trash if entry.purge_reason and entry.volume.id not in recorded]
+        if not purged:
+            return []
+        lease_id, at_ms = await self._lease.current(), self._clock.wall_ms()
+        events = (
+            EventRecord(
+                id=f"{at_ms:013d}-{entry.volume.id}",
+                at_ms=at_ms,
+                kind="VolumePurged",
+                subject=f"volume/{entry.volume.namespace}/{entry.volume.name}",
+                message=f"node {info.id} purged the deleted volume early because {entry.purge_reason}",
+                severity=Severity.WARNING,
+                source=self._own_id,
+            )
+            for entry in purged
+        )
+        return [PutRecord(keys.event(event.id), event, lease_id) for event in events]
+
+    def renew_lease(self) -> None:
+        """Use a new lease for the next events. Call this after a write has failed with LeaseLost."""
+        self._lease.forget()
