@@ -91,6 +91,12 @@ _PATTERNS: tuple[tuple[str, re.Pattern[str], str], ...] = (
         re.compile(r"(?P<head>\bredis-cli\s[^\n;|&]{0,200}?(?<=\s)-a\s{1,9})[^\s\"';|&)]++"),
         rf"\g<head>{MARK}",
     ),
+    # mongosh -u root -p tiger
+    (
+        "mongo",
+        re.compile(r"(?P<head>\bmongo\w{0,10}\s[^\n;|&]{0,200}?(?<=\s)-p\s{1,9})[^\s\"';|&)]++"),
+        rf"\g<head>{MARK}",
+    ),
     # <id>.<secret>, as join and API tokens are written
     (".", re.compile(r"(?P<head>\b[\w-]{3,40}\.)(?=[\w-]*[A-Za-z])(?=[\w-]*\d)[\w-]{22,}\b"), rf"\g<head>{MARK}"),
 )
@@ -123,14 +129,14 @@ def redact_words(words: Sequence[str]) -> tuple[str, ...]:
     found, client, before = [], "", ""
     for word in words:
         named = before.startswith("--") and "=" not in before and is_secret_name(before)
-        if named or (client == "redis-cli" and before == "-a"):
+        if named or (client == "redis-cli" and before == "-a") or (client.startswith("mongo") and before == "-p"):
             found.append(MARK)
         elif client.startswith(("mysql", "mariadb")) and word.startswith("-p") and word != "-p":
             found.append(f"-p{MARK}")
         else:
             found.append(redact(word))
         program = word.rpartition("/")[2]
-        if program.startswith(("mysql", "mariadb", "redis-cli")):
+        if program.startswith(("mysql", "mariadb", "redis-cli", "mongo")):
             client = program
         before = word
     return tuple(found)

@@ -92,6 +92,8 @@ def _is_credential(name: str, value: str) -> bool:
 
 def _is_credential_name(name: str) -> bool:
     words = _split_name(name)
+    if words[-2:] == ["secret", "id"]:  # the password of a Vault AppRole
+        return True
     if not words or words[-1] in _HARMLESS_ENDINGS or not _PUBLIC_WORDS.isdisjoint(words):
         return False
     return any(word in _CREDENTIAL_WORDS or word.endswith(("key", "pass", "pwd")) for word in words)

@@ -87,3 +87,12 @@ def test_redaction_takes_linear_time(unit):
     with Stopwatch() as watch:
         redact_variable("SETTING", "(@ " + unit * (200_000 // len(unit)))
     assert watch.passed_s < 5
+
+
+def test_the_password_of_a_mongodb_client_is_hidden():
+    assert redact_command(("mongosh", "-u", "root", "-p", "tiger")) == ("mongosh", "-u", "root", "-p", MARK)
+    assert redact_command(("sh", "-c", "mongodump -p tiger --gzip"))[-1] == f"mongodump -p {MARK} --gzip"
+
+
+def test_the_secret_id_of_vault_is_hidden():
+    assert redact_variable("VAULT_SECRET_ID", "6a174c20-f6de-a53c-74d2-6018fcceff64") == MARK
