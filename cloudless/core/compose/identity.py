@@ -27,9 +27,13 @@ def list_images(project: Project) -> dict[str, str]:
     """Map each service to the name of its image without registry and tag, or to "" if it is built or disabled."""
     images = dict.fromkeys(project.disabled, "")
     for name, service in project.document.get("services", {}).items():
-        image = "" if "build" in service else service.get("image", "")
-        images[name] = image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+        images[name] = "" if "build" in service else shorten_image(service.get("image", ""))
     return images
+
+
+def shorten_image(image: str) -> str:
+    """Return the name of an image without registry and tag."""
+    return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
 def find_mismatch(
@@ -42,9 +46,10 @@ def find_mismatch(
     repositories = [other for other in known if other.remotes and origin.remotes]
     if not known or any(other.path == origin.path and {*other.remotes} & {*origin.remotes} for other in repositories):
         return ""
-    if repositories and not any(_may_be_mirror(origin, other) for other in repositories):
+    if repositories and not any(_may_be_copy(origin, other) for other in repositories):
         return f"this directory belongs to {origin}"
-    if any(_is_same_directory(origin, other) for other in known):
+    # CI runners check out every repository into the same directory.
+    if not repositories and any(_is_same_directory(origin, other) for other in known):
         return ""
     if missing := sorted(deployed_images.keys() - images.keys()):
         return f"this directory does not define its service {', '.join(missing)}"
@@ -54,9 +59,22 @@ def find_mismatch(
     return ""
 
 
-def _may_be_mirror(origin: Origin, other: Origin) -> bool:
-    """Return whether only the host of the remote differs, as it does with a mirror or an SSH host alias."""
-    own, others = ({remote.partition("/")[2] for remote in checkout.remotes} for checkout in (origin, other))
+def find_unrecorded_mismatch(images: Mapping[str, str], deployed_images: Mapping[str, str]) -> str:
+    """Like `find_mismatch`, for a project that was deployed before 0.4 and therefore has no known origin.
+
+    The checkout may be the usual one, so adding, removing or renaming services is not enough for a mismatch.
+    """
+    missing = {name: image for name, image in deployed_images.items() if name not in images}
+    added = {name: image for name, image in images.items() if name not in deployed_images}
+    is_comparable = bool(missing and added) and all((*missing.values(), *added.values()))
+    if is_comparable and set(missing.values()).isdisjoint(added.values()):
+        return f"this directory defines {', '.join(sorted(added))} instead of its service {', '.join(sorted(missing))}"
+    return ""
+
+
+def _may_be_copy(origin: Origin, other: Origin) -> bool:
+    """Return whether the repositories have the same name, as a fork, a mirror or an SSH host alias does."""
+    own, others = ({remote.rpartition("/")[2] for remote in checkout.remotes} for checkout in (origin, other))
     return origin.path == other.path and bool(own & others)
 
 

@@ -9,7 +9,7 @@ from cloudless.cli.compose.choice import Choice
 from cloudless.cli.compose.deployed import Deployed, list_volumes, observe_project, strip_slot
 from cloudless.cli.compose.identity.checkout import detect_origin
 from cloudless.cli.compose.identity.record import ProjectRecord, read_record
-from cloudless.core.compose.identity import find_mismatch, list_images
+from cloudless.core.compose.identity import find_mismatch, find_unrecorded_mismatch, list_images, shorten_image
 from cloudless.core.compose.project import Project
 from cloudless.errors import Conflict, UserError
 
@@ -37,7 +37,7 @@ def verify_record(
         return ProjectRecord()
     source = f", deployed by {record.origins[0].user} from {record.origins[0]}" if record.origins else ""
     raise Conflict(
-        f"namespace {deployed.namespace} contains a different project {record.name}{source}: {mismatch}",
+        f"namespace {deployed.namespace} contains a different project {record.name or name}{source}: {mismatch}",
         hint="give your project another name with `name:` in the Compose file or with -p; "
         "if it is the same project, repeat the command with --same-project",
     )
@@ -49,9 +49,12 @@ def _find_mismatch(
     name = project.name if project else choice.name
     if record.name and name and name != record.name:
         return f"your project is named {name}"
-    project = project or _find_local_namesake(choice, record.name)
-    if project is None or not record.origins:
+    project = project or _find_local_namesake(choice, record.name or name)
+    if project is None:
         return ""
+    if not record.origins:
+        images = {name: shorten_image(workload.record.spec.image) for name, workload in deployed.services.items()}
+        return find_unrecorded_mismatch(list_images(project), images)
     # A client older than 0.4 may have removed services without updating the record.
     images = {name: image for name, image in record.images.items() if name in (deployed.services or record.images)}
     return find_mismatch(detect_origin(client, project.directory), list_images(project), record.origins, images)

@@ -75,7 +75,7 @@ class Cluster:
             methods.DELETE_VOLUME: self._delete_volume,
             methods.SET_CONFIG: lambda request: self._set(self.configs, request, secret_pb2.SetConfigResponse),
             methods.SET_SECRET: lambda request: self._set(self.secrets, request, secret_pb2.SetSecretResponse),
-            methods.LIST_CONFIGS: lambda r: secret_pb2.ListConfigsResponse(configs=self._list(self.configs, r)),
+            methods.LIST_CONFIGS: self.list_configs,
             methods.LIST_SECRETS: lambda r: secret_pb2.ListSecretsResponse(secrets=self._list(self.secrets, r)),
             methods.GET_CONFIG: lambda r: secret_pb2.GetConfigResponse(value=self.configs[r.namespace, r.name][-1]),
             methods.COMPARE_SECRET: self._compare_secret,
@@ -93,6 +93,9 @@ class Cluster:
 
     def claims(self, name, namespace="shop"):
         return [mount.get("claim") for mount in self.workloads[namespace, name]["spec"]["volumes"]]
+
+    def list_configs(self, request):
+        return secret_pb2.ListConfigsResponse(configs=self._list(self.configs, request))
 
     def _apply(self, request):
         manifests = list(yaml.safe_load_all(request.manifest))
@@ -112,6 +115,7 @@ class Cluster:
         spec, metadata = manifest["spec"], manifest["metadata"]
         workload = workload_pb2.Workload(record={**metadata, "uid": metadata["name"]})
         ParseDict({"replicas": spec.get("replicas", 1), "volumes": spec.get("volumes", [])}, workload.record.spec)
+        workload.record.spec.image = spec.get("image", "")
         return workload
 
     def _get_workload(self, request):

@@ -100,6 +100,8 @@ def test_kept_volumes_reserve_the_name_until_they_are_deleted(compose, checkout,
     [
         ("https://ci:token@example.com/acme/shop", "shop", SECOND, 0),
         ("git@work-alias:acme/shop.git", "shop", FIRST, 0),
+        ("git@example.com:bob/shop.git", "shop", FIRST, 0),
+        ("git@example.com:bob/shop.git", "shop", SECOND, 5),
         ("", "shop", FIRST, 0),
         ("", "shop", {**FIRST, "db": {**DB, "image": "postgres:18"}, "new": {"image": "x"}}, 0),
         ("", "shop", SECOND, 5),
@@ -170,6 +172,29 @@ def test_a_project_without_a_record_keeps_working(compose, checkout, cluster):
     compose("down", "--remove-orphans")
     compose("down", "-v")
     assert cluster.volume_names() == []
+
+
+@pytest.mark.parametrize("command", ["up -d", "down -v", "-p shop down -v"])
+@pytest.mark.parametrize(
+    ("services", "code"),
+    [({"wiki": {"image": "wiki"}}, 5), ({"invoices": {"image": "billing:2"}}, 0), ({}, 0)],
+    ids=["other", "renamed", "removed"],
+)
+def test_a_project_without_a_record_is_recognized_by_its_services(compose, checkout, cluster, command, services, code):
+    checkout("ann", {"db": DB, "billing": {"image": "billing:1"}})
+    compose("up", "-d")
+    del cluster.configs[RECORD]
+    checkout("bob", {"db": DB, **services})
+    message = compose(*command.split(), code=code).stderr
+    assert ("defines wiki instead of its service billing" in message) == bool(code)
+
+
+def test_a_shared_ci_directory_does_not_make_two_repositories_the_same_project(compose, checkout, tmp_path):
+    checkout("ci", FIRST, "git@example.com:billing/infra.git")
+    compose("up", "-d")
+    (tmp_path / "ci/.git/config").write_text('[remote "origin"]\nurl = git@example.com:wiki/infra.git\n')
+    write(SECOND, volumes={"data": None})
+    compose("up", "-d", code=5)
 
 
 def test_a_project_that_was_deployed_during_the_build_is_not_replaced(checkout, cluster, coordinator, monkeypatch):
