@@ -27,7 +27,7 @@ from cloudless.agent.tasks.image_volumes.state import ImageVolumeState
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume
-from cloudless.core.volumes.names import is_valid_name
+from cloudless.core.volumes.names import is_claim, is_valid_name
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem, Temporary, Unavailable
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_pb2 as pb
@@ -147,8 +147,9 @@ class AgentVolumes:
             parts = self._read_parts(requests)
             await (unpack_foreign(place / CLAIM_DATA, parts) if imported else unpack(place, parts))
             await asyncio.to_thread(sync_filesystem, place)
+            top = place / CLAIM_DATA if imported and not is_claim(held.name) else place
             # Whoever breaks off now waits for it: half of this would be a volume without its data.
-            taking = asyncio.create_task(self._volumes.take_in(held, place))
+            taking = asyncio.create_task(self._volumes.take_in(held, top))
             try:
                 await asyncio.shield(taking)
             finally:

@@ -92,9 +92,9 @@ def get(name: str) -> None:
     "--request-id", default="", metavar="ID", help="Request id. Retrying with the same id has no second effect."
 )
 def import_(name: str, source: str, node_id: str, request_id: str) -> None:
-    """Make the volume of claim NAME from an archive or a directory, with its owners and modes.
+    """Create volume NAME from an archive or a directory, with its owners and modes.
 
-    Refused if the volume exists. Stop whatever writes to the files first.
+    NAME is a claim or WORKLOAD.VOLUME.SLOT. Refused if the volume exists. Stop whatever writes to the files first.
     """
     from cloudless.cli.operations.volume_archive import read_archive
     from cloudless.cli.operations.volume_import import import_volume

@@ -7,11 +7,16 @@ of the task's specification, so an upgrade changes no template and restarts no t
 
 from __future__ import annotations
 
+import hashlib
+import re
+
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
 from cloudless.core.model import ExecutorKind, TaskDesired, Volume, WorkloadMode, WorkloadRecord
 from cloudless.core.volumes.names import IMAGE_VOLUME, name_volume
 
 LEVEL = "0.4"
+NAME_LENGTH_MAX = 200
+_RESERVED = re.compile(rb"[^A-Za-z0-9_.~-]")
 
 IMAGE_MOUNT = Volume(name=IMAGE_VOLUME, mount_path="", persistent=True)
 """Represents the image volume in a list of a task's volumes."""
@@ -32,6 +37,12 @@ def keeps_image_volumes(record: WorkloadRecord) -> bool:
 def name_image_volume(workload: str, slot: int) -> str:
     """Return the name of a slot's image volume."""
     return name_volume(workload, IMAGE_MOUNT, slot)
+
+
+def name_subdirectory(path: str) -> str:
+    """Return the name under which an image volume stores a declared path: the percent-encoded path."""
+    name = _RESERVED.sub(lambda match: b"%%%02X" % ord(match[0]), path.encode()).decode()
+    return name if len(name) <= NAME_LENGTH_MAX else hashlib.sha256(name.encode()).hexdigest()
 
 
 def find_image_volume_id(task: TaskDesired) -> str:

@@ -1,4 +1,4 @@
-"""A claim's volume that a person brings as an archive: whether and where it may be made, and its record.
+"""A volume that is imported from an archive: whether and where it may be made, and its record.
 
 An agent has all of it on its disk before the record is written. What a crash leaves in between is a copy like any
 other. Its id follows from the request's, so the same request goes on with it.
@@ -13,14 +13,17 @@ from cloudless.core import keys
 from cloudless.core.model import ExecutorKind, HeldVolume, VolumeRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.view import Node, View, feature_level_of
-from cloudless.core.tasks.node_features import MOVE_VOLUMES
+from cloudless.core.tasks.node_features import FIELDS_OF_0_4, MOVE_VOLUMES
 from cloudless.core.text.qualified import qualified
 from cloudless.core.versions import has_reached
 from cloudless.core.volumes.claims import find_group, list_claimed_nodes, list_placed
 from cloudless.core.volumes.copies import find_copies, find_unheard, find_volume, latest_ms
+from cloudless.core.volumes.names import is_claim
 from cloudless.errors import AlreadyExists, Conflict, NotFound
 
 LEVEL = "0.3"
+SLOT_LEVEL = "0.4"
+"""The feature level from which the volume of a slot can be imported, and not only a claim."""
 
 
 def build_held(view: View, namespace: str, name: str, request_id: str, now_ms: int) -> HeldVolume:
@@ -42,6 +45,9 @@ def require_new(view: View, held: HeldVolume) -> None:
     if not has_reached(feature_level_of(view), LEVEL):
         hint = "`cloudless cluster upgrade --finish` says what is missing"
         raise Conflict(f"volumes cannot be imported before all coordinators run {LEVEL}", hint=hint)
+    if not is_claim(held.name) and not has_reached(feature_level_of(view), SLOT_LEVEL):
+        hint = "import a claim, or run `cloudless cluster upgrade --finish` first"
+        raise Conflict(f"importing {held.name}, which is not a claim, needs feature level {SLOT_LEVEL}", hint=hint)
     known, full = find_volume(view, held.namespace, held.name), qualified(held.namespace, held.name)
     if (known is not None and known.record.node_id) or keys.volume(held.namespace, held.name) in view.quarantined:
         raise AlreadyExists(f"volume {held.name} exists", hint=f"`cloudless volume delete {full}` deletes its data")
@@ -64,11 +70,11 @@ def list_candidates(view: View, held: HeldVolume, node_id: str) -> list[str]:
     if wanted := next(filter(None, bound), ""):
         if wanted not in view.nodes and wanted == node_id:
             raise NotFound(f"there is no node {wanted}", hint="see cloudless node list")
-        if fault := _find_fault(view.nodes.get(wanted)):
+        if fault := _find_fault(view.nodes.get(wanted), held):
             why = "" if wanted == node_id else ", which has other volumes of the namespace,"
             raise Conflict(f"node {wanted}{why} {fault}", hint="name another by --node")
         return [wanted]
-    able = [node for _, node in sorted(view.nodes.items()) if not _find_fault(node) and not node.spec.taints]
+    able = [node for _, node in sorted(view.nodes.items()) if not _find_fault(node, held) and not node.spec.taints]
     if not able:
         raise Conflict(
             "no node can take a volume in: that needs one without taints that takes tasks, with an agent that is root",
@@ -99,11 +105,13 @@ def record_import(view: View, held: HeldVolume, node_id: str, agent_id: str) -> 
     )
 
 
-def _find_fault(node: Node | None) -> str:
+def _find_fault(node: Node | None, held: HeldVolume) -> str:
     if node is None or node.info is None or not node.reachable:
         return "is offline"
     if not node.schedulable:
         return "is being drained" if node.spec.draining else "is cordoned"
     if MOVE_VOLUMES not in node.info.capabilities:
         return f"cannot take volumes in: {node.info.unable.get(MOVE_VOLUMES, 'its agent is older than 0.3')}"
+    if not is_claim(held.name) and FIELDS_OF_0_4 not in node.info.capabilities:
+        return "can import only claims: its agent is older than 0.4"
     return ""

@@ -594,7 +594,7 @@ class ImportVolumeRequest(_message.Message):
     SHA256_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
-    """The claim."""
+    """A claim, or from feature level 0.4 on WORKLOAD.VOLUME.SLOT."""
     node_id: _builtins.str
     """Empty: that of the namespace's other claims, else one with Docker and most room."""
     data: _builtins.bytes

@@ -153,7 +153,7 @@ class VolumeServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ImportVolume(self, request_iterator, context):
-        """Make a claim's volume of a tar archive: whole or not at all, and refused if it exists. The first answer says which
+        """Create a volume from a tar archive: whole or not at all, and refused if it exists. The first answer says which
         node gets it, and the archive is sent after that.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

@@ -18,11 +18,11 @@ from cloudless.agent.tasks.image_volumes.databases import find_database
 from cloudless.agent.tasks.image_volumes.ledger import Entry, Phase, name_destination, slot_key_of
 from cloudless.agent.tasks.image_volumes.migration import Destination, fill_from_image, migrate
 from cloudless.agent.tasks.image_volumes.state import ImageVolumeState
-from cloudless.agent.tasks.image_volumes.store import name_subdirectory
 from cloudless.agent.tasks.volume_use import MAY_RUN
 from cloudless.core.model import ExecutorKind, TaskDesired, TaskState, Volume
 from cloudless.core.tasks.image_paths import Cover, find_cover, is_mounted
 from cloudless.core.tasks.states import is_final
+from cloudless.core.volumes.image_volumes import name_subdirectory
 from cloudless.errors import ExecutorAway, ExecutorError
 from cloudless.ports import StartRequest
 

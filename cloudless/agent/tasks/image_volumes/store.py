@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from pathlib import Path
-from urllib.parse import quote
 
 from cloudless.adapters.host.durable import sync_directory
 from cloudless.agent.state.volumes import VolumeStore, volume_path
@@ -20,8 +19,6 @@ from cloudless.agent.tasks.image_volumes.ledger import Entry
 from cloudless.core.model import HeldVolume, TaskDesired
 from cloudless.core.volumes.image_volumes import find_image_volume_id, name_image_volume
 from cloudless.core.volumes.names import IMAGE_VOLUME, parse_name
-
-NAME_LENGTH_MAX = 200
 
 
 class ImageVolumeStore:
@@ -82,12 +79,6 @@ class ImageVolumeStore:
         await self._volumes.settle()
         self.opened.add(held.id)
         return held.id
-
-
-def name_subdirectory(path: str) -> str:
-    """Return the name under which an image volume stores a declared path."""
-    name = quote(path, safe="")
-    return name if len(name) <= NAME_LENGTH_MAX else hashlib.sha256(name.encode()).hexdigest()
 
 
 def _derive_id(namespace: str, task_id: str, created_at_ms: int) -> str:

@@ -1,4 +1,4 @@
-"""VolumeService.ImportVolume: an archive goes through this coordinator to an agent, and becomes a claim's volume."""
+"""VolumeService.ImportVolume: an archive goes through this coordinator to an agent, and becomes a volume."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from cloudless.core.state import View
 from cloudless.core.volumes.copies import find_volume
 from cloudless.core.volumes.deletions import order_deletion
 from cloudless.core.volumes.imports import build_held, is_imported, list_candidates, record_import, require_new
-from cloudless.core.volumes.names import is_claim
+from cloudless.core.volumes.names import is_claim, is_valid_name, parse_name
 from cloudless.errors import AlreadyExists, Conflict, InvalidSpec, Problem, Unavailable
 from cloudless.rpc.v1 import volume_pb2 as pb
 from cloudless.rpc.v1.agent_pb2 import VolumePart
@@ -102,14 +102,19 @@ def _check(first: pb.ImportVolumeRequest) -> None:
     problems = []
     if first.WhichOneof("body"):
         problems.append(Problem("data", "must not be in the first message, which names the volume"))
-    if not is_claim(first.name):
-        problems.append(Problem("name", "must be a claim: 1 to 63 of a-z, 0-9 and '-'"))
+    if not is_claim(first.name) and not _is_volume_of_slot(first.name):
+        problems.append(Problem("name", "must be a claim (1 to 63 of a-z, 0-9 and '-') or WORKLOAD.VOLUME.SLOT"))
     if first.namespace and not keys.NAME_PATTERN.fullmatch(first.namespace):
         problems.append(Problem("namespace", "must be 1 to 63 of a-z, 0-9, '-' and '.'"))
     if first.options.request_id and not keys.REQUEST_ID_PATTERN.fullmatch(first.options.request_id):
         problems.append(Problem("options.request_id", "must be 1 to 128 of letters, digits, '.', '_' and '-'"))
     if problems:
         raise InvalidSpec(problems)
+
+
+def _is_volume_of_slot(name: str) -> bool:
+    parsed = parse_name(name)
+    return parsed is not None and parsed.slot is not None and is_valid_name(name) and name.endswith(f".{parsed.slot}")
 
 
 async def _read(requests: Requests, timeout_s: float) -> pb.ImportVolumeRequest | None:
