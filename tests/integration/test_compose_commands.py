@@ -408,3 +408,31 @@ def test_blog_moves_in_with_its_data_and_back_if_it_fails(shell):
     shell.compose("down", "-v")
     assert [name.rpartition("-")[0] for name in shell.volumes()] == ["dir-files"]
     assert "Docker on this machine" not in shell.compose("up", "-d").stderr
+
+
+def test_crm_takes_over_the_data_in_its_anonymous_volumes(shell):
+    shell.write("Dockerfile", f"FROM {IMAGE}\nVOLUME /var/lib/db /named/inner\n")
+    shell.docker("build", "-t", "crm-db", str(shell.folder))
+    labels = [f"--label=com.docker.compose.{label}" for label in ("project=crm", "service=db", "config-hash=1")]
+    paths = ("/var/lib/db", "/named", "/named/inner", "/anonymous")
+    on_exit = "; ".join(f"echo {path} > {path}/rows; chown 70:71 {path}" for path in paths)
+    program = f"trap '{on_exit}; exit' TERM; while sleep 0.1; do :; done"
+    mounts = ["-vcrm_data:/named", "-v/anonymous"]
+    shell.docker("run", "-d", "--name=crm-db-1", *labels, *mounts, "crm-db", "sh", "-c", program)
+    shell.write(
+        "compose.yaml",
+        f"""
+        services:
+          db: {{image: crm-db, command: "$COMMAND", volumes: ["data:/named", "/anonymous"], {QUICK}}}
+        volumes: {{data: }}
+        """,
+    )
+    shell.write(".env", "COMMAND=false\n")
+    shell.compose("up", "-d", "--take-over", code=10)
+    assert shell.volumes() == []
+
+    shell.write(".env", "COMMAND=sleep 999\n")
+    assert "not taken over" not in shell.compose("up", "-d", "--take-over").stderr
+    read = "; ".join(f"cat {path}/rows; stat -c %u:%g {path}" for path in paths)
+    expected = [line for path in paths for line in (path, "70:71")]
+    assert shell.compose("exec", "db", "sh", "-c", read).stdout.split() == expected

@@ -147,3 +147,14 @@ def list_tasks(client: Client, namespace: str, workload: str = "") -> list[Task]
 def list_volumes(client: Client, namespace: str) -> dict[str, PersistentVolume]:
     found = client.call(LIST_VOLUMES, ListVolumesRequest(namespace=namespace)).volumes
     return {one.name: one for one in found if one.state != COPY}
+
+
+def list_taken_volumes(client: Client, deployed: Deployed) -> set[str]:
+    """Return the names of the volumes that may contain data.
+
+    They include volumes that have lost their record, for example in a restore from a backup: such a volume is listed
+    as a copy, or is not listed at all while its node is offline.
+    """
+    listed = client.call(LIST_VOLUMES, ListVolumesRequest(namespace=deployed.namespace)).volumes
+    mounted = (mount.claim for workload in deployed.services.values() for mount in workload.record.spec.volumes)
+    return {*(volume.name for volume in listed), *filter(None, mounted)}

@@ -12,7 +12,7 @@ from cloudless.cli.compose import facts
 from cloudless.cli.compose.applying import apply_manifests, without_lacking
 from cloudless.cli.compose.choice import Choice
 from cloudless.cli.compose.converted import Manifest, convert, list_values, narrow, require_accepted
-from cloudless.cli.compose.deployed import list_volumes, observe_project, require_own
+from cloudless.cli.compose.deployed import list_taken_volumes, list_volumes, observe_project, require_own
 from cloudless.cli.compose.file_permissions import supports_file_permissions
 from cloudless.cli.compose.identity.checkout import detect_origin
 from cloudless.cli.compose.identity.ownership import open_project, verify_record
@@ -73,12 +73,13 @@ class Deployment:
         self.stock = observe_stock(client, self.namespace)
         nodes = [one for page in pages(client, LIST_NODES, ListNodesRequest()) for one in page.nodes]
         self.volumes = list_volumes(client, self.namespace)
-        self.claims = assign_claims(self.project, self.volumes, self.record.claims)
+        self._taken = list_taken_volumes(client, self.deployed)
+        self.claims = assign_claims(self.project, self._taken, self.record.claims)
         local = replace(
             facts.observe_files(choice, self.project),
             pushed_folders=self.stock.folders,
             volumes=frozenset(self.volumes),
-            claims=self.record.claims,
+            claims={**self.record.claims, **self.claims},
             sets_file_permissions=supports_file_permissions(client, self.project),
         )
         self._nodes = nodes
@@ -128,7 +129,7 @@ class Deployment:
         manifests = self.conversion.manifests.values()
         folders = set(list_values(manifests, "volumes", "folder")) & set(list_values(manifests, "volumes", "claim"))
         volumes = {name for manifest in manifests for name in _name_volumes(manifest)} - folders
-        claims = {name: claim for name, claim in self.claims.items() if claim in volumes or claim in self.volumes}
+        claims = {name: claim for name, claim in self.claims.items() if claim in volumes or claim in self._taken}
 
         def add_deployment(record: ProjectRecord) -> ProjectRecord:
             deployed = observe_project(self.client, self.namespace, self.project.name)

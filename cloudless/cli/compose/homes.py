@@ -2,33 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
+from cloudless.cli.compose.anonymous_data import AnonymousData
 from cloudless.cli.compose.applying import plan_manifests, without_lacking
 from cloudless.cli.compose.converted import Manifest, list_values
 from cloudless.cli.compose.deployment import Deployment
 from cloudless.errors import Conflict
 
 
-def group_claims(manifests: Iterable[Manifest]) -> list[set[str]]:
-    """Return the claims that have to share a node."""
+def group_volumes(mounted: Iterable[set[str]]) -> list[set[str]]:
+    """Return the volumes that have to share a node. `mounted` has the volumes of each service."""
     groups: list[set[str]] = []
-    for manifest in manifests:
-        if own := set(list_values([manifest], "volumes", "claim")):
-            groups = [*(one for one in groups if not one & own), own.union(*(one for one in groups if one & own))]
+    for own in filter(None, mounted):
+        groups = [*(one for one in groups if not one & own), own.union(*(one for one in groups if one & own))]
     return groups
 
 
-def plan_homes(deployment: Deployment, held: Mapping[str, str]) -> list[tuple[set[str], str]]:
-    """Return each group of claims with its node, "" where any will do. `held`: the nodes of the volumes there are.
+def plan_homes(
+    deployment: Deployment, held: Mapping[str, str], anonymous: Sequence[AnonymousData]
+) -> list[tuple[set[str], str]]:
+    """Return each group of volumes with its node, "" where any will do. `held`: the nodes of the existing volumes.
 
     Raises Conflict if no node could run a service: the old containers are not stopped for that.
     """
     starts = _plan_starts(deployment)
     manifests = deployment.whole.manifests
+    mounted = {service: set(list_values([manifest], "volumes", "claim")) for service, manifest in manifests.items()}
+    for data in anonymous:
+        mounted[data.container.service].update([data.volume] if data.volume else [])
     homes = []
-    for group in group_claims(manifests.values()):
-        users = [name for name, one in manifests.items() if group.intersection(list_values([one], "volumes", "claim"))]
+    for group in group_volumes(mounted.values()):
+        users = [service for service, volumes in mounted.items() if group & volumes]
         users.sort(key=lambda name: not _is_bound(manifests[name]))
         nodes = (*(held.get(claim) for claim in sorted(group)), *(starts.get(name) for name in users))
         homes.append((group, next(filter(None, nodes), "")))

@@ -14,7 +14,7 @@ import hashlib
 import json
 import os
 import socket
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
@@ -22,6 +22,7 @@ import click
 
 from cloudless.cli.client.methods import SET_CONFIG
 from cloudless.cli.compose import old_project
+from cloudless.cli.compose.anonymous_data import AnonymousData
 from cloudless.cli.compose.converted import list_values
 from cloudless.cli.compose.deployed import list_volumes, mounts, observe_project
 from cloudless.cli.compose.deployment import Deployment
@@ -45,6 +46,7 @@ class Move:
     """`containers` are in their start order. `volumes`: Docker's names or paths, by claim that the cluster lacks.
 
     `held`: the nodes of the volumes that the cluster had before. `settled`: the claims that were decided on earlier.
+    `anonymous`: the anonymous volumes that the new services need, and where they are copied.
     """
 
     deployment: Deployment
@@ -52,7 +54,16 @@ class Move:
     volumes: Mapping[str, str]
     held: Mapping[str, str]
     settled: frozenset[str] = frozenset()
+    anonymous: Sequence[AnonymousData] = ()
     is_wanted: bool = False
+
+    def map_sources(self) -> dict[str, dict[str, str]]:
+        """Return, for each volume that the move creates, the Docker volume or path of each of its directories."""
+        sources = {claim: {".": source} for claim, source in self.volumes.items()}
+        for data in self.anonymous:
+            if data.volume and data.volume not in self.held:
+                sources.setdefault(data.volume, {})[data.directory] = data.docker_volume
+        return sources
 
     @contextmanager
     def made(self) -> Iterator[None]:
@@ -67,7 +78,7 @@ class Move:
     @contextmanager
     def _taken_over(self) -> Iterator[None]:
         self._require_unchanged()
-        homes = plan_homes(self.deployment, self.held)
+        homes = plan_homes(self.deployment, self.held, self.anonymous)
         running = [one for one in self.containers if one.runs]
         stopped: list[Container] = []
         with ending_in_order():
@@ -76,8 +87,8 @@ class Move:
                     stopped.insert(0, container)
                     with Progress().step(f"stop Docker's {container.name}"):
                         old_project.stop([container])
-                for claims, node_id in homes:
-                    self._copy(sorted(claims.intersection(self.volumes)), node_id)
+                for volumes, node_id in homes:
+                    self._copy(volumes, node_id)
                 # Should this process be killed, no reboot may start them on the files of a new service.
                 old_project.keep_stopped([one for one in self.containers if list_shared(self.deployment, one)])
                 yield
@@ -93,12 +104,12 @@ class Move:
         if self._list_made() or set(list_volumes(self.deployment.client, self.deployment.namespace)) - set(self.held):
             raise Conflict("somebody else has deployed the project meanwhile", hint="run `cloudless compose up` again")
 
-    def _copy(self, claims: list[str], node_id: str) -> None:
-        client, namespace = self.deployment.client, self.deployment.namespace
-        for claim in claims:
-            name = self.volumes[claim]
-            with Progress().step(f"copy volume {name}") as detail, old_project.read_volume(name) as archive:
-                node_id = import_volume(client, namespace, claim, archive, node_id, detail)
+    def _copy(self, volumes: set[str], node_id: str) -> None:
+        client, namespace, sources = self.deployment.client, self.deployment.namespace, self.map_sources()
+        for volume in sorted(volumes.intersection(sources)):
+            step = Progress().step(f"copy volume {self.volumes.get(volume, volume)}")
+            with step as detail, old_project.read_volumes(sources[volume]) as archive:
+                node_id = import_volume(client, namespace, volume, archive, node_id, detail)
 
     def _undo(self, stopped: list[Container]) -> None:
         """Nothing is said before all is done: the terminal may be gone."""
@@ -136,9 +147,9 @@ class Move:
     def _delete_copies(self, made: list[Workload]) -> None:
         """Delete the imported volumes, and the anonymous volumes of the workloads that the move has created."""
         client, namespace = self.deployment.client, self.deployment.namespace
-        claims = list_values(self.deployment.whole.manifests.values(), "volumes", "claim")
+        copies = {*list_values(self.deployment.whole.manifests.values(), "volumes", "claim"), *self.map_sources()}
         for name, volume in list_volumes(client, namespace).items():
-            if name not in self.held and (name in claims or any(mounts(workload, name) for workload in made)):
+            if name not in self.held and (name in copies or any(mounts(workload, name) for workload in made)):
                 delete_volume(client, volume, purge=True)
 
     def _tell_no_way_back(self, serving: list[str], stopped: list[Container]) -> None:

@@ -15,10 +15,12 @@ import click
 
 from cloudless.cli.client.methods import GET_CONFIG
 from cloudless.cli.compose import docker, old_project
+from cloudless.cli.compose.anonymous_data import list_left_behind, plan_anonymous_data
 from cloudless.cli.compose.converted import list_values, narrow
 from cloudless.cli.compose.deployed import list_volumes
 from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.moving_in import NOTE, Move
+from cloudless.cli.compose.safeguards.questions import confirm
 from cloudless.cli.compose.supplies import is_closed
 from cloudless.cli.operations import left_volumes
 from cloudless.errors import Conflict, Unavailable, UserError
@@ -49,10 +51,13 @@ def find_move(deployment: Deployment, *, again: bool = False) -> Move | None:
         return None
     order = {service: at for at, service in enumerate(narrow(deployment.whole, ()).manifests)}
     containers.sort(key=lambda one: order.get(one.service, len(order)))
-    return Move(deployment=deployment, containers=containers, volumes=lacking, held=held, settled=settled)
+    anonymous = plan_anonymous_data(deployment, containers, lacking)
+    return Move(
+        deployment=deployment, containers=containers, volumes=lacking, held=held, settled=settled, anonymous=anonymous
+    )
 
 
-def decide_move(deployment: Deployment, take_over: bool | None) -> Move | None:
+def decide_move(deployment: Deployment, take_over: bool | None, *, assume_yes: bool) -> Move | None:
     """Return the move with what the person wants of it. Raises UserError if nobody can be asked."""
     move = find_move(deployment, again=bool(take_over))
     if move is None or take_over is False:
@@ -63,13 +68,10 @@ def decide_move(deployment: Deployment, take_over: bool | None) -> Move | None:
         raise refuse_undecided(move)
     question = "Stop its containers and take its data over? With no, volumes that the cluster lacks begin empty"
     move.is_wanted = take_over or click.confirm(question, default=None, err=True)
-    claims = list_values(deployment.whole.manifests.values(), "volumes", "claim")
-    if move.is_wanted and not deployment.deployed.services and (earlier := [one for one in claims if one in move.held]):
-        delete = f"`cloudless volume delete -n {deployment.namespace} {' '.join(earlier)}`"
-        raise Conflict(
-            f"the cluster has volume {', '.join(earlier)} already, from an earlier try or run",
-            hint=f"for Docker's data {delete} first; for the cluster's stop Docker's containers and say --no-take-over",
-        )
+    if move.is_wanted:
+        _require_no_earlier_copy(move)
+        if not assume_yes:
+            _confirm_left_behind(move)
     return move
 
 
@@ -80,9 +82,13 @@ def describe_move(move: Move) -> Iterator[str]:
     yield f"Docker on this machine {what}"
     if move.volumes:
         yield f"  volumes to take over: {', '.join(move.volumes.values())}"
+    for data in move.anonymous:
+        if data.volume and data.volume not in move.held:
+            yield f"  anonymous volume to take over: {data.path} of {data.container.name}"
+    copied = {source for sources in move.map_sources().values() for source in sources.values()}
     for container in move.containers:
         for path, volume in container.anonymous:
-            if volume not in move.volumes.values() and old_project.holds_data(container, path):
+            if volume not in copied and old_project.holds_data(container, path):
                 yield f"  not taken over: {path} of {container.name}, which has data in the anonymous volume {volume}"
                 yield f"    to take it over, mount a new named volume at {path} in the Compose file"
 
@@ -95,10 +101,41 @@ def refuse_undecided(move: Move) -> UserError:
     )
 
 
+def _require_no_earlier_copy(move: Move) -> None:
+    deployment = move.deployment
+    claims = (
+        [] if deployment.deployed.services else list_values(deployment.whole.manifests.values(), "volumes", "claim")
+    )
+    volumes = dict.fromkeys((*claims, *(data.volume for data in move.anonymous)))
+    if earlier := [volume for volume in volumes if volume in move.held]:
+        delete = f"`cloudless volume delete -n {deployment.namespace} {' '.join(earlier)}`"
+        raise Conflict(
+            f"the cluster has volume {', '.join(earlier)} already, from an earlier try or run",
+            hint=f"for Docker's data {delete} first; for the cluster's stop Docker's containers and say --no-take-over",
+        )
+
+
+def _confirm_left_behind(move: Move) -> None:
+    """Ask before a service starts without data that Docker Compose keeps. Raises Conflict without a terminal."""
+    left = list_left_behind(move.anonymous)
+    if not left:
+        return
+    paths = ", ".join(dict.fromkeys(f"{data.path} of {data.container.service}" for data in left))
+    if not left_volumes.has_person():
+        raise Conflict(
+            f"cannot take over the anonymous volume at {paths}, so the service would start without that data",
+            hint="mount a new named volume at exactly that path in the Compose file, and repeat the command; "
+            "to continue without the data, add --yes",
+        )
+    question = f"Continue without the data in {paths}? Docker keeps its copy."
+    confirm(move.deployment.client, move.deployment.namespace, question)
+
+
 def _find_anonymous_sources(deployment: Deployment, containers: list[old_project.Container]) -> dict[str, str]:
     """Map claims to the anonymous Docker volumes that the old containers have at the claims' mount paths."""
     sources: dict[str, str] = {}
-    for container in containers:
+    replicas = [container for container in containers if container.slot is not None]
+    for container in sorted(replicas, key=lambda container: container.slot or 0):
         anonymous = dict(container.anonymous)
         for mount in deployment.whole.manifests.get(container.service, {}).get("spec", {}).get("volumes", ()):
             if "claim" in mount and not mount.keys() & {"folder", "subPath"} and mount.get("mountPath") in anonymous:

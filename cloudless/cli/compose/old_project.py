@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import io
 import json
+import posixpath
 import re
 import secrets
 import tarfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
@@ -27,12 +28,15 @@ class Container:
     """`anonymous`: the names of its anonymous volumes, by where they are mounted.
 
     `written`: the volumes and the paths of this machine that it may write to.
+    `slot`: the number of the replica, counted from 0, or None for a container of `docker compose run`.
     """
 
     name: str
     service: str
     runs: bool
     restarts_always: bool
+    image: str = ""
+    slot: int | None = 0
     anonymous: tuple[tuple[str, str], ...] = ()
     written: frozenset[str] = frozenset()
 
@@ -83,24 +87,36 @@ def holds_data(container: Container, path: str) -> bool:
 
 
 @contextmanager
-def read_volume(name: str) -> Iterator[Iterator[bytes]]:
-    """Give a volume, or the directory at an absolute path, as a tar stream.
+def read_volumes(sources: Mapping[str, str]) -> Iterator[Iterator[bytes]]:
+    """Yield one tar stream. `sources` maps its directories ("." for the top) to Docker volumes or absolute paths.
 
-    The engine reads it, for a container that never starts: that needs no root.
+    The engine reads them through a container that never starts, so the user does not have to be root.
     """
     reader = f"cloudless-reader-{secrets.token_hex(4)}"
     try:
         docker.ask("import", "-", reader, given=_EMPTY_ARCHIVE)
-        kind = "bind" if name.startswith("/") else "volume,volume-nocopy"
-        source = name.replace('"', '""')  # it is a line of CSV
-        mount = f'--mount=type={kind},"source={source}",target=/volume,readonly'
-        docker.ask("create", f"--name={reader}", "--network=none", mount, reader, "none")
+        mounts = (_build_mount(source, directory) for directory, source in sources.items())
+        docker.ask("create", f"--name={reader}", "--network=none", *mounts, reader, "none")
         with docker.stream("cp", f"{reader}:/volume/.", "-") as parts:
             yield parts
     finally:
         for kind in ("container", "image"):
             with suppress(Unavailable):
                 docker.ask(kind, "rm", reader)
+
+
+def _build_mount(source: str, directory: str) -> str:
+    kind = "bind" if source.startswith("/") else "volume,volume-nocopy"
+    target = posixpath.normpath(f"/volume/{directory}")
+    source, target = (text.replace('"', '""') for text in (source, target))  # the option is a line of CSV
+    return f'--mount=type={kind},"source={source}","target={target}",readonly'
+
+
+def _read_slot(labels: Mapping[str, str]) -> int | None:
+    number = labels.get(f"{_LABEL}.container-number", "")
+    if labels.get(f"{_LABEL}.oneoff", "").lower() == "true":
+        return None
+    return max(int(number) - 1, 0) if number.isdecimal() else 0
 
 
 def _read_container(found: dict[str, Any]) -> Container:
@@ -110,6 +126,8 @@ def _read_container(found: dict[str, Any]) -> Container:
         service=found["Config"]["Labels"].get(f"{_LABEL}.service", ""),
         runs=found["State"]["Running"],
         restarts_always=found["HostConfig"]["RestartPolicy"]["Name"] == "always",
+        image=found.get("Image", ""),
+        slot=_read_slot(found["Config"]["Labels"]),
         anonymous=tuple((one["Destination"], one["Name"]) for one in volumes if _ANONYMOUS.fullmatch(one["Name"])),
         written=frozenset(
             one.get("Name") or one.get("Source", "") for one in found.get("Mounts") or () if one.get("RW")

@@ -31,7 +31,7 @@ from cloudless.cli.compose.deployed import (
 from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.offer import decide_move
 from cloudless.cli.compose.orders import as_stopped, remove_workloads, restart_workload
-from cloudless.cli.compose.safeguards.anonymous_volumes import confirm_renewal, delete_anonymous_volumes
+from cloudless.cli.compose.safeguards.anonymous_volumes import confirm_renewal, renewing_volumes
 from cloudless.cli.compose.safeguards.review import NEW_VALUES_FLAG, review_deployment
 from cloudless.cli.compose.sharing import require_no_data_covered, require_no_orphan_beside, require_none_in_docker
 from cloudless.cli.compose.starting import run_services, tell_started_again
@@ -70,7 +70,7 @@ def bring_up(deployment: Deployment, options: UpOptions) -> dict[str, ApplyResul
     values = review_deployment(deployment, values, warnings, assume_yes=options.assume_yes)
     if not options.assume_yes:
         confirm_renewal(deployment, _list_renewing(deployment, options))
-    move = decide_move(deployment, options.take_over)
+    move = decide_move(deployment, options.take_over, assume_yes=options.assume_yes)
     if move is None or not move.is_wanted:
         require_none_in_docker(deployment)
     written = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
@@ -82,9 +82,8 @@ def bring_up(deployment: Deployment, options: UpOptions) -> dict[str, ApplyResul
     with move.made() if move is not None else nullcontext(), _telling_kept_files(deployment):
         deployment.save_record()
         push_folders(client, namespace, [one for name, one in folders.items() if name in written], deployment.stock)
-        if renewing := _list_renewing(deployment, options):
-            delete_anonymous_volumes(deployment, renewing, options.timeout_s)
-        results = apply_and_start(deployment, list(deployment.conversion.manifests), values, options, warnings)
+        with renewing_volumes(deployment, _list_renewing(deployment, options), options.timeout_s):
+            results = apply_and_start(deployment, list(deployment.conversion.manifests), values, options, warnings)
     for result in results.values():
         if result.HasField("exposure"):
             result.exposure.CopyFrom(wait_exposed(client, result, options.timeout_s))

@@ -43,3 +43,8 @@ def list_volume_names(project: Project) -> dict[str, str]:
         for key, volume in project.document.get("volumes", {}).items()
         if not volume.get("external") and not volume.get("driver_opts") and volume.get("driver", "local") == "local"
     }
+
+
+def list_custom_names(project: Project) -> dict[str, str]:
+    """Return the part of `list_volume_names` whose names differ from the default name."""
+    return {key: name for key, name in list_volume_names(project).items() if name != f"{project.name}_{key}"}

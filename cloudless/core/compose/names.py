@@ -10,6 +10,8 @@ PART_LENGTH_MAX = 32
 
 SERVICE_ANNOTATION = "cloudless.io/compose-service"
 """The service's name as its file has it."""
+UNVERIFIED_CLAIMS_ANNOTATION = "cloudless.io/compose-unverified-claims"
+"""Lists the claims that `compose convert` has named without access to a cluster."""
 
 
 def name_object(name: str, length_max: int = NAME_LENGTH_MAX) -> str:

@@ -20,24 +20,25 @@ def convert(ctx: click.Context, services: tuple[str, ...], explain: bool) -> Non
     from cloudless.cli.compose.views import VERDICTS, list_first_steps
     from cloudless.cli.output.formats import show_list, show_plain
     from cloudless.cli.output.terminal import echo_lines
-    from cloudless.core.compose.claims import list_volume_names
-    from cloudless.core.compose.names import name_object
+    from cloudless.core.compose.claims import list_custom_names
 
     options = ctx.ensure_object(Options)
     if options.output == "name" and not explain:
         raise click.UsageError("--output name cannot be used with this command: it prints manifests. Omit the option.")
     project = chosen().load(services)
-    conversion = converted.narrow(converted.convert(project, observe_files(chosen(), project)), services)
+    facts = observe_files(chosen(), project)
+    if has_custom_names := bool(list_custom_names(project)):
+        from cloudless.cli.compose.safeguards import converted_volumes  # loads the cluster's client
+
+        facts = converted_volumes.add_deployed_claims(options, project, facts)
+    conversion = converted.narrow(converted.convert(project, facts), services)
+    if has_custom_names and not facts.claims:
+        converted_volumes.mark_unverified_claims(conversion, project)
     if explain:
         show_list(options, VERDICTS, conversion.verdicts)
         return converted.require_accepted(conversion)
     converted.require_accepted(conversion)
     converted.tell_differences(conversion)
-    for key, name in list_volume_names(project).items():
-        claim = next((kept.claim for kept in conversion.needs.volumes.values() if kept.docker_name == name), "")
-        if claim not in ("", name_object(key)):
-            advice = f"if the project already has a volume {name_object(key)}, keep that as the claim"
-            click.echo(f"note: volumes.{key}: its `name:` makes it the claim {claim}; {advice}", err=True)
     for step in list_first_steps(conversion):
         click.echo(f"first: {step}", err=True)
     if options.output != "json":

@@ -32,6 +32,7 @@ def plan(manifests: Manifests, new_defaults: bool) -> None:
     """
     from cloudless.cli.client.methods import PLAN_WORKLOAD
     from cloudless.cli.operations.manifests.namespace import apply_namespace, reject_duplicates_of_default
+    from cloudless.core.compose.names import UNVERIFIED_CLAIMS_ANNOTATION
     from cloudless.rpc.v1.workload_pb2 import PlanWorkloadRequest
 
     options = current()
@@ -39,6 +40,10 @@ def plan(manifests: Manifests, new_defaults: bool) -> None:
     request = PlanWorkloadRequest(read=options.read(), manifest=manifests.text, new_defaults=new_defaults)
     with options.client() as client, manifests.named():
         reject_duplicates_of_default(client, manifests, options)
+        if UNVERIFIED_CLAIMS_ANNOTATION in manifests.text:
+            from cloudless.cli.compose.safeguards.converted_volumes import verify_claims
+
+            verify_claims(client, manifests.text)
         planned = client.call(PLAN_WORKLOAD, request).workloads
     if show_plans(planned):
         raise SystemExit(CHANGES)

@@ -82,6 +82,7 @@ def apply(
     from cloudless.cli.operations.waiting import wait_exposed
     from cloudless.cli.output.network_views import show_exposure
     from cloudless.cli.output.views import qualified
+    from cloudless.core.compose.names import UNVERIFIED_CLAIMS_ANNOTATION
     from cloudless.errors import RolloutFailed
     from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
 
@@ -92,6 +93,10 @@ def apply(
     )
     with options.client() as client:
         reject_duplicates_of_default(client, manifests, options)
+        if UNVERIFIED_CLAIMS_ANNOTATION in manifests.text:
+            from cloudless.cli.compose.safeguards.converted_volumes import verify_claims
+
+            verify_claims(client, manifests.text)
         printed = set() if dry_run else warn_before_apply(client, request)
         with manifests.named():
             results = client.call(APPLY_WORKLOAD, request).results

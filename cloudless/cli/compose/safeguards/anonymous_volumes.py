@@ -6,18 +6,21 @@ creates empty volumes. After an interruption the services are merely stopped, so
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 
 import click
 
 from cloudless.cli.compose.converted import Manifest
 from cloudless.cli.compose.deployed import list_volumes, strip_slot
 from cloudless.cli.compose.deployment import Deployment
+from cloudless.cli.compose.interruptions import ending_in_order
 from cloudless.cli.compose.orders import delete_volume, stop_workloads
 from cloudless.cli.compose.safeguards.questions import confirm_deletion
 from cloudless.cli.operations import left_volumes
 from cloudless.core.compose.names import PART_LENGTH_MAX, name_path
 from cloudless.core.volumes.names import IMAGE_VOLUME
+from cloudless.errors import CloudlessError, NotFound, RolloutFailed
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 
@@ -40,15 +43,39 @@ def confirm_renewal(deployment: Deployment, services: Sequence[str]) -> None:
         confirm_deletion(deployment.client, volumes)
 
 
-def delete_anonymous_volumes(deployment: Deployment, services: Sequence[str], timeout_s: float) -> None:
-    """Stop the services that have anonymous volumes, and delete those volumes."""
+@contextmanager
+def renewing_volumes(deployment: Deployment, services: Sequence[str], timeout_s: float) -> Iterator[None]:
+    """Stop the services that have anonymous volumes, and delete those volumes. The block starts the services again."""
+    if not services:
+        yield
+        return
     for service in services:
         _report_borrowed(service, deployment.conversion.manifests[service])
     volumes = _find_volumes(deployment, services)
-    workloads = [workload for service, workload in deployment.deployed.services.items() if volumes.get(service)]
-    stop_workloads(deployment.client, workloads, timeout_s)
-    for volume in (volume for found in volumes.values() for volume in found):
-        click.echo(f"volume {volume.name} {delete_volume(deployment.client, volume)}", err=True)
+    stopping = {name: workload for name, workload in deployment.deployed.services.items() if volumes.get(name)}
+    remaining = [volume for found in volumes.values() for volume in found]
+    try:
+        with ending_in_order():
+            stop_workloads(deployment.client, list(stopping.values()), timeout_s)
+            while remaining:
+                with suppress(NotFound):  # a concurrent command has deleted it
+                    result = delete_volume(deployment.client, remaining[0])
+                    click.echo(f"volume {remaining[0].name} {result}", err=True)
+                del remaining[0]
+            yield
+    except RolloutFailed:
+        raise
+    except (KeyboardInterrupt, CloudlessError):
+        _report_interruption(list(stopping), remaining)
+        raise
+
+
+def _report_interruption(stopping: Sequence[str], remaining: Sequence[PersistentVolume]) -> None:
+    if stopping:
+        click.echo(f"warning: {', '.join(stopping)} may still be stopped; run `cloudless compose up` again", err=True)
+    if remaining:
+        names = ", ".join(volume.name for volume in remaining)
+        click.echo(f"warning: volume {names} may still have its data; only `up -V` renews it", err=True)
 
 
 def _report_borrowed(service: str, manifest: Manifest) -> None:

@@ -15,7 +15,7 @@ from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.identity.record import list_records
 from cloudless.cli.compose.safeguards.questions import confirm
 from cloudless.cli.operations import left_volumes
-from cloudless.core.compose.claims import list_volume_names
+from cloudless.core.compose.claims import list_custom_names
 from cloudless.core.compose.names import PART_LENGTH_MAX, name_path
 from cloudless.core.volumes.names import IMAGE_VOLUME, is_claim
 from cloudless.errors import Conflict, Denied
@@ -59,7 +59,7 @@ def describe_adoptions(deployment: Deployment) -> Iterator[str]:
     """Yield a note for each existing volume that is assigned to a custom `name:` for the first time."""
     for name, claim in deployment.claims.items():
         if (
-            name in _list_custom_names(deployment)
+            name in list_custom_names(deployment.project).values()
             and name not in deployment.record.claims
             and claim in deployment.volumes
         ):
@@ -69,7 +69,7 @@ def describe_adoptions(deployment: Deployment) -> Iterator[str]:
 def _find_unrecorded_renames(deployment: Deployment) -> Iterator[StrandedData]:
     """Releases before 0.4 did not record `name:`, so a renamed key cannot be told from a renamed volume."""
     record, deployed = deployment.record, deployment.deployed
-    created = [name for name in _list_created(deployment) if name in _list_custom_names(deployment)]
+    created = [name for name in _list_created(deployment) if name in list_custom_names(deployment.project).values()]
     assigned = {*record.claims.values(), *deployment.claims.values(), *record.folders}
     assigned.update(list_values(deployment.whole.manifests.values(), "volumes", "claim"))
     assigned.update(mount.claim for w in deployed.workloads for mount in w.record.spec.volumes if mount.folder)
@@ -166,8 +166,3 @@ def _list_created(deployment: Deployment) -> list[str]:
         for name, claim in deployment.claims.items()
         if claim in mounted and claim not in deployment.volumes and name not in deployment.record.claims
     ]
-
-
-def _list_custom_names(deployment: Deployment) -> set[str]:
-    project = deployment.project
-    return {name for key, name in list_volume_names(project).items() if name != f"{project.name}_{key}"}

@@ -86,7 +86,7 @@ def _reject_conflicts(metadata: dict[int, dict[Any, Any]], options: Options, *, 
             f"is {written}, but {source.value} selects {options.namespace}",
         )
         for number, fields in metadata.items()
-        if isinstance(written := fields.get("namespace"), str) and written != options.namespace
+        if isinstance(written := fields.get("namespace"), str) and written not in ("", options.namespace)
     ]
     if problems:
         undo = "omit" if source is NamespaceSource.OPTION else "unset"

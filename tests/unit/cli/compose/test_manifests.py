@@ -5,7 +5,7 @@ import pytest
 from cloudless.cli.compose.choice import Choice
 from cloudless.cli.compose.converted import convert
 from cloudless.cli.compose.facts import observe_files
-from cloudless.cli.compose.homes import group_claims
+from cloudless.cli.compose.homes import group_volumes
 from cloudless.cli.compose.one_off import Call, build_one_off
 from cloudless.cli.compose.orders import as_started, as_stopped
 from cloudless.core.manifest.document import parse_manifest
@@ -55,4 +55,6 @@ def test_a_one_off_that_calls_its_service_does_not_reach_itself():
 def test_volumes_share_a_node_if_services_link_them():
     mounts = {"s1": "a", "s2": "b", "s3": "ab", "s4": "c"}
     services = {name: {"volumes": [f"{one}:/{one}" for one in own]} for name, own in mounts.items()}
-    assert group_claims(manifests_of(services, volumes=dict.fromkeys("abc")).values()) == [{"a", "b"}, {"c"}]
+    manifests = manifests_of(services, volumes=dict.fromkeys("abc")).values()
+    mounted = [{mount["claim"] for mount in manifest["spec"].get("volumes", ())} for manifest in manifests]
+    assert group_volumes(mounted) == [{"a", "b"}, {"c"}]

@@ -3,14 +3,16 @@
 import json
 import os
 import signal
+from contextlib import nullcontext
 
 import pytest
 
 from cloudless.adapters.host.procfs import boot_id
 from cloudless.cli.client import methods
-from cloudless.cli.compose import moving_in, supplies
+from cloudless.cli.compose import docker, moving_in, old_project, supplies, up
 from cloudless.cli.operations import left_volumes
 from cloudless.cli.operations.pushing import Pushed
+from cloudless.core.compose.names import PART_LENGTH_MAX, name_path
 from cloudless.errors import NoSpace
 from cloudless.rpc.v1 import node_pb2, workload_pb2
 from tests.unit.cli.compose.projects import asked, has_written, hold, service, write
@@ -185,3 +187,86 @@ def test_an_anonymous_volume_is_taken_over_by_a_named_volume_at_its_path(coordin
     message = run(coordinator, *UP).stderr
     assert f"volumes to take over: {'f' * 64}" in message
     assert "not taken over" not in message
+
+
+PG = "f" * 64
+
+
+@pytest.fixture
+def take_over(coordinator, orders, tmp_path, monkeypatch):
+    """The old `db` has data in an anonymous volume at /pg/data. Return the Docker volumes of each import."""
+
+    def prepare(db, level="0.4", labels=None, declared=("/pg/data",)):
+        old = container("db") | {"Image": "old", "Mounts": [{"Type": "volume", "Name": PG, "Destination": "/pg/data"}]}
+        old["Config"]["Labels"] |= {f"com.docker.compose.{key}": value for key, value in (labels or {}).items()}
+        script = tmp_path / "bin/docker"
+        script.write_text(script.read_text().replace(json.dumps(container("db")), json.dumps(old)))
+        image = {"Config": {"Volumes": dict.fromkeys(declared)}}
+        monkeypatch.setattr(docker, "find_image", lambda name: image if name == "old" else None)
+        coordinator.answer(methods.GET_STATUS, methods.GET_STATUS.response(feature_level=level))
+        write({"db": {"image": "x", **db}, "web": {"image": "x"}}, volumes={"a": None, "new": None})
+        return imports
+
+    def import_volume(client, namespace, name, sources, node_id, say):
+        imports[name] = sources
+        assert node_id == "n2"
+        return node_id
+
+    imports = {}
+    monkeypatch.setattr(old_project, "holds_data", lambda *_: True)
+    monkeypatch.setattr(old_project, "read_volumes", nullcontext)
+    monkeypatch.setattr(moving_in, "import_volume", import_volume)
+    monkeypatch.setattr(up, "apply_and_start", lambda *_: {})
+    return prepare
+
+
+@pytest.mark.parametrize(
+    ("db", "labels", "expected"),
+    [
+        ({}, {}, {"db.image-volumes.0": {"%2Fpg%2Fdata": PG}}),
+        ({"scale": 2}, {"container-number": "2"}, {"db.image-volumes.1": {"%2Fpg%2Fdata": PG}}),
+        ({"volumes": ["a:/pg"]}, {}, {"a": {".": "shop_a", "data": PG}}),
+        ({"volumes": ["/pg/data"]}, {}, {f"db.{name_path('/pg/data', PART_LENGTH_MAX)}.0": {".": PG}}),
+        ({"volumes": ["new:/pg/data"]}, {}, {"new": {".": PG}}),
+        ({"volumes": ["new:/pg/data"]}, {"oneoff": "True"}, {}),
+        ({"tmpfs": ["/pg/data"]}, {}, {}),
+    ],
+)
+def test_an_anonymous_volume_is_copied_to_where_the_new_task_finds_it(coordinator, take_over, db, labels, expected):
+    imports = take_over(db, labels=labels)
+    done = run(coordinator, *UP, "--take-over")
+    assert (done.exit_code, imports) == (0, expected), done.output
+
+
+def test_an_anonymous_volume_that_the_service_no_longer_has_is_only_listed(coordinator, take_over):
+    imports = take_over({}, declared=())
+    done = run(coordinator, *UP, "--take-over")
+    assert (done.exit_code, imports) == (0, {})
+    assert "not taken over: /pg/data of old-db" in done.stderr
+
+
+@pytest.mark.parametrize(("db", "level"), [({}, "0.3"), ({"volumes": ["new:/pg"]}, "0.4")])
+def test_an_anonymous_volume_that_cannot_be_copied_needs_a_confirmation(
+    coordinator, orders, take_over, monkeypatch, db, level
+):
+    take_over(db, level)
+    done = run(coordinator, *UP, "--take-over")
+    assert (done.exit_code, has_written(coordinator), orders()) == (5, False, [])
+    assert "mount a new named volume at exactly that path" in done.stderr
+    monkeypatch.setattr(left_volumes, "has_person", lambda: True)
+    assert (run(coordinator, *UP, "--take-over", stdin="n\n").exit_code, orders()) == (130, [])
+    assert run(coordinator, *UP, "--take-over", "--yes").exit_code == 0
+
+
+def test_an_image_volume_of_a_killed_take_over_is_not_used_unasked(coordinator, orders, take_over):
+    take_over({})
+    hold(coordinator, volumes=["db.image-volumes.0"])
+    done = run(coordinator, *UP, "--take-over")
+    assert (done.exit_code, has_written(coordinator), orders()) == (5, False, [])
+    assert "cloudless volume delete -n shop db.image-volumes.0" in done.stderr
+
+
+def test_old_anonymous_volumes_are_not_offered_for_a_deployed_service(coordinator, take_over):
+    imports = take_over({})
+    hold(coordinator, service("db"), service("web"))
+    assert (run(coordinator, *UP).exit_code, imports) == (0, {})

@@ -1,10 +1,14 @@
 """Volumes are identified by their name, and only the project's own volumes are deleted or renewed."""
 
+import signal
+
 import pytest
 
 from cloudless.cli.client import methods
-from cloudless.errors import NoSpace
-from tests.unit.cli.compose.projects import asked, write
+from cloudless.cli.compose.safeguards import anonymous_volumes
+from cloudless.core.volumes.choices import COPY
+from cloudless.errors import Denied, NoSpace, NotFound, Unavailable
+from tests.unit.cli.compose.projects import asked, specs, write
 from tests.unit.cli.test_commands import run
 
 pytestmark = pytest.mark.usefixtures("cluster")
@@ -58,6 +62,67 @@ def test_an_existing_project_keeps_its_volume_and_then_follows_the_name(compose,
         write_db(key, name)
         compose(*UP)
         assert cluster.claims("db") == [claim]
+
+
+@pytest.mark.parametrize("is_reported", [False, True])
+def test_an_existing_project_keeps_a_volume_that_has_lost_its_record(compose, cluster, is_reported):
+    deploy_with_0_3(compose, cluster, "db")
+    if is_reported:
+        cluster.volumes["shop", "db"].state = COPY
+        cluster.workloads.clear()
+    else:
+        cluster.volumes.clear()
+    write_db("db", "app_prod")
+    compose(*UP)
+    assert cluster.claims("db") == ["db"]
+
+
+def convert_without_cluster(compose, coordinator, cluster):
+    coordinator.answer(methods.LIST_CONFIGS, Denied("not signed in"))
+    done = compose("convert")
+    coordinator.answer(methods.LIST_CONFIGS, cluster.list_configs)
+    assert "cannot look up the project's volumes" in done.stderr
+    return done.stdout
+
+
+def test_convert_names_the_claim_that_up_would_use(compose, cluster):
+    deploy_with_0_3(compose, cluster, "db")
+    write_db("db", "app_prod")
+    assert specs(compose("convert").stdout)["db"]["volumes"][0]["claim"] == "db"
+    compose(*UP)
+    for key, name, claim in (("pgdata", "app_prod", "db"), ("db", "app_test", "app-test")):
+        write_db(key, name)
+        assert specs(compose("convert").stdout)["db"]["volumes"][0]["claim"] == claim
+
+
+@pytest.mark.parametrize("verb", ["apply", "plan"])
+@pytest.mark.parametrize("history", ["0.3", "0.3 and down", "0.4 with another key"])
+def test_converted_manifests_do_not_replace_a_volume_with_an_empty_claim(compose, cluster, coordinator, verb, history):
+    deploy_with_0_3(compose, cluster, "db")
+    write_db("db", "app_prod")
+    if history == "0.3 and down":
+        cluster.workloads.clear()
+    if history == "0.4 with another key":
+        compose(*UP)
+        write_db("pgdata", "app_prod")
+    manifests = convert_without_cluster(compose, coordinator, cluster)
+    done = run(coordinator, "workload", verb, "-", stdin=manifests)
+    assert (done.exit_code, cluster.volume_names()) == (5, ["db"])
+    assert "write `claim: db`" in done.stderr
+    corrected = manifests.replace("claim: app-prod", "claim: db")
+    assert run(coordinator, "workload", verb, "-", stdin=corrected).exit_code == 0
+
+
+@pytest.mark.parametrize("deployed_name", [None, "app_prod"])
+def test_converted_manifests_create_the_claim_of_a_new_name(compose, cluster, coordinator, deployed_name):
+    if deployed_name:
+        deploy_with_0_3(compose, cluster, "db")
+        write_db("db", deployed_name)
+        compose(*UP)
+    write_db("db", "app_test")
+    manifests = convert_without_cluster(compose, coordinator, cluster)
+    assert run(coordinator, "workload", "apply", "-", stdin=manifests).exit_code == 0
+    assert cluster.claims("db") == ["app-test"]
 
 
 def test_an_existing_project_keeps_its_volume_under_the_default_name(compose, cluster):
@@ -173,6 +238,39 @@ def test_renewal_stops_the_named_service_and_deletes_only_its_anonymous_volumes(
     assert "replicas: 0" in stop.manifest
     assert coordinator.requests.index(stop) < coordinator.requests.index(deletions[0])
     assert [request.name for request in asked(coordinator, methods.UPDATE_ROLLOUT)] == ["web"]
+
+
+def lose_connection():
+    raise Unavailable("no coordinator answers")
+
+
+@pytest.mark.parametrize(
+    "fault", [lose_connection, lambda: signal.raise_signal(signal.SIGINT), lambda: signal.raise_signal(signal.SIGTERM)]
+)
+def test_an_interrupted_renewal_names_the_stopped_service_and_the_remaining_volume(
+    compose, cluster, coordinator, monkeypatch, fault
+):
+    def delete_first(client, volume):
+        return fault() if volume.name == "db.image-volumes.0" else delete_volume(client, volume)
+
+    write({"db": {"image": "x", "volumes": ["/cache"]}})
+    compose(*UP)
+    cluster.add_volume("db.image-volumes.0")
+    delete_volume = anonymous_volumes.delete_volume
+    monkeypatch.setattr(anonymous_volumes, "delete_volume", delete_first)
+    done = run(coordinator, "compose", *UP, "-V")
+    assert done.exit_code != 0
+    assert cluster.volume_names() == ["db.image-volumes.0"]
+    for part in ("volume undelete shop/db.cache", "db may still be stopped", "db.image-volumes.0 may still have"):
+        assert part in done.stderr
+
+
+def test_renewal_continues_if_a_concurrent_command_has_deleted_the_volume(compose, coordinator):
+    write({"db": {"image": "x", "volumes": ["/cache"]}})
+    compose(*UP)
+    coordinator.answer(methods.DELETE_VOLUME, NotFound("there is no such volume"))
+    compose(*UP, "-V")
+    assert [request.name for request in asked(coordinator, methods.UPDATE_ROLLOUT)] == ["db"]
 
 
 def test_warnings_of_the_dry_run_are_printed_once_and_before_any_change(compose, cluster, coordinator):

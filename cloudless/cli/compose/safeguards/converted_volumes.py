@@ -1,0 +1,83 @@
+"""Keep the output of `compose convert` on the volumes that a deployed project already has.
+
+The claim of a volume with a custom `name:` depends on the project's history (`core.compose.claims`). `convert` asks the
+cluster if it can. Otherwise it lists these volumes in an annotation, which `workload apply` and `plan` verify.
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+import click
+
+from cloudless.adapters.yaml_documents import load_documents
+from cloudless.cli.client.sync_client import Client
+from cloudless.cli.compose.converted import list_values
+from cloudless.cli.compose.deployed import list_taken_volumes, observe_project
+from cloudless.cli.compose.identity.record import read_record
+from cloudless.cli.options.values import Options
+from cloudless.core.compose.claims import assign_claims, list_custom_names
+from cloudless.core.compose.convert.values import Conversion, Facts
+from cloudless.core.compose.names import UNVERIFIED_CLAIMS_ANNOTATION, name_object
+from cloudless.core.compose.project import Project
+from cloudless.core.manifest import WorkloadManifest, parse_manifests
+from cloudless.errors import CloudlessError, Conflict, InvalidSpec
+
+LOOKUP_TIMEOUT_S = 3.0
+
+
+def add_deployed_claims(options: Options, project: Project, facts: Facts) -> Facts:
+    """Return the facts with the claims that `up` would use, or unchanged if no cluster is selected or answers."""
+    try:
+        options.take_context()
+        if not options.coordinators_given and options.find_context() is None:
+            return facts
+        with replace(options, timeout_s=min(options.timeout_s, LOOKUP_TIMEOUT_S)).client() as client:
+            recorded = read_record(client, facts.namespace).claims
+            existing = list_taken_volumes(client, observe_project(client, facts.namespace))
+    except CloudlessError as error:
+        click.echo(f"note: cannot look up the project's volumes in the cluster: {error.message}", err=True)
+        return facts
+    return replace(facts, claims={**recorded, **assign_claims(project, existing, recorded)})
+
+
+def mark_unverified_claims(conversion: Conversion, project: Project) -> None:
+    """Annotate each manifest with the volumes of a custom name that it mounts."""
+    claims = {volume.docker_name: claim for claim, volume in conversion.needs.volumes.items()}
+    for manifest in conversion.manifests.values():
+        mounted = list_values([manifest], "volumes", "claim")
+        names = list_custom_names(project).items()
+        if entries := [[key, name, claims[name]] for key, name in names if claims.get(name) in mounted]:
+            manifest["metadata"]["annotations"][UNVERIFIED_CLAIMS_ANNOTATION] = json.dumps(entries)
+
+
+def verify_claims(client: Client, text: str) -> None:
+    """Raise Conflict if a manifest would create a claim for a Compose volume whose data is in another claim."""
+    manifests: tuple[WorkloadManifest, ...] = ()
+    with suppress(InvalidSpec):  # the coordinator reports the problems
+        manifests = parse_manifests(load_documents(text))
+    for manifest in manifests:
+        for key, name, claim in _read_entries(manifest):
+            existing = list_taken_volumes(client, observe_project(client, manifest.namespace))
+            recorded = read_record(client, manifest.namespace).claims
+            actual = recorded.get(name) or (name_object(key) if name_object(key) not in recorded.values() else "")
+            if claim not in existing and actual in existing:
+                raise Conflict(
+                    f"workload {manifest.namespace}/{manifest.name} would start on the empty claim {claim}, but the "
+                    f"data of its Compose volume {key} is in the claim {actual}; nothing was changed",
+                    hint=f"write `claim: {actual}` in the manifest, or repeat `compose convert` with access to this "
+                    f"cluster; to start empty, remove the annotation {UNVERIFIED_CLAIMS_ANNOTATION}",
+                )
+
+
+def _read_entries(manifest: WorkloadManifest) -> list[tuple[str, str, str]]:
+    """Return the key, the name and the claim of each annotated volume that the manifest still mounts."""
+    mounted = {volume.claim for volume in manifest.spec.volumes}
+    try:
+        entries: Any = json.loads(manifest.annotations.get(UNVERIFIED_CLAIMS_ANNOTATION, "[]"))
+        return [(str(key), str(name), claim) for key, name, claim in entries if claim and claim in mounted]
+    except (ValueError, TypeError):
+        return []
