@@ -1,0 +1,114 @@
+"""Compose projects that release 0.3 deployed keep their data with the new client, before and after the upgrade."""
+
+import subprocess
+from dataclasses import replace
+
+import pytest
+
+from cloudless.cli.client.methods import LIST_NODES
+from cloudless.rpc.v1.node_pb2 import ListNodesRequest
+from tests.architecture.tree import ROOT
+from tests.docker_engine import IMAGE, find_lack
+from tests.integration.cluster import LocalCluster
+from tests.integration.earlier_release import unpack
+from tests.integration.test_compose_commands import QUICK, TIMEOUT_S, shell  # noqa: F401
+from tests.integration.trusted import Trusted
+
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.docker,
+    pytest.mark.skipif(bool(find_lack()), reason=find_lack() or "runs here"),
+]
+PROCESSES = ("coordinator-1", "agent-1")
+COMPOSE_FILE = f"""
+    services:
+      db: {{image: "{IMAGE}", command: sleep 999, volumes: ["db:/named", "plain:/plain"], {QUICK}}}
+    volumes: {{db: {{name: "app_${{STAGE:-prod}}"}}, plain: }}
+"""
+
+
+@pytest.fixture
+def old_release(tmp_path_factory):
+    return unpack(tmp_path_factory.mktemp("release"), "0.3.0")
+
+
+@pytest.fixture
+def cluster(tmp_path_factory, binary, docker_daemon, old_release):
+    root = tmp_path_factory.mktemp("upgrade")
+    made = LocalCluster(root, binary.path, trust=Trusted(root))
+    try:
+        made.add_coordinators(["coordinator-1"])
+        made.found_together()
+        made.add_agent("agent-1")
+        made.processes["agent-1"].settings |= {"DOCKER_ENABLED": "true", "DOCKER_HOST": docker_daemon.host}
+        for process in made.processes.values():
+            process.tree = old_release
+        made.start("coordinator-1")
+        made.trust.begin(made.coordinators)
+        made.start("agent-1")
+        wait_for_docker(made)
+        yield made
+    finally:
+        made.close()
+
+
+def wait_for_docker(cluster):
+    cluster.wait_ready()
+    cluster.until(
+        lambda: all("docker" in node.info.executors for node in cluster.call(LIST_NODES, ListNodesRequest()).nodes),
+        "the node has an engine",
+    )
+
+
+def run(user, *words, given=""):
+    with user.start(*words, stdin=subprocess.PIPE) as process:
+        output, errors = process.communicate(given, TIMEOUT_S)
+    assert process.returncode == 0, errors + output
+    return output
+
+
+def upgrade(cluster, user):
+    for name in PROCESSES:
+        cluster.stop(name)
+        cluster.processes[name].tree = ROOT
+        cluster.start(name)
+    wait_for_docker(cluster)
+
+    def finish():
+        with user.start("cluster", "upgrade", "--finish", "--yes") as process:
+            print(*process.communicate(timeout=TIMEOUT_S))
+        return process.returncode == 0
+
+    cluster.until(finish, "the upgrade is finished", 60.0)
+
+
+@pytest.mark.parametrize("is_upgraded", [False, True])
+def test_shop_keeps_its_data(shell, cluster, old_release, is_upgraded):  # noqa: F811
+    def read_rows():
+        return shell.compose("exec", "db", "cat", "/named/rows", "/plain/rows").stdout.split()
+
+    shell.write("compose.yaml", COMPOSE_FILE)
+    old_client = replace(shell, environment=shell.environment | {"PYTHONPATH": str(old_release)})
+    old_client.compose("up", "-d")
+    old_client.compose("exec", "db", "sh", "-c", "echo named > /named/rows; echo plain > /plain/rows")
+    tasks = shell.tasks()
+    if is_upgraded:
+        upgrade(cluster, shell)
+
+    shell.compose("plan")
+    assert "unchanged" in run(shell, "workload", "apply", "-", given=shell.compose("convert").stdout)
+    shell.compose("up", "-d")
+    old_client.compose("up", "-d")
+    assert shell.tasks() == tasks
+    shell.compose("down")
+    shell.compose("up", "-d")
+    assert (read_rows(), shell.volumes()) == (["named", "plain"], ["db", "plain"])
+
+    assert ("volume undelete" in shell.compose("down", "-v").stderr) == is_upgraded
+    assert shell.volumes() == []
+    if is_upgraded:
+        for name in ("db", "plain"):
+            cluster.until(lambda name=name: name in run(shell, "volume", "list", "-n", "shop", "--deleted"), name)
+            run(shell, "volume", "undelete", f"shop/{name}")
+        shell.compose("up", "-d")
+        assert read_rows() == ["named", "plain"]
