@@ -78,7 +78,7 @@ def test_deleted_volumes_are_restored_with_their_rows(cluster, tmp_path):
         ledger.undelete()
     (new,) = ledger.volumes()
     ledger.delete()
-    with pytest.raises(Conflict, match="2 sets of data"):
+    with pytest.raises(Conflict, match="2 deleted volumes are named"):
         ledger.undelete()
 
     # The trash survives a crash of the agent, and a per-slot volume can become a claim.

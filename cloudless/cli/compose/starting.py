@@ -93,6 +93,7 @@ class _Start:
         self.namespace = next((one.record.namespace for one in services.values()), "")
         self.failed: dict[str, str] = {}
         self.crashing: dict[str, str] = {}
+        self.blocked: set[str] = set()
         self._done: set[str] = set()
         self._seen: dict[str, Workload] = {}
         self._goals: dict[str, Goal] = {}
@@ -123,7 +124,10 @@ class _Start:
         except RolloutFailed as error:
             self.failed[name] = error.message + self._tell_ends(name, self._goals[name].generation)
             click.echo(f"{self.service_of[name]} failed", err=True)
-            show_last_output(self._client, self.namespace, name, self._goals[name].generation)
+            if answer.second_server:  # the task has never run, and the first server's output is irrelevant
+                self.blocked.add(name)
+            else:
+                show_last_output(self._client, self.namespace, name, self._goals[name].generation)
             return ""
         if not missing:
             self._done.add(name)
@@ -183,8 +187,12 @@ class _Start:
 
 
 def _explain(start: _Start, failed: Mapping[str, str], *more: str) -> RolloutFailed:
-    logs = f"`cloudless compose logs {' '.join(start.service_of[name] for name in failed)}`"
-    return RolloutFailed("\n".join((*failed.values(), *more)), hint=f"{logs} shows their output")
+    started = [start.service_of[name] for name in failed if name not in start.blocked]
+    if started or not failed:
+        hint = f"`cloudless compose logs {' '.join(started)}` shows their output"
+    else:
+        hint = "run one server for each volume, for example with `cloudless compose up -d --scale SERVICE=1`"
+    return RolloutFailed("\n".join((*failed.values(), *more)), hint=hint)
 
 
 def _tell_state(workload: Workload) -> str:

@@ -34,7 +34,7 @@ def confirm(prompt: str) -> None:
 
 def build_deletion_prompt(client: Client, volumes: Sequence[PersistentVolume], *, purge: bool = False) -> str:
     """Return the question to ask before deleting `volumes`. It states whether the deletion can be undone."""
-    details = _inspect(client, volumes)
+    details = inspect_volumes(client, volumes)
     with_data = [
         (volume, detail) for volume, detail in zip(volumes, details, strict=True) if volume.state != "RELEASED"
     ]
@@ -55,7 +55,7 @@ def build_deletion_prompt(client: Client, volumes: Sequence[PersistentVolume], *
 
 def build_prompt(client: Client, volumes: Sequence[PersistentVolume], question: str) -> str:
     """Return `question`, preceded by the cluster, the namespaces and each of `volumes` with its size."""
-    return _format_prompt(volumes, _inspect(client, volumes), question)
+    return _format_prompt(volumes, inspect_volumes(client, volumes), question)
 
 
 def describe_deletion(namespace: str, name: str, response: DeleteVolumeResponse) -> str:
@@ -67,7 +67,7 @@ def describe_deletion(namespace: str, name: str, response: DeleteVolumeResponse)
     return "deleted"
 
 
-def _inspect(client: Client, volumes: Sequence[PersistentVolume]) -> list[VolumeDetails]:
+def inspect_volumes(client: Client, volumes: Sequence[PersistentVolume]) -> list[VolumeDetails]:
     """Return the details of each volume. Without an answer, the size is unknown and the deletion is permanent."""
     found: dict[tuple[str, str], VolumeDetails] = {}
     for namespace in sorted({volume.namespace for volume in volumes if volume.id}):

@@ -62,9 +62,13 @@ def refuse_unclear(
     full = qualified(namespace, name)
     command = f"cloudless volume {order} {full} {flags}".rstrip()
     lines = [f"{describe_data(one, now_ms)}: `{command}{_options(one, found)}`" for one in found]
-    listing = "`cloudless volume list --deleted` shows the deleted volumes"
+    listing = "`cloudless volume list --deleted` shows the deleted volumes and their sizes"
+    if all(data.state == DELETED for data in found):
+        summary = f"{len(found)} deleted volumes are named {name}; select the volume to {order}:"
+    else:
+        summary = f"volume {name} has {len(found)} sets of data; select the set to {order}:"
     return Conflict(
-        "\n".join([f"there are {len(found)} sets of data of volume {name}, say which to {order}:", *lines]),
+        "\n".join([summary, *lines]),
         hint=listing if any(data.state == DELETED for data in found) else "`cloudless volume list` shows them",
     )
 

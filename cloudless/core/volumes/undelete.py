@@ -83,9 +83,7 @@ def plan_restore(view: View, request: UndeleteRequest, now_ms: int) -> Restore:
     restore = Restore(node.id, node.info.agent_id, source.id, restored)
     if conflict := _find_name_conflict(view, restore):
         raise AlreadyExists(
-            f"cannot undelete volume {request.name}: {conflict}",
-            hint=f"restore it under another name: `cloudless volume undelete {qualified(namespace, request.name)} "
-            "--as NAME`",
+            f"cannot undelete volume {request.name}: {conflict}", hint=_explain_choices(request, source)
         )
     if unheard := find_unheard(view):
         raise Conflict(
@@ -128,6 +126,16 @@ def record_restore(view: View, restore: Restore) -> Change | None:
             Precondition(keys.node_spec(node.id), node.spec_revision),
         ),
         reason=f"undelete volume {restored.name} on {restore.node_id}",
+    )
+
+
+def _explain_choices(request: UndeleteRequest, source: VolumeStatus) -> str:
+    undelete = f"cloudless volume undelete {qualified(request.namespace, request.name)} --id {source.id}"
+    retry = undelete if request.new_name == request.name else f"{undelete} --as {request.new_name}"
+    return (
+        "to replace the existing volume, stop its workloads (for Compose, `cloudless compose down`), then run "
+        f"`cloudless volume delete {qualified(request.namespace, request.new_name)}` and `{retry}`. "
+        f"To keep both, run `{undelete} --as NAME`"
     )
 
 

@@ -74,6 +74,6 @@ def _describe(record: WorkloadRecord, claim: str, others: Sequence[str]) -> str:
         writers.append(f"{len(others) - NAMES_MAX} more")
     return (
         f"spec.volumes: volume {claim} will have more than one writer ({', '.join(writers)}), which can corrupt a "
-        "database. Give each its own volume or mount it read-only; if several writers are safe, set `shared: true` on "
-        "the mount"
+        "database. Keep one writer and mount it read-only elsewhere; if several writers are safe, set `shared: true` "
+        "on the mount"
     )

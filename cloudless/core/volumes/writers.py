@@ -47,7 +47,7 @@ def describe_block(holder: Holder, kind: str) -> str:
     return (
         f"not started: volume {holder.claim} contains {kind} data that slot {holder.slot} of workload "
         f"{holder.workload} uses, and a second server would corrupt it. This task starts after that server has "
-        "ended. To run both, give each its own volume, or set `shared: true` on the mount if that is safe"
+        "ended. Scale down or delete the extra server, or set `shared: true` on the mount if both can safely run"
     )
 
 

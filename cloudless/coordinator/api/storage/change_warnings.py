@@ -7,11 +7,12 @@ from dataclasses import replace
 
 from cloudless.core.manifest.warnings import find_warnings, replaces_tasks
 from cloudless.core.model import Volume, WorkloadRecord, WorkloadSpec
+from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.state import View
 from cloudless.core.tasks.image_paths import find_cover
 from cloudless.core.volumes.claims import list_known
 from cloudless.core.volumes.copies import find_volume
-from cloudless.core.volumes.names import name_volume, parse_name
+from cloudless.core.volumes.names import IMAGE_VOLUME, name_volume, parse_name
 from cloudless.core.volumes.writer_warnings import find_writer_warnings
 
 
@@ -24,7 +25,8 @@ def find_spec_warnings(
     warnings = find_warnings(
         spec, changed_fields, before.spec.volumes, lambda volume: _list_names(view, before, volume)
     )
-    return (*(_find_discarded_paths(view, before, spec) if replaces_tasks(changed_fields) else ()), *warnings)
+    discarded = _find_discarded_paths(view, before, spec) if replaces_tasks(changed_fields) else ()
+    return (*discarded, *_find_separate_volumes(view, before, spec), *warnings)
 
 
 def find_scale_warnings(view: View, record: WorkloadRecord, replicas: int) -> list[str]:
@@ -32,7 +34,30 @@ def find_scale_warnings(view: View, record: WorkloadRecord, replicas: int) -> li
     if replicas <= record.spec.replicas:
         return []
     scaled = replace(record, spec=replace(record.spec, replicas=replicas))
-    return find_writer_warnings(view, [(record, scaled)]).get((record.namespace, record.name), [])
+    writers = find_writer_warnings(view, [(record, scaled)]).get((record.namespace, record.name), [])
+    return [*writers, *_find_separate_volumes(view, record, scaled.spec)]
+
+
+def _find_separate_volumes(view: View, before: WorkloadRecord, spec: WorkloadSpec) -> tuple[str, ...]:
+    """Warn when a single replica that has data of its own is joined by replicas that do not have the data."""
+    if before.spec.replicas != 1 or spec.replicas <= 1:
+        return ()
+    namespace, workload = before.namespace, before.name
+    per_slot = (mount for mount in spec.volumes if mount.exclusive and not (mount.claim or mount.read_only))
+    mounted = {mount.name for mount in per_slot}
+    names = [
+        known.record.name
+        for known in list_known(view, namespace)
+        if (parsed := parse_name(known.record.name)) is not None and parsed.workload == workload
+        if parsed.volume in mounted
+        or (parsed.volume == IMAGE_VOLUME and has_database(view, namespace, workload, parsed.slot or 0))
+    ]
+    if not names:
+        return ()
+    return (
+        f"spec.replicas: each replica has its own volume, so the new replicas do not have the data in {min(names)}. "
+        "Unless the application replicates its data, clients will reach separate databases under one name",
+    )
 
 
 def _find_discarded_paths(view: View, before: WorkloadRecord, spec: WorkloadSpec) -> tuple[str, ...]:

@@ -94,3 +94,28 @@ async def test_a_dropped_volume_has_the_name_that_volume_list_shows(mount, names
             await made.cluster.put(keys.volume("default", name), VolumeRecord(namespace="default", name=name, id="v"))
         (warning,) = await apply(made, write("db", volumes=[]))
         assert f"without the data in {names}, which" in warning
+
+
+@pytest.mark.parametrize(
+    ("volumes", "name", "database", "warns"),
+    [
+        ([DATA], "db.data.0", "", True),
+        ([], "db.image-volumes.0", "PostgreSQL", True),
+        ([], "db.image-volumes.0", "", False),
+        ([DATA | {"shared": True}], "db.data", "", False),
+        ([DATA], "other.data.0", "", False),
+    ],
+)
+@virtually
+async def test_scaling_a_single_replica_warns_that_the_new_replicas_do_not_have_its_data(
+    volumes, name, database, warns
+):
+    async with serving("0.4") as made:
+        await apply(made, write("db", volumes=volumes))
+        record = VolumeRecord(namespace="default", name=name, id="v", node_id="n1", database=database)
+        await made.cluster.put(keys.volume("default", name), record)
+        preview = await made.workloads.GetWorkload(pb.GetWorkloadRequest(name="db", planned_replicas=2), CONTEXT)
+        warnings = await apply(made, write("db", 2, volumes=volumes))
+        assert list(preview.warnings) == warnings
+        assert [f"do not have the data in {name}." in warning for warning in warnings] == [True] * warns
+        assert await apply(made, write("db", 3, volumes=volumes)) == []

@@ -123,6 +123,7 @@ def test_a_name_that_is_in_use_requires_another_name():
     with pytest.raises(AlreadyExists, match="exists on node") as raised:
         case.undelete()
     assert "--as NAME" in raised.value.hint
+    assert f"volume delete {NAME}` and `cloudless volume undelete {NAME} --id {case.volume.id}`" in raised.value.hint
     restore = case.undelete(new_name="old")
     assert (case.stage.volume().id, case.stage.volume("old").id) == (live_id, restore.restored.id)
 

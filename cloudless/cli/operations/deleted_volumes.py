@@ -1,0 +1,23 @@
+"""Print the deleted volumes. The table shows their sizes, which distinguish a database from its empty successor."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from cloudless.cli.client.sync_client import Client
+from cloudless.cli.operations.volume_data import list_deleted
+from cloudless.cli.operations.volume_prompts import inspect_volumes
+from cloudless.cli.options.global_options import Options
+from cloudless.cli.output.artifact_view import format_size
+from cloudless.cli.output.formats import Column, show_list
+from cloudless.cli.output.views import DELETED_VOLUMES
+
+
+def show_deleted(client: Client, options: Options) -> None:
+    """Print the deleted volumes of the selected namespace, or of all namespaces."""
+    volumes = list_deleted(client, options.read(), options.namespace)
+    details = inspect_volumes(client, volumes) if options.output not in ("json", "yaml", "name") else []
+    sizes = {detail.id: format_size(detail.size_bytes) for detail in details if detail.HasField("size_bytes")}
+    *columns, id_column = DELETED_VOLUMES.columns
+    columns += [Column("SIZE", lambda volume: sizes.get(volume.id, "-")), id_column]
+    show_list(options, replace(DELETED_VOLUMES, columns=columns), volumes, empty="no deleted volumes")
