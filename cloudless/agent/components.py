@@ -166,7 +166,10 @@ class Components:
         store = ImageVolumeStore(data_dir, self._volumes)
         state = self._image_volumes = ImageVolumeState(Ledger(data_dir), store, lambda: self.runner.tasks)
         self._image_upkeep = ImageVolumeUpkeep(state, self._volumes, lambda task_id: self.runner.report_again(task_id))
-        return ImageVolumeMounts(state, self._settings.disk_reserve_mb << 20, lambda *note: self.runner.tell(*note))
+        reserve_bytes = self._settings.disk_reserve_mb << 20
+        return ImageVolumeMounts(
+            state, reserve_bytes, lambda *note: self.runner.tell(*note), lambda *note: self.runner.remark(*note)
+        )
 
     def _build_runner(self) -> None:
         settings = self._settings

@@ -7,13 +7,14 @@ import json
 import os
 import signal
 import stat
+import subprocess
 import tarfile
 from dataclasses import replace
 
 import pytest
 
 from cloudless.agent.state.volumes import volume_path
-from cloudless.core.model import Desired, Volume
+from cloudless.core.model import ConfigFile, Desired, Volume
 from tests.docker_engine import image_layer
 from tests.integration.earlier_release import unpack
 from tests.processes.test_agent_docker import build_container, newest, start, state
@@ -97,8 +98,8 @@ class Node:
         return volume_path(self.agent.data_dir, volume_id)
 
 
-@pytest.fixture
-def node(docker_daemon, agent, pair):
+def import_image(client, declared=PATH, files=()):
+    """Create IMAGE, or move its tag to a new image."""
     layer = io.BytesIO(image_layer())
     with tarfile.open(fileobj=layer, mode="a") as archive:
         directory = tarfile.TarInfo(PATH.lstrip("/"))
@@ -108,9 +109,16 @@ def node(docker_daemon, agent, pair):
             member = tarfile.TarInfo(name)
             member.type, member.mode, member.linkname = kind, 0o755, target
             archive.addfile(member)
+        for name in files:
+            archive.addfile(tarfile.TarInfo(f"{directory.name}/{name}"))
+    repository, _, tag = IMAGE.rpartition(":")
+    client.import_image_from_data(layer.getvalue(), repository=repository, tag=tag, changes=[f"VOLUME {declared}"])
+
+
+@pytest.fixture
+def node(docker_daemon, agent, pair):
     with contextlib.closing(docker_daemon.client()) as client:
-        repository, _, tag = IMAGE.rpartition(":")
-        client.import_image_from_data(layer.getvalue(), repository=repository, tag=tag, changes=[f"VOLUME {PATH}"])
+        import_image(client)
         yield Node(agent, pair, docker_daemon, client)
 
 
@@ -188,6 +196,7 @@ async def test_an_uncovered_path_survives_restarts_and_the_status_says_that_an_u
     "volume", [PARENT, replace(PARENT, mount_path=PATH), replace(PARENT, mount_path=PATH, claim="db")]
 )
 async def test_a_persistent_volume_that_is_added_takes_over_the_data(node, volume):
+    import_image(node.docker, files=["seed"])
     await node.boot()
     await node.run("t1")
     node.sh("t1", "echo committed > rows")
@@ -286,6 +295,69 @@ async def test_data_of_a_compose_task_that_left_before_the_upgrade_finished_beco
     assert node.sh("t2", "cat rows") == "committed\n"
 
 
+async def test_data_is_migrated_although_the_next_image_declares_another_path(node, release_0_3):
+    await upgrade_with_data(node, release_0_3, PARENT)
+    await node.finish_upgrade("t1")
+    import_image(node.docker, declared="/var/lib/db")
+    await node.run("t2", PARENT)
+    assert (node.sh("t2", "cat rows"), node.report("t2").message) == ("committed\n", "")
+
+
+async def test_the_newest_data_is_used_after_the_agent_was_downgraded_and_upgraded_again(node, release_0_3):
+    await upgrade_with_data(node, release_0_3, PARENT)
+    for _ in range(2):
+        await node.crash("t1")
+    await node.run("t2", PARENT)
+    await node.boot(release_0_3)
+    await node.crash("t2")
+    node.sh("t2", "echo newer > rows")
+    await node.boot()
+    await node.crash("t2")
+    assert node.sh("t2", "cat rows") == "newer\n"
+
+
+async def test_other_workloads_on_a_claim_neither_take_its_unmigrated_data_nor_block_the_migration(node, release_0_3):
+    claim = replace(PARENT, claim="db")
+    await upgrade_with_data(node, release_0_3, claim)
+    await node.run("t2", claim, workload="one-off", workload_uid="u2")
+    assert node.sh("t2", "cat rows") == "committed\n"
+    await node.run("t3", claim)
+    node.assign(node.build("t4", claim, workload="backup", workload_uid="u3"))
+    await until(lambda: state(node.pair, "t4") == "RUNNING")
+    assert node.sh("t4", "ls; touch scratch") == ""
+    await node.finish_upgrade("t3")
+    for task_id in ("t4", "t3"):
+        await node.crash(task_id)
+    assert (node.sh("t3", "ls"), node.report("t3").message) == ("link\nrows\n", "")
+
+
+async def test_a_second_replica_does_not_start_on_the_database_in_a_host_path(node, tmp_path):
+    volume = replace(PARENT, persistent=False, host_path=str(tmp_path))
+    await node.boot()
+    await node.run("t1", volume)
+    node.sh("t1", "echo 15 > PG_VERSION")
+    node.assign(node.build("t2", volume, slot=1))
+    await until(lambda: "because it uses the PostgreSQL data" in node.report("t2").message)
+
+
+async def test_data_stays_in_docker_if_the_agent_cannot_write_to_the_host_path(node, tmp_path):
+    (tmp_path / "host").mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", tmp_path / "host"], check=True)
+    try:
+        (tmp_path / "host/data").mkdir()
+        subprocess.run(["mount", "-o", "remount,ro", tmp_path / "host"], check=True)
+        volume = replace(PARENT, persistent=False, host_path=str(tmp_path / "host"))
+        await node.boot()
+        await node.run("t1", volume)
+        node.sh("t1", "echo committed > rows")
+        await node.crash("t1")
+        await node.run("t2", volume)
+        assert node.sh("t2", "cat rows") == "committed\n"
+        assert "because the agent cannot write to the host path" in node.report("t2").message
+    finally:
+        subprocess.run(["umount", "--lazy", tmp_path / "host"], check=True)
+
+
 WRITE = """
 mkdir -p /opt/app/many /var/lib/db/beside /run; cd /opt/app
 echo kept > file; chown 7:8 file; chmod 640 file; ln file hard; ln -s file soft; echo long > $(printf %0200d 0)
@@ -299,18 +371,20 @@ stat -c '%u:%g %a' file /data /tmp
 WRITTEN = "kept\nkept\nkept\nlong\n60\n60\nchanged\nbeside\né ü\n7:8 640\n7:0 755\n0:0 1777\n"
 
 
-async def test_a_compose_service_keeps_the_files_outside_of_volumes_until_it_is_recreated(node):
+@pytest.mark.parametrize("files", [(), (ConfigFile(path="/etc/app.conf", content="x"),)], ids=["plain", "config"])
+async def test_a_compose_service_keeps_the_files_outside_of_volumes_until_it_is_recreated(node, files):
+    service = {"keeps_image_volumes": True, "files": files}
     await node.boot()
-    await node.run("t1", keeps_image_volumes=True)
+    await node.run("t1", **service)
     assert node.sh("t1", WRITE) == ""
     os.mknod(f"/proc/{node.report('t1').pid}/root/data/socket", stat.S_IFSOCK | 0o600)
     for _ in range(2):
         await node.crash("t1")
         assert (node.sh("t1", READ), node.report("t1").message) == (WRITTEN, "")
-    await node.run("t2", keeps_image_volumes=True)
-    await node.run("t3", keeps_image_volumes=True, task_generation=2, resumes=True)
+    await node.run("t2", **service)
+    await node.run("t3", **service, task_generation=2, resumes=True)
     assert node.sh("t3", READ) == WRITTEN
-    await node.run("t4", keeps_image_volumes=True, task_generation=3)
+    await node.run("t4", **service, task_generation=3)
     assert node.sh("t4", "ls /tmp") == ""
 
 
@@ -332,3 +406,11 @@ async def test_other_workloads_restart_with_the_files_of_their_image(node):
     node.sh("t1", "touch /tmp/file")
     await node.crash("t1")
     assert node.sh("t1", "ls /tmp") == ""
+
+
+async def test_the_status_says_when_a_new_image_has_discarded_the_files_of_a_compose_service(node):
+    await node.boot()
+    await node.run("t1", keeps_image_volumes=True)
+    import_image(node.docker, files=["seed"])
+    await node.crash("t1")
+    assert "wrote outside of volumes: its image has changed" in node.report("t1").message

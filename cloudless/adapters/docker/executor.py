@@ -53,7 +53,7 @@ from cloudless.adapters.docker.request import (
 from cloudless.adapters.docker.storage.filling import make_volumes
 from cloudless.adapters.docker.storage.image_volumes import AnonymousVolumes
 from cloudless.adapters.docker.storage.mount_points import make_mount_points
-from cloudless.adapters.docker.storage.writable_layer import copy_changed_files
+from cloudless.adapters.docker.storage.writable_layer import inherit_files
 from cloudless.adapters.docker.stream import ask_stream, json_lines
 from cloudless.adapters.docker.tasklogs import ask_logs, read_frames, read_terminal
 from cloudless.core.model import Instance, Probe, TaskSpec
@@ -325,7 +325,7 @@ class DockerExecutor:
             if existing is None:
                 with tracing.child("create container"):
                     await self._create(name, document)
-            remark = await self._inherit_files(request, name, document)
+            await self._inherit_files(request, name, document)
             with tracing.child("start container"):
                 await self._begin(name, document, request.networks)
             started = await self._own(name)
@@ -334,34 +334,24 @@ class DockerExecutor:
             raise
         if started is None or not started.begun:
             raise Temporary(f"the container of task {request.task_id} vanished when it had been started")
-        if remark:
-            logger.warning("task {task}: {}", remark, task=request.task_id)
-            self._remark(request.task_id, remark)
         return started.instance
 
-    async def _inherit_files(self, request: StartRequest, name: str, document: dict[str, Any]) -> str:
-        """Give a new container the files of its predecessor. Return a warning if it has to start without them."""
-        source = await self._find_predecessor(request)
-        target = await self._inspect(name) if source is not None else None
-        if source is None or target is None or source["Image"] != target["Image"]:
-            return ""
-        try:
-            with tracing.child("copy files"):
-                await copy_changed_files(self._engine, source, name)
-        except (Refused, Unanswered) as error:
-            if not await self._engine.probe():  # an engine that rejects an upload may simply close the connection
-                raise
-            await self._remove(name)  # it may have part of the files
-            await self._create(name, document)
-            return f"started without the files that the previous container wrote outside of volumes: {error.message}"
-        return ""
-
-    async def _find_predecessor(self, request: StartRequest) -> dict[str, Any] | None:
-        """Return the inspected container whose files the attempt inherits, if there is one."""
-        for task_id in request.inherits_from:
-            if (row := _find_last_exited(await self._list(task_id))) is not None:
-                return await self._inspect(row["Id"])
-        return None
+    async def _inherit_files(self, request: StartRequest, name: str, document: dict[str, Any]) -> None:
+        """Give a new container the files of its predecessor, or report that it starts without them."""
+        rows = [_find_last_exited(await self._list(task_id)) for task_id in request.inherits_from]
+        source = next(filter(None, rows), None)
+        if source is None or not (fault := await inherit_files(self._engine, source["Id"], name)):
+            return
+        await self._remove(name)
+        if "no space left" in fault.lower():  # the predecessor is kept, so a later attempt can still copy the files
+            raise Temporary(
+                f"cannot copy the files of the previous container: {fault}",
+                hint="free disk space, or discard the files with `cloudless workload restart`",
+            )
+        await self._create(name, document)
+        warning = f"started without the files that the previous container wrote outside of volumes: {fault}"
+        logger.warning("task {task}: {}", warning, task=request.task_id)
+        self._remark(request.task_id, warning)
 
     async def _create(self, name: str, document: dict[str, Any]) -> None:
         try:
@@ -394,9 +384,8 @@ class DockerExecutor:
         rows = await self._list(request.task_id)
         if any(int(row["Labels"][LABEL_ATTEMPT]) > request.attempt for row in rows):
             raise Temporary(f"task {request.task_id} has a later attempt than {request.attempt}")
-        inherited = (
-            _find_last_exited(rows) if request.inherits_from else None
-        )  # later attempts may have had no container
+        # The last container that ran may be several attempts back, if the attempts since then could not start.
+        inherited = _find_last_exited(rows) if request.inherits_from else None
         for row in (row for row in rows if row is not inherited):
             attempt = int(row["Labels"][LABEL_ATTEMPT])
             lives = row["State"] not in ("exited", "dead")

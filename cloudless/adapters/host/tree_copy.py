@@ -72,13 +72,23 @@ def install(tree: Path, top: Path, path: str) -> None:
         sync_directory(destination)
 
 
-def clear(directory: Path) -> None:
-    """Delete the contents of a directory. Raises OSError."""
-    for entry in directory.iterdir():
-        if entry.is_dir() and not entry.is_symlink():
-            shutil.rmtree(entry)
-        else:
-            entry.unlink()
+def clear(top: Path, path: str = ".") -> None:
+    """Delete the contents of the directory `path` below `top`. Raises Permanent, OSError."""
+    with _opened(top, path) as directory:
+        for entry in directory.iterdir():
+            if entry.is_dir() and not entry.is_symlink():
+                shutil.rmtree(entry)
+            else:
+                entry.unlink()
+
+
+def is_other_filesystem(top: Path, path: str, directory: Path) -> bool:
+    """Return whether `path` below `top` exists on another file system than `directory`."""
+    try:
+        with open_beneath(top, path) as found:
+            return os.fstat(found.handle).st_dev != directory.stat().st_dev
+    except FileNotFoundError:
+        return False
 
 
 @contextmanager

@@ -69,12 +69,18 @@ class AgentVolumes:
         """Return what a volume takes. Raises Unavailable if that takes long; it goes on, and who asks later gets it."""
         measuring = self._measuring.get(volume_id)
         if measuring is None:
-            measuring = self._measuring[volume_id] = asyncio.create_task(measure(path))
+            measuring = self._measuring[volume_id] = asyncio.create_task(self._measure_all(volume_id, path))
         await asyncio.wait({measuring}, timeout=MEASURE_WAIT_S)
         if not measuring.done():
             raise Unavailable(f"volume {volume_id} has many files and is still being measured", hint="try again later")
         self._measuring.pop(volume_id, None)
         return measuring.result()
+
+    async def _measure_all(self, volume_id: str, path: Path) -> int:
+        """Return the size of a volume, including its data that is still in Docker volumes."""
+        unmigrated = (await self._images.locate_unmigrated(volume_id)).values() if self._images is not None else ()
+        visible = [directory for directory in unmigrated if directory and os.access(directory, os.R_OK)]
+        return sum([await measure(directory) for directory in (path, *visible)])
 
     async def RestoreVolume(self, request: pb.RestoreVolumeRequest, context: Any) -> pb.RestoreVolumeResponse:
         self._require_ready()
@@ -99,7 +105,7 @@ class AgentVolumes:
         if not path.is_dir():
             raise Conflict(f"the directory of volume {volume_id} is missing: {path}")
         if self._images is not None:
-            self._images.require_complete(volume_id)
+            await self._images.require_complete(volume_id)
         with self._runner.lend_volume(volume_id), _locked(path):
             checksum = hashlib.sha256()
             async with aclosing(pack(path)) as archive:

@@ -121,6 +121,7 @@ class SlotReconciler(StopPlanner):
         self._wait_for_loss(o for slot in kept for o in self._present(slot))
         self._wait_for_availability(kept)
         self._end_drains(kept)
+        self._end_before_database(kept)
         leavers = self._let_finish([leaver for slot in kept if (leaver := self._settle(slot)) is not None])
         emptied = [slot for slot in kept if slot.ending.done is None and not self._present(slot)]
         vacant = sorted((*emptied, *vacant_slots(self.census, kept, spec.replicas)), key=lambda slot: slot.number)
@@ -135,6 +136,15 @@ class SlotReconciler(StopPlanner):
         for occupant in [o for slot in kept for o in slot.occupants if o.task.desired.volume_ids]:
             if why := find_given_up(self.view, occupant.task) or find_lost_image_volume(self.view, occupant):
                 self._stop(occupant, why)
+
+    def _end_before_database(self, kept: Sequence[Slot]) -> None:
+        """Stop an outdated task whose replacement waits for it because a database was found in their image volume."""
+        record = self.workload.record
+        for slot in () if self.course.beside else kept:
+            present = self._present(slot)
+            if len(present) > 1 and has_database(self.view, record.namespace, record.name, slot.number):
+                outdated = [occupant for occupant in present if occupant.outdated]
+                self._stop_all(outdated if len(outdated) < len(present) else (), "its replacement needs its database")
 
     def _let_finish(self, leavers: list[Leaver]) -> list[Leaver]:
         """Return those without the jobs that have time until their node has to be empty: begun anew they lose work."""

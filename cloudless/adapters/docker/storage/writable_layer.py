@@ -12,12 +12,13 @@ import json
 import posixpath
 import tarfile
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing
+from functools import partial
 from typing import Any
 
 from cloudless.adapters.docker.engine import Engine
-from cloudless.adapters.docker.faults import Refused
+from cloudless.adapters.docker.faults import Refused, Unanswered
 from cloudless.adapters.docker.stream import ask_stream
 
 ADDED, DELETED = 1, 2
@@ -27,15 +28,36 @@ CHUNK_BYTES = 1 << 20
 SILENCE_S = 300.0
 
 
-async def copy_changed_files(engine: Engine, source: Mapping[str, Any], target_name: str) -> None:
-    """Copy from an inspected container into one that has not started yet. Raises Refused or Unanswered."""
+async def inherit_files(engine: Engine, source_id: str, target_name: str) -> str:
+    """Copy into a container that has not started yet. Return why that failed, or "" if it succeeded.
 
+    Raises Unanswered if the engine is down. After a failure the target may have part of the files.
+    """
+    source, target = [await engine.call(partial(_inspect, name), about=name) for name in (source_id, target_name)]
+    if source["Image"] != target["Image"]:
+        return "its image has changed"
+    try:
+        await _copy_changed_files(engine, source, target_name)
+    except tarfile.TarError as error:
+        return f"Docker sent an invalid archive: {error}"
+    except (Refused, Unanswered) as error:
+        if not await engine.probe():  # an engine that rejects an upload may simply close the connection
+            raise
+        return error.message
+    return ""
+
+
+def _inspect(container: str, client: Any) -> Any:
+    return client.inspect_container(container)
+
+
+async def _copy_changed_files(engine: Engine, source: Mapping[str, Any], target_name: str) -> None:
     def copy(client: Any) -> Iterator[None]:
         changes = {change["Path"]: change["Kind"] for change in _ask_changes(client, source["Id"])}
         mounts = [mount["Destination"] for mount in source.get("Mounts") or ()]
-        resolved = [path if path in changes else _resolve(client, source["Id"], path) for path in mounts]
+        resolved = [path if path in changes else _resolve(client, target_name, path) for path in mounts]
         if changed := select_changes(changes, resolved):
-            archive = _read_changes(client, source["Id"], plan_reads(changed, resolved), changed)
+            archive = _read_changes(client, source["Id"], changed, resolved)
             url = f"/containers/{target_name}/archive"
             ask_stream(client, "PUT", url, params={"path": "/"}, body=archive, silence_s=SILENCE_S).close()
         yield None
@@ -107,23 +129,33 @@ def _resolve(client: Any, container: str, path: str) -> str:
     return resolved
 
 
-def _read_changes(
-    client: Any, container: str, reads: Iterable[tuple[str, bool]], changed: Collection[str]
-) -> Iterator[bytes]:
+def _read_changes(client: Any, container: str, changed: Mapping[str, int], mounts: Collection[str]) -> Iterator[bytes]:
     """Yield one tar archive of all changed paths."""
-    for path, is_whole in reads:
-        with _request(client, "GET", f"{container}/archive", path=path) as response:
-            response.raw.decode_content = True
-            try:
-                yield from _relocate(response.raw, posixpath.dirname(path), changed, is_whole=is_whole)
-            except tarfile.TarError as error:
-                raise Refused(500, f"cannot read {path}: {error}") from error
+    if _can_mount(client, container):
+        for path, is_whole in plan_reads(changed, mounts):
+            with _request(client, "GET", f"{container}/archive", path=path) as response:
+                yield from _relocate(response, posixpath.dirname(path), changed, is_whole=is_whole)
+    else:
+        with _request(client, "GET", f"{container}/export") as response:
+            yield from _relocate(response, "/", changed, is_whole=True)
     yield bytes(2 * tarfile.BLOCKSIZE)
 
 
-def _relocate(stream: Any, parent: str, changed: Collection[str], *, is_whole: bool) -> Iterator[bytes]:
+def _can_mount(client: Any, container: str) -> bool:
+    """Return whether single paths can be read. That needs all mounts, and the secrets of an ended task are gone."""
+    import docker.errors
+
+    try:
+        with _request(client, "HEAD", f"{container}/archive", path="/"):
+            return True
+    except docker.errors.APIError:
+        return False
+
+
+def _relocate(response: Any, parent: str, changed: Collection[str], *, is_whole: bool) -> Iterator[bytes]:
     """Yield the changed members of an archive, or only its first member, with names relative to the root."""
-    with tarfile.open(fileobj=stream, mode="r|") as archive:
+    response.raw.decode_content = True
+    with tarfile.open(fileobj=response.raw, mode="r|") as archive:
         for member in archive:
             path = posixpath.join(parent, member.name)
             if path in changed:

@@ -9,9 +9,7 @@ from pathlib import Path
 
 from cloudless.adapters.host.databases import ENTRIES_MAX, find_databases
 from cloudless.agent.state.volumes import VolumeStore
-from cloudless.agent.tasks.image_volumes.ledger import Phase
 from cloudless.agent.tasks.image_volumes.state import ImageVolumeState
-from cloudless.errors import ExecutorError
 
 INTERVAL_SHARE = 0.25
 INTERVAL_MAX_S = 120.0
@@ -41,16 +39,9 @@ class DatabaseScanner:
                 self._times_s[volume_id] = started_s, now_s + min(INTERVAL_MAX_S, (now_s - started_s) * INTERVAL_SHARE)
 
     async def _inspect(self, volume_id: str) -> str:
-        docker = self._state.docker
-        directories = []
-        for entry in self._state.ledger.entries:
-            if entry.destination == volume_id and entry.phase is not Phase.MIGRATED:
-                if docker is None:
-                    return UNREADABLE
-                try:
-                    directories.append(await docker.find_directory(entry.name))
-                except ExecutorError:
-                    return UNREADABLE
+        directories = (await self._state.locate_unmigrated(volume_id)).values()
+        if None in directories:
+            return UNREADABLE
         for directory in (*filter(None, directories), self._state.store.path_of(volume_id)):
             if database := await find_database(directory):
                 return database

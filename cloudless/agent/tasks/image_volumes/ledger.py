@@ -97,6 +97,11 @@ def name_destination(task: TaskDesired, cover: Cover) -> str:
     return cover.volume.host_path or task.volume_ids.get(cover.volume.name, "")
 
 
+def needs_image_volume(task: TaskDesired, path: str) -> bool:
+    """Return whether the data of a declared path belongs in the image volume of the task's slot."""
+    return task.keeps_image_volumes and find_cover(task.spec, path) is None
+
+
 class Ledger:
     """Changes take effect in memory immediately. `flush` makes them durable."""
 
@@ -201,6 +206,6 @@ def _build_entry(volume: AnonymousVolume, task: TaskDesired) -> Entry:
         task_id=task.id,
         task_created_at_ms=task.created_at_ms,
         attempt=volume.attempt,
-        survives_updates=task.keeps_image_volumes,
+        survives_updates=needs_image_volume(task, volume.path),
         destination=name_destination(task, cover) if cover is not None else "",
     )

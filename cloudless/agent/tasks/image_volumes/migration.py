@@ -38,9 +38,15 @@ class Destination:
     async def is_empty(self) -> bool:
         return await asyncio.to_thread(tree_copy.is_empty, self.top, self.path)
 
+    async def is_separate_mount(self) -> bool:
+        """Whether files cannot be renamed from the staging directory to the destination."""
+        return await asyncio.to_thread(tree_copy.is_other_filesystem, self.top, self.path, self.staging.parent)
+
 
 async def fill_from_image(docker: AnonymousVolumes, request: StartRequest, path: str, destination: Destination) -> None:
     """Copy the files, owner and mode that the image has at a declared path. Raises ExecutorError, OSError."""
+    if await destination.is_separate_mount():
+        return
     async with _staged(destination) as tree:
         await docker.fill(request, Volume(name="image", mount_path=path), tree)
         await asyncio.to_thread(tree_copy.install, tree, destination.top, destination.path)
@@ -85,6 +91,8 @@ async def _require_source(docker: AnonymousVolumes, entry: Entry, destination: D
     source = await docker.find_directory(entry.name)
     if source is None or not await docker.shares_filesystem() or not await asyncio.to_thread(source.is_dir):
         raise Temporary("the agent has no access to Docker's data directory")
+    if await destination.is_separate_mount():
+        raise Temporary(f"{destination.top / destination.path} on the node is a separate file system")
     if await docker.is_in_use(entry.name):
         raise Temporary("a container still uses it")
     if entry.phase is Phase.ACTIVE:
@@ -100,7 +108,7 @@ async def _require_source(docker: AnonymousVolumes, entry: Entry, destination: D
 
 async def _require_empty(destination: Destination) -> None:
     if not await destination.is_empty():
-        raise Temporary(f"{destination.top / destination.path} on the node is not empty")
+        raise Temporary(f"{destination.top / destination.path} on the node is not empty; empty it and restart the task")
 
 
 @asynccontextmanager

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Hashable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from weakref import WeakValueDictionary
 
 from cloudless.adapters.docker.storage.image_volumes import AnonymousVolumes
@@ -14,7 +16,7 @@ from cloudless.core.model import TaskObserved, TaskState
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.core.versions import has_reached
 from cloudless.core.volumes.image_volumes import LEVEL
-from cloudless.errors import Conflict
+from cloudless.errors import Conflict, ExecutorError
 
 PATHS_MAX = 32
 """Limits the size of a task's report."""
@@ -50,10 +52,26 @@ class ImageVolumeState:
         pending = (entry for entry in self.ledger.entries if entry.phase is not Phase.MIGRATED)
         return next((entry for entry in pending if entry.destination == volume_id and path in ("", entry.path)), None)
 
-    def require_complete(self, volume_id: str) -> None:
+    async def locate_unmigrated(self, volume_id: str) -> dict[Entry, Path | None]:
+        """Return the existing Docker volumes with data of a persistent volume, and their directories if known."""
+        found: dict[Entry, Path | None] = {}
+        for entry in self.ledger.entries:
+            if entry.destination == volume_id and entry.phase is not Phase.MIGRATED:
+                found[entry] = None
+                with suppress(ExecutorError):
+                    if self.docker is not None:
+                        found[entry] = await self.docker.find_directory(entry.name)
+                        if found[entry] is None:
+                            del found[entry]
+        return found
+
+    async def require_complete(self, volume_id: str) -> None:
         """Raise Conflict if a copy of a volume's directory would lack data that is still in a Docker volume."""
-        if (entry := self.find_unmigrated(volume_id)) is not None:
-            raise Conflict(f"{self._describe_unmigrated(entry)}; move the volume after that")
+        for entry in await self.locate_unmigrated(volume_id):
+            raise Conflict(
+                f"{self._describe_unmigrated(entry)}. Move the volume after that, or remove the Docker volume if you "
+                f"no longer need the data of task {entry.task_id}"
+            )
 
     def list_entries(self, task_id: str) -> list[Entry]:
         """Return the Docker volumes in which a task has data, by path."""

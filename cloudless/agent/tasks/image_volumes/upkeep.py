@@ -11,7 +11,7 @@ from loguru import logger
 
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.image_volumes.databases import DatabaseScanner
-from cloudless.agent.tasks.image_volumes.ledger import Entry, Phase
+from cloudless.agent.tasks.image_volumes.ledger import Entry, Phase, needs_image_volume
 from cloudless.agent.tasks.image_volumes.state import ImageVolumeState
 from cloudless.errors import ExecutorError
 
@@ -76,7 +76,7 @@ class ImageVolumeUpkeep:
         if entry is None:
             return
         task = state.list_tasks().get(entry.task_id)
-        if task is not None and task.desired.keeps_image_volumes:
+        if task is not None and needs_image_volume(task.desired, entry.path):
             entry = state.ledger.put(replace(entry, survives_updates=True))
         if entry.survives_updates and state.may_migrate:
             volume_id = await (state.store.open(task.desired) if task is not None else state.store.open_for(entry))

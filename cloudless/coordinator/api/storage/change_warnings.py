@@ -6,12 +6,12 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from cloudless.core.manifest.warnings import find_warnings, replaces_tasks
-from cloudless.core.model import Volume, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import TaskDesired, Volume, WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.state import View
 from cloudless.core.tasks.image_paths import find_cover
+from cloudless.core.volumes.binding import find_binding
 from cloudless.core.volumes.claims import list_known
-from cloudless.core.volumes.copies import find_volume
 from cloudless.core.volumes.names import IMAGE_VOLUME, name_volume, parse_name
 from cloudless.core.volumes.writer_warnings import find_writer_warnings
 
@@ -63,8 +63,8 @@ def _find_separate_volumes(view: View, before: WorkloadRecord, spec: WorkloadSpe
 def _find_discarded_paths(view: View, before: WorkloadRecord, spec: WorkloadSpec) -> tuple[str, ...]:
     """Warn about the paths that the image declares and whose data is discarded with the running tasks."""
     tasks = (view.tasks[task_id] for task_id in view.tasks_of(before.namespace, before.name))
-    paths = {path for task in tasks if task.active and task.observed for path in task.observed.ephemeral_paths}
-    discarded = sorted(path for path in paths if not _is_taken_over(view, before, spec, path))
+    paths = ((task, path) for task in tasks if task.active and task.observed for path in task.observed.ephemeral_paths)
+    discarded = sorted({path for task, path in paths if not _is_taken_over(view, task.desired, spec, path)})
     if not discarded:
         return ()
     return (
@@ -73,12 +73,14 @@ def _find_discarded_paths(view: View, before: WorkloadRecord, spec: WorkloadSpec
     )
 
 
-def _is_taken_over(view: View, record: WorkloadRecord, spec: WorkloadSpec, path: str) -> bool:
+def _is_taken_over(view: View, task: TaskDesired, spec: WorkloadSpec, path: str) -> bool:
     """Return whether the new specification mounts a new persistent volume, which receives the data of a path."""
     cover = find_cover(spec, path)
     if cover is None or not cover.volume.persistent or cover.volume.folder:
         return False
-    return find_volume(view, record.namespace, name_volume(record.name, cover.volume, 0)) is None
+    binding = find_binding(view, task.namespace, task.workload, spec.volumes, task.slot)
+    is_new = name_volume(task.workload, cover.volume, task.slot) in binding.fresh
+    return is_new and (binding.place is None or binding.place.node_id == task.node_id)
 
 
 def _list_names(view: View, record: WorkloadRecord, volume: Volume) -> list[str]:

@@ -23,12 +23,12 @@ from cloudless.core.orchestration.census import Occupant, tasks_of
 from cloudless.core.orchestration.changes import Template
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.scheduling import PASSING, find_standing_obstacle, why_leave
-from cloudless.core.state.view import Task, View, feature_level_of
+from cloudless.core.scheduling import find_standing_obstacle, why_leave
+from cloudless.core.state.view import Node, Task, View, feature_level_of
 from cloudless.core.tasks.image_paths import find_cover
 from cloudless.core.versions import has_reached
-from cloudless.core.volumes.binding import Binding, find_binding
-from cloudless.core.volumes.copies import find_copies, find_move, find_volume, latest_ms
+from cloudless.core.volumes.binding import Binding, Place, find_binding
+from cloudless.core.volumes.copies import find_copies, find_move, find_unheard, find_volume, latest_ms
 from cloudless.core.volumes.image_volumes import (
     IMAGE_MOUNT,
     LEVEL,
@@ -36,7 +36,10 @@ from cloudless.core.volumes.image_volumes import (
     keeps_image_volumes,
     name_image_volume,
 )
-from cloudless.core.volumes.names import IMAGE_VOLUME
+from cloudless.core.volumes.names import IMAGE_VOLUME, name_volume
+
+_EXCLUSIONS = frozenset({"region", "zone", "node-selector", "node-affinity"})
+"""The obstacles that come from the workload's placement. Any other, such as a Docker outage, is waited out."""
 
 
 def plan_image_volume_records(view: View, record: WorkloadRecord, now_ms: int) -> tuple[Change, ...]:
@@ -54,6 +57,8 @@ def find_slot_binding(
     """Return what the persistent volumes of a slot, including its image volume, mean for the slot's next task."""
     namespace, volumes = record.namespace, template.spec.volumes
     declared = find_binding(view, namespace, record.name, volumes, slot)
+    if declared.fresh and declared.place is None:
+        declared = _bind_to_ephemeral_data(view, record, template, slot, declared)
     if not _is_enabled(view, record):
         return declared
     name = name_image_volume(record.name, slot)
@@ -65,7 +70,7 @@ def find_slot_binding(
     elif copies := find_copies(view, namespace, name):
         starts_empty = not any(copy.held.database for copy in copies)
     else:
-        return declared
+        return replace(declared, waits=declared.waits or _find_unheard_holder(view, record, slot, name))
     if not starts_empty:
         return find_binding(view, namespace, record.name, (*volumes, IMAGE_MOUNT), slot)
     entry = (IMAGE_VOLUME, name, known)
@@ -102,16 +107,40 @@ def find_previous_node(view: View, record: WorkloadRecord, template: Template, s
 
     This data is not in a recorded volume, so the node is only a preference.
     """
-    is_service = keeps_image_volumes(record)
-    if binding.place is not None or template.spec.executor is not ExecutorKind.DOCKER:
+    if binding.place is not None or not keeps_image_volumes(record):
         return ""
-    previous = _list_newest_tasks(view, record).get(slot) if is_service or binding.fresh else None
-    if previous is None:
+    previous = _list_newest_tasks(view, record).get(slot)
+    return previous.desired.node_id if previous is not None and _continues(view, record, template, previous) else ""
+
+
+def _bind_to_ephemeral_data(
+    view: View, record: WorkloadRecord, template: Template, slot: int, binding: Binding
+) -> Binding:
+    """Create a new volume on the previous task's node if it covers a path whose data is there in a Docker volume."""
+    previous = _list_newest_tasks(view, record).get(slot) if template.spec.executor is ExecutorKind.DOCKER else None
+    if previous is None or previous.observed is None:
+        return binding
+    covers = (find_cover(template.spec, path) for path in previous.observed.ephemeral_paths)
+    names = [name_volume(record.name, cover.volume, slot) for cover in covers if cover and cover.volume.persistent]
+    node = view.nodes.get(previous.desired.node_id)
+    if not names or node is None or node.info is None or not node.reachable:
+        return binding
+    if not previous.active and _excludes(node, record, template):  # a running task stays, and the update waits
+        return binding
+    return replace(binding, place=Place(names[0], node.id, node.info.agent_id), group=None)
+
+
+def _find_unheard_holder(view: View, record: WorkloadRecord, slot: int, name: str) -> str:
+    """Return why a slot that has never run waits after a restore: a node may have an image volume from before."""
+    if not (unheard := find_unheard(view)):
         return ""
-    paths = previous.observed.ephemeral_paths if previous.observed is not None else ()
-    if any(find_cover(template.spec, path) for path in paths):
-        return previous.desired.node_id
-    return previous.desired.node_id if is_service and _continues(view, record, template, previous) else ""
+    previous = _list_newest_tasks(view, record).get(slot)
+    if previous is not None and previous.observed is not None and previous.observed.started_at_ms:
+        return ""
+    return (
+        f"node {', '.join(unheard[:5])} has not reported since the cluster was restored from a backup, and may have "
+        f"the volume {name}; if the node is lost, run `cloudless node remove`"
+    )
 
 
 def _continues(view: View, record: WorkloadRecord, template: Template, previous: Task) -> bool:
@@ -161,9 +190,13 @@ def _may_leave(
     node = view.nodes.get(volume.node_id)
     if absent_s is not None or node is None or node.info is None:
         return absent_s is not None and absent_s >= record.spec.lost_after_s
+    return node.info.agent_id != volume.agent_id or _excludes(node, record, template)
+
+
+def _excludes(node: Node, record: WorkloadRecord, template: Template) -> bool:
+    """Return whether an operator has decided that the workload's tasks are not to run on a node."""
     obstacle = find_standing_obstacle(build_placement_request(record, template, ""), node)
-    is_excluded = obstacle is not None and obstacle.code not in PASSING
-    return is_excluded or node.info.agent_id != volume.agent_id or bool(why_leave(node, record.spec.placement))
+    return (obstacle is not None and obstacle.code in _EXCLUSIONS) or bool(why_leave(node, record.spec.placement))
 
 
 def _find_database(view: View, volume: VolumeRecord) -> str:

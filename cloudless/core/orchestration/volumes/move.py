@@ -17,6 +17,7 @@ from cloudless.core.orchestration.placement_requests import build_placement_requ
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.scheduling import FreeCapacity, Unplaced, place_on
 from cloudless.core.state.view import View, feature_level_of
+from cloudless.core.tasks.node_features import FIELDS_OF_0_4
 from cloudless.core.tasks.template import build_task_spec
 from cloudless.core.text.qualified import qualified
 from cloudless.core.versions import has_reached
@@ -25,7 +26,7 @@ from cloudless.core.volumes.claims import Group, find_group, list_claims, list_k
 from cloudless.core.volumes.copies import Known, find_move, find_volume, latest_ms
 from cloudless.core.volumes.drive_volumes import find_drive_volume
 from cloudless.core.volumes.moves import end_order, find_fault, find_orders
-from cloudless.core.volumes.names import NODE_VOLUMES_MAX, is_claim, parse_name
+from cloudless.core.volumes.names import IMAGE_VOLUME, NODE_VOLUMES_MAX, is_claim, parse_name
 from cloudless.errors import Conflict, NotFound
 
 LEVEL = "0.3"
@@ -141,6 +142,9 @@ def _find_obstacle(view: View, namespace: str, volumes: Sequence[Known], node_id
     """Return what keeps the tasks that have the volumes from running on the node, "" if nothing does."""
     info = view.nodes[node_id].info
     assert info is not None, "only a node that has told what it is gets a volume"
+    parsed = (parse_name(known.record.name) for known in volumes)
+    if FIELDS_OF_0_4 not in info.capabilities and any(name and name.volume == IMAGE_VOLUME for name in parsed):
+        return "its agent is older than 0.4 and cannot use an image volume"
     binding = Binding(namespace, place=Place(volumes[0].record.name, node_id, info.agent_id))
     capacity = FreeCapacity(view)
     users = _find_users(view, namespace, [known.record.name for known in volumes])

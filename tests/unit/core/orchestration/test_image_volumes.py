@@ -1,16 +1,23 @@
 """Where the next task of a Compose service runs when its image declares paths with VOLUME."""
 
+import re
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
+from cloudless.coordinator.api.storage.change_warnings import find_spec_warnings
+from cloudless.coordinator.controllers.event_messages import describe
 from cloudless.core import keys
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
 from cloudless.core.model import ClusterRecord, ExecutorKind, HeldVolume, Rollout, TaskState, Volume, WorkloadMode
 from cloudless.core.orchestration.rebalance import may_move
+from cloudless.core.orchestration.volumes.move import order_move
+from cloudless.core.tasks.node_features import FIELDS_OF_0_4
 from cloudless.core.volumes.copies import find_volume
 from cloudless.core.volumes.image_volumes import keeps_image_volumes
 from cloudless.core.volumes.listing import list_volumes
+from cloudless.errors import Conflict
 from cloudless.testing.builders import build_placement, build_workload
 from tests.unit.core.orchestration.rollouts import CAPACITY
 from tests.unit.core.orchestration.test_volumes import DataStage
@@ -188,6 +195,82 @@ def test_a_volume_that_is_added_for_a_declared_path_is_created_where_the_data_is
     stage = deploy(labels={}, placement=build_placement({"cloudless.io/node": node}))
     stage.cluster.report(stage.only().id, TaskState.RUNNING, ephemeral_paths=("/var/lib/db",))
     added = Volume(name="data", mount_path="/var/lib/db", persistent=True)
+    stage.cluster.set_node_spec(node, cordoned=True)
     stage.cluster.update_workload(volumes=(added,), placement=build_placement())
     stage.go_on()
+    assert stage.only().desired.task_generation == 1
+    stage.cluster.set_node_spec(node)
+    stage.go_on()
     assert stage.volume().node_id == node
+
+
+def change_node(stage, node, **fields):
+    stage.cluster.put(keys.node_info(node), replace(stage.cluster.machine.nodes[node].info, **fields))
+
+
+def test_an_outage_of_docker_does_not_replace_the_volume():
+    stage, node = deploy_with_data(rollout=STOP_FIRST)
+    change_node(stage, node, executors=("process",))
+    for change in ({"command": ("run", "v2")}, {"replicas": 0}, {"replicas": 1}):
+        stage.cluster.update_workload(**change)
+        stage.go_on()
+    change_node(stage, node, executors=("docker",))
+    stage.go_on()
+    assert place_of(stage) == (node, "first")
+
+
+def test_after_a_restore_a_new_slot_waits_for_nodes_that_may_have_its_volume():
+    stage = deploy()
+    other = min(stage.cluster.machine.nodes.keys() - {stage.only().desired.node_id})
+    change_node(stage, other, stale=True)
+    stage.cluster.update_workload(command=("run", "v2"), replicas=2)
+    plan = stage.go_on()
+    assert any(line.startswith(f"slot 1: node {other} has not reported") for line in plan.waiting)
+    assert {task.desired.slot for task in stage.active()} == {0}
+
+
+def test_a_database_that_is_found_during_an_update_stops_the_old_task():
+    stage, node = deploy_with_data()
+    stage.change("v2")
+    stage.plan()
+    stage.hold(node, HeldVolume(id="first", namespace="default", name=NAME, created_at_ms=1, database="SQLite"))
+    stage.plan()
+    assert stage.versions() == {"v2": 1}
+
+
+def test_the_volume_moves_with_the_claims_but_not_to_an_older_agent():
+    stage, node = deploy_with_data(volumes=(Volume(name="c", mount_path="/c", persistent=True, claim="db"),))
+    other = min(stage.cluster.machine.nodes.keys() - {node})
+    assert order_move(stage.cluster.machine, "default", "db", other, "order", 5, {}).volumes == ("db", NAME)
+    capabilities = set(stage.cluster.machine.nodes[other].info.capabilities) - {FIELDS_OF_0_4}
+    change_node(stage, other, capabilities=tuple(capabilities))
+    with pytest.raises(Conflict, match="cannot use an image volume"):
+        order_move(stage.cluster.machine, "default", "db", other, "order", 5, {})
+
+
+def test_the_replacement_of_the_volume_is_an_event():
+    stage, node = deploy_with_data()
+    before = stage.volume(NAME)
+    stage.silence(node)
+    stage.go_on()
+    after = stage.volume(NAME)
+    ((kind, subject, message, _),) = describe(SimpleNamespace(before=before, after=after))
+    assert (kind, subject) == ("VolumeReplaced", f"volume/default/{NAME}")
+    assert f"the data on {node} and starts on {after.node_id} with an empty volume" in message
+    adopted = replace(after, id=before.id, node_id=node)
+    assert list(describe(SimpleNamespace(before=after, after=adopted))) == []
+
+
+@pytest.mark.parametrize(
+    ("change", "field", "discarded"),
+    [
+        ({"command": ("run", "v2")}, "command", "/cache, /var/lib/db"),
+        ({"volumes": (Volume(name="data", mount_path="/var/lib", persistent=True),)}, "volumes", "/cache"),
+        ({"replicas": 2}, "replicas", ""),
+    ],
+)
+def test_plan_and_apply_name_the_paths_that_an_update_discards(change, field, discarded):
+    stage = deploy(labels={})
+    stage.cluster.report(stage.only().id, TaskState.RUNNING, ephemeral_paths=("/var/lib/db", "/cache"))
+    warnings = find_spec_warnings(stage.cluster.machine, stage.record, replace(stage.record.spec, **change), [field])
+    assert re.findall("discards the data in (.*), which", " ".join(warnings)) == ([discarded] if discarded else [])
