@@ -36,16 +36,16 @@ def _write_options(command: Any) -> Any:
 def list_volumes(deleted: bool) -> None:
     """List persistent volumes and their copies."""
     from cloudless.cli.client.methods import LIST_VOLUMES
-    from cloudless.cli.operations.volume_data import list_deleted
     from cloudless.cli.output.formats import show_list
-    from cloudless.cli.output.views import DELETED_VOLUMES, VOLUMES
+    from cloudless.cli.output.views import VOLUMES
     from cloudless.rpc.v1.volume_pb2 import ListVolumesRequest
 
     options = current()
     with options.client() as client:
         if deleted:
-            volumes = list_deleted(client, options.read(), options.namespace)
-            return show_list(options, DELETED_VOLUMES, volumes, empty="no deleted volumes")
+            from cloudless.cli.operations.deleted_volumes import show_deleted
+
+            return show_deleted(client, options)
         found = client.call(LIST_VOLUMES, ListVolumesRequest(read=options.read(), namespace=options.namespace)).volumes
     show_list(options, VOLUMES, found, empty="no persistent volumes: a manifest asks for them by `persistent: true`")
 

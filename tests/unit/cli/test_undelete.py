@@ -79,7 +79,10 @@ def test_deleted_volumes_are_listed_only_on_request(coordinator):
     expiring.MergeFrom(DELETED)
     coordinator.answer(methods.LIST_VOLUMES, pb.ListVolumesResponse(volumes=[expiring]))
     row = run(coordinator, "volume", "list", "--deleted").stdout.splitlines()[1]
-    assert ("in 5h" in row, row.split()[-1]) == (True, "v0")
+    assert ("in 5h" in row, row.split()[-2:]) == (True, ["-", "v0"])
+    details = pb.VolumeDetails(id="v0", node_id="n1", size_bytes=1_500_000_000)
+    coordinator.answer(methods.INSPECT_VOLUMES, pb.InspectVolumesResponse(volumes=[details]))
+    assert run(coordinator, "volume", "list", "--deleted").stdout.split()[-3:] == ["1.5", "GB", "v0"]
 
 
 def test_undelete_restores_within_the_namespace(coordinator):
