@@ -159,7 +159,7 @@ def test_shop_is_built_run_changed_stopped_and_removed(shell):
     assert sorted(first.values()) == ["db", "each", "each", "web"]
     assert "building" not in shell.compose(*moved, "up", "-d").stderr
     assert shell.tasks() == first
-    assert "shop/db may change" in shell.compose("plan", *moved, code=1).stdout
+    assert "secret password" not in shell.compose("plan", "db", *moved, code=1).stdout
     assert "db-1 | db is up" in shell.compose("logs", "db").stdout
 
     shell.write("password", "second\n")

@@ -1,7 +1,7 @@
 """Which images, folders and values `up` would send, found without storing anything.
 
-A folder is compared by its digest, an image by its id, a configuration file by its content. The cluster tells nothing
-of a secret's value, and what a build yields shows only afterwards: these may change.
+A folder is compared by its digest, an image by its id, a secret or configuration file by its content. An image that
+is yet to be built may change, and so may a secret if the cluster is older than 0.4 or the user is a viewer.
 """
 
 from __future__ import annotations
@@ -10,18 +10,16 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from cloudless.cli.client.methods import GET_CONFIG
 from cloudless.cli.compose.converted import Manifest, list_values
 from cloudless.cli.compose.deployment import Deployment
+from cloudless.cli.compose.safeguards.replacements import compare_value
 from cloudless.cli.compose.supplies import Values, is_held_back, list_local_images
 from cloudless.cli.operations.pushing import list_pushed
 from cloudless.cli.operations.trees import find_image_id, read_folder
 from cloudless.core.artifacts.encoding import digest_of, encode_index
 from cloudless.core.artifacts.names import normalise_image
-from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind
 from cloudless.errors import UserError
-from cloudless.rpc.v1.secret_pb2 import GetConfigRequest
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,13 +65,12 @@ def _compare_folders(deployment: Deployment, digests: Mapping[str, str]) -> Iter
 def _compare_values(deployment: Deployment, values: Values) -> Iterator[Difference]:
     for (kind, name), value in values.items():
         users = _find_users(deployment, kind.value, name)
-        request = GetConfigRequest(namespace=deployment.namespace, name=name)
         if not deployment.stock.has_value(kind, name):
             yield Difference(f"{kind.value} {name} would be stored", users)
-        elif kind is Kind.SECRET:
+        elif (is_equal := compare_value(deployment, kind, name, value)) is None:
             yield Difference(f"secret {name} cannot be compared, and would be stored if changed", users, is_sure=False)
-        elif deployment.client.call(GET_CONFIG, request).value != value:
-            yield Difference(f"config {name} would be changed, and its services restarted", users)
+        elif not is_equal:
+            yield Difference(f"{kind.value} {name} would be changed, and its services restarted", users)
 
 
 def _find_users(deployment: Deployment, kind: str, name: str) -> frozenset[str]:

@@ -15,7 +15,7 @@ from cloudless.cli.compose.converted import Manifest, convert, list_values, narr
 from cloudless.cli.compose.deployed import list_taken_volumes, list_volumes, observe_project, require_own
 from cloudless.cli.compose.file_permissions import supports_file_permissions
 from cloudless.cli.compose.identity.checkout import detect_origin
-from cloudless.cli.compose.identity.ownership import open_project, verify_record
+from cloudless.cli.compose.identity.ownership import describe_unknown_origin, open_project, verify_record
 from cloudless.cli.compose.identity.record import ProjectRecord, update_record
 from cloudless.cli.compose.supplies import (
     Values,
@@ -35,7 +35,7 @@ from cloudless.core.model import ExecutorKind
 from cloudless.core.volumes.names import IMAGE_VOLUME
 from cloudless.errors import Conflict, InvalidSpec, NotFound, UserError
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
-from cloudless.rpc.v1.workload_pb2 import Workload
+from cloudless.rpc.v1.workload_pb2 import ApplyResult, Workload
 
 NO_DOCKER = "no node has Docker, so none can run a container"
 DOCKER_CURE = (
@@ -58,7 +58,7 @@ class Deployment:
     """`conversion` is of the services that are meant, `whole` of all.
 
     `deployed`, `record`, `stock` and `volumes` describe the cluster before the deployment. `claims` maps the Docker
-    name of each named volume to its claim.
+    name of each named volume to its claim. `origin_warning` is set if this may be an unrelated project.
 
     Making one changes nothing. Raises InvalidSpec for refused lines, Conflict for workloads that are somebody else's.
     """
@@ -70,6 +70,7 @@ class Deployment:
         self.project = choice.load(wish.services)
         self.namespace = choice.name_namespace(self.project)
         self.deployed, self.record = open_project(client, choice, self.project)
+        self.origin_warning = describe_unknown_origin(client, choice, self.project, self.record)
         self.stock = observe_stock(client, self.namespace)
         nodes = [one for page in pages(client, LIST_NODES, ListNodesRequest()) for one in page.nodes]
         self.volumes = list_volumes(client, self.namespace)
@@ -97,11 +98,11 @@ class Deployment:
         needed = any(one["spec"].get("executor", docker) == docker for one in self.conversion.manifests.values())
         return needed and bool(self._nodes) and not any(docker in one.info.executors for one in self._nodes)
 
-    def check(self, leaving: Sequence[Workload] = (), without: str = "") -> dict[str, list[str]]:
+    def check(self, leaving: Sequence[Workload] = (), without: str = "") -> dict[str, ApplyResult]:
         """Raise what a coordinator would refuse or no node could run, before anything is stored or pushed.
 
         The ports and hosts of workloads that are `leaving` count as free. The service `without` is not applied.
-        Return the warnings of the dry run for each service.
+        Return the result of the dry run for each service.
         """
         if self.lacks_docker:
             raise UserError(NO_DOCKER, hint=DOCKER_CURE)
@@ -118,7 +119,7 @@ class Deployment:
         manifests |= {one.record.name: _build_idle(one) for one in leaving if not one.record.deleted_at_ms}
         results = apply_manifests(self.client, self.conversion, manifests, dry_run=True)
         by_service = dict(zip(manifests, results, strict=False))
-        return {name: list(result.warnings) for name, result in by_service.items() if name in self.conversion.manifests}
+        return {name: result for name, result in by_service.items() if name in self.conversion.manifests}
 
     def save_record(self) -> None:
         """Record this checkout and the volumes that it is about to mount.

@@ -16,7 +16,7 @@ from cloudless.cli.compose.choice import Choice
 from cloudless.cli.compose.converted import convert, list_values
 from cloudless.cli.compose.deployed import Deployed, list_mounted, list_volumes, mounts, service_of, strip_slot
 from cloudless.cli.compose.facts import observe_files
-from cloudless.cli.compose.identity.ownership import open_project
+from cloudless.cli.compose.identity.ownership import describe_unknown_origin, open_project
 from cloudless.cli.compose.identity.record import ProjectRecord, update_record
 from cloudless.cli.compose.orders import delete_volume, remove_workloads
 from cloudless.cli.compose.safeguards.anonymous_volumes import name_anonymous_volumes
@@ -48,6 +48,8 @@ def take_down(client: Client, choice: Choice, removal: Removal) -> list[tuple[st
     project = choice.find_project()
     deployed, record = open_project(client, choice, project)
     namespace = deployed.namespace
+    if warning := describe_unknown_origin(client, choice, project, record):
+        click.echo(f"warning: {warning}", err=True)
     going = _choose_workloads(deployed, project, removal)
     staying = [workload for workload in deployed.workloads if workload not in going]
     volumes = list_volumes(client, namespace)
@@ -143,5 +145,5 @@ def _report_kept(namespace: str, kept: Sequence[str], deletable: set[str]) -> No
     if later := [name for name in kept if strip_slot(name) in deletable]:
         click.echo(f"volume {', '.join(later)} kept, with the data: see `cloudless compose down -v`", err=True)
     if lasting := [name for name in kept if name not in later]:
-        command = f"`cloudless volume delete -n {namespace} NAME` deletes one"
-        click.echo(f"volume {', '.join(lasting)} kept, with the data, even with -v: {command}", err=True)
+        advice = f"`down -v` does not delete these volumes; use `cloudless volume delete -n {namespace} NAME`"
+        click.echo(f"volume {', '.join(lasting)} kept: {advice}", err=True)

@@ -164,12 +164,12 @@ def _prepare(deployment: Deployment, service: str, timeout_s: float, *, assume_y
     require_no_orphan_beside(deployment, list_orphans(deployment), awaited)
     require_no_data_covered(deployment)
     require_none_in_docker(deployment)
-    warnings = deployment.check(without=service)
-    values = review_deployment(deployment, values, warnings, assume_yes=assume_yes)
+    dry_run = deployment.check(without=service)
+    values = review_deployment(deployment, values, dry_run, assume_yes=assume_yes)
     deployment.supply(values)
     deployment.save_record()
     if awaited:
-        apply_and_start(deployment, awaited, values, UpOptions(timeout_s=timeout_s), warnings)
+        apply_and_start(deployment, awaited, values, UpOptions(timeout_s=timeout_s), dry_run)
 
 
 @contextmanager

@@ -66,8 +66,8 @@ def bring_up(deployment: Deployment, options: UpOptions) -> dict[str, ApplyResul
     if not options.remove_orphans:
         require_no_orphan_beside(deployment, list_orphans(deployment), deployment.conversion.manifests)
     require_no_data_covered(deployment)
-    warnings = deployment.check(leaving=orphans)
-    values = review_deployment(deployment, values, warnings, assume_yes=options.assume_yes)
+    dry_run = deployment.check(leaving=orphans)
+    values = review_deployment(deployment, values, dry_run, assume_yes=options.assume_yes)
     if not options.assume_yes:
         confirm_renewal(deployment, _list_renewing(deployment, options))
     move = decide_move(deployment, options.take_over, assume_yes=options.assume_yes)
@@ -83,7 +83,7 @@ def bring_up(deployment: Deployment, options: UpOptions) -> dict[str, ApplyResul
         deployment.save_record()
         push_folders(client, namespace, [one for name, one in folders.items() if name in written], deployment.stock)
         with renewing_volumes(deployment, _list_renewing(deployment, options), options.timeout_s):
-            results = apply_and_start(deployment, list(deployment.conversion.manifests), values, options, warnings)
+            results = apply_and_start(deployment, list(deployment.conversion.manifests), values, options, dry_run)
     for result in results.values():
         if result.HasField("exposure"):
             result.exposure.CopyFrom(wait_exposed(client, result, options.timeout_s))
@@ -96,11 +96,11 @@ def apply_and_start(
     services: Sequence[str],
     values: Values,
     options: UpOptions,
-    reported: Mapping[str, Sequence[str]],
+    dry_run: Mapping[str, ApplyResult],
 ) -> dict[str, ApplyResult]:
     """Apply the manifests of services whose images, folders and values are there, and wait until they run.
 
-    `reported` contains the warnings of each service's dry run, which are not printed again.
+    The warnings of each service's `dry_run` are not printed again.
     """
     client = deployment.client
     before = observe_project(client, deployment.namespace).services  # a job may have ended while images were built
@@ -114,7 +114,8 @@ def apply_and_start(
     renewed = _renew(deployment, now, outdated, forced, list(chosen), held)
     for service, result in results.items():
         result.action = "changed" if result.action == "unchanged" and service in renewed else result.action
-        _report_result(service, result, reported.get(service, ()), outdated=result.name in outdated)
+        reported = dry_run[service].warnings if service in dry_run else ()
+        _report_result(service, result, reported, outdated=result.name in outdated)
     dependents = {service: one for service, one in now.services.items() if service in chosen or service in renewed}
     for service in held:
         if service not in renewed:

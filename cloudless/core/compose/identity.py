@@ -36,6 +36,14 @@ def shorten_image(image: str) -> str:
     return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
+def is_known_origin(origin: Origin, known: Sequence[Origin]) -> bool:
+    """Return whether the origin alone shows that a checkout contains the project, or no origin is recorded."""
+    # Remotes take precedence, because CI runners check out every repository into the same directory.
+    if repositories := [other for other in known if other.remotes and origin.remotes]:
+        return any(other.path == origin.path and {*other.remotes} & {*origin.remotes} for other in repositories)
+    return not known or any(_is_same_directory(origin, other) for other in known)
+
+
 def find_mismatch(
     origin: Origin, images: Mapping[str, str], known: Sequence[Origin], deployed_images: Mapping[str, str]
 ) -> str:
@@ -44,18 +52,15 @@ def find_mismatch(
     `known` lists the origins of earlier deployments. Both mappings come from `list_images`.
     """
     repositories = [other for other in known if other.remotes and origin.remotes]
-    if not known or any(other.path == origin.path and {*other.remotes} & {*origin.remotes} for other in repositories):
+    if is_known_origin(origin, known):
         return ""
     if repositories and not any(_may_be_copy(origin, other) for other in repositories):
         return f"this directory belongs to {origin}"
-    # CI runners check out every repository into the same directory.
-    if not repositories and any(_is_same_directory(origin, other) for other in known):
-        return ""
     if missing := sorted(deployed_images.keys() - images.keys()):
-        return f"this directory does not define its service {', '.join(missing)}"
+        return f"this directory does not define {_name_services(missing)}"
     comparable = sorted(name for name, image in deployed_images.items() if image and images[name])
     if comparable and all(images[name] != deployed_images[name] for name in comparable):
-        return f"this directory uses a different image for {', '.join(comparable)}"
+        return f"this directory uses a different image for {_name_services(comparable)}"
     return ""
 
 
@@ -68,8 +73,12 @@ def find_unrecorded_mismatch(images: Mapping[str, str], deployed_images: Mapping
     added = {name: image for name, image in images.items() if name not in deployed_images}
     is_comparable = bool(missing and added) and all((*missing.values(), *added.values()))
     if is_comparable and set(missing.values()).isdisjoint(added.values()):
-        return f"this directory defines {', '.join(sorted(added))} instead of its service {', '.join(sorted(missing))}"
+        return f"this directory defines {_name_services(sorted(added))} instead of {_name_services(sorted(missing))}"
     return ""
+
+
+def _name_services(names: Sequence[str]) -> str:
+    return f"{'service' if len(names) == 1 else 'services'} {', '.join(f'`{name}`' for name in names)}"
 
 
 def _may_be_copy(origin: Origin, other: Origin) -> bool:

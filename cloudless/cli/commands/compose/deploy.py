@@ -123,8 +123,8 @@ def _follow(results: Mapping[str, ApplyResult]) -> None:
 def plan(services: tuple[str, ...], no_deps: bool, build: bool | None, scale: dict[str, int]) -> None:
     """Show what `up` would do: what it would build and store, change, start and stop.
 
-    Nothing is written. Exits with 0 if nothing would change, with 1 if something would or may. A secret cannot be
-    compared, nor an image that is yet to be built: their services "may change".
+    Nothing is written. Exits with 0 if nothing would change, with 1 if something would or may. An image that is
+    yet to be built cannot be compared: its services "may change".
     """
     from cloudless.cli.commands.workload.plan import CHANGES, show_plans
     from cloudless.cli.compose.deployment import Deployment, Wish

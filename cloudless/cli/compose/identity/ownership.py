@@ -9,7 +9,13 @@ from cloudless.cli.compose.choice import Choice
 from cloudless.cli.compose.deployed import Deployed, list_volumes, observe_project, strip_slot
 from cloudless.cli.compose.identity.checkout import detect_origin
 from cloudless.cli.compose.identity.record import ProjectRecord, read_record
-from cloudless.core.compose.identity import find_mismatch, find_unrecorded_mismatch, list_images, shorten_image
+from cloudless.core.compose.identity import (
+    find_mismatch,
+    find_unrecorded_mismatch,
+    is_known_origin,
+    list_images,
+    shorten_image,
+)
 from cloudless.core.compose.project import Project
 from cloudless.errors import Conflict, UserError
 
@@ -40,6 +46,19 @@ def verify_record(
         f"namespace {deployed.namespace} contains a different project {record.name or name}{source}: {mismatch}",
         hint="give your project another name with `name:` in the Compose file or with -p; "
         "if it is the same project, repeat the command with --same-project",
+    )
+
+
+def describe_unknown_origin(client: Client, choice: Choice, project: Project | None, record: ProjectRecord) -> str:
+    """Return a warning if only its services suggest that this checkout contains the deployed project, or else ""."""
+    if project is None or choice.same_project or not record.origins:
+        return ""
+    if is_known_origin(detect_origin(client, project.directory), record.origins):
+        return ""
+    latest = record.origins[0]
+    return (
+        f"project {record.name} was last deployed by {latest.user} from {latest}, and never from this directory; "
+        "if yours is an unrelated project, give it another name with `name:` in the Compose file or with -p"
     )
 
 

@@ -81,7 +81,7 @@ def _find_replacements(deployment: Deployment, values: Values, *, only_foreign: 
             users = tuple(user.workload for user in stored.used_by if user.workload in foreign)
             if (kind, stored.name) not in values or not (users or (kind is Kind.SECRET and not only_foreign)):
                 continue
-            is_equal = _compare(deployment, kind, stored.name, values[kind, stored.name])
+            is_equal = compare_value(deployment, kind, stored.name, values[kind, stored.name])
             if not is_equal:
                 yield Replacement(
                     kind=kind,
@@ -93,7 +93,7 @@ def _find_replacements(deployment: Deployment, values: Values, *, only_foreign: 
                 )
 
 
-def _compare(deployment: Deployment, kind: Kind, name: str, value: bytes) -> bool | None:
+def compare_value(deployment: Deployment, kind: Kind, name: str, value: bytes) -> bool | None:
     """Return whether the stored value equals `value`, or None if the cluster is older than 0.4 or denies the check."""
     client, namespace = deployment.client, deployment.namespace
     if kind is Kind.CONFIG:

@@ -2,38 +2,47 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 
 import click
 
 from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.identity.checkout import detect_origin
 from cloudless.cli.compose.safeguards.folder_deletions import describe_folder_deletions
+from cloudless.cli.compose.safeguards.questions import confirm
 from cloudless.cli.compose.safeguards.replacements import review_values
 from cloudless.cli.compose.safeguards.volume_changes import describe_adoptions, review_volumes
 from cloudless.cli.compose.supplies import Values
+from cloudless.cli.operations import left_volumes
+from cloudless.rpc.v1.workload_pb2 import ApplyResult
 
 NEW_VALUES_FLAG = "--new-values"
 """Part of the coordinator's warning about outdated secrets, which `up` resolves itself."""
 
 
 def review_deployment(
-    deployment: Deployment, values: Values, warnings: Mapping[str, Sequence[str]], *, assume_yes: bool
+    deployment: Deployment, values: Values, dry_run: Mapping[str, ApplyResult], *, assume_yes: bool
 ) -> Values:
-    """Print the dry run's `warnings` and the effects on data. Return the values to store. Raises Conflict, Abort."""
-    for service, messages in warnings.items():
-        for message in messages:
+    """Print the dry run's warnings and the effects on data. Return the values to store. Raises Conflict, Abort."""
+    for service, result in dry_run.items():
+        for message in result.warnings:
             if NEW_VALUES_FLAG not in message:
                 click.echo(f"warning: {service}: {message}", err=True)
     for line in describe_effects(deployment):
         click.echo(line, err=True)
+    changed = [service for service, result in dry_run.items() if result.action == "changed"]
+    if deployment.origin_warning and changed and not assume_yes and left_volumes.has_person():
+        question = f"Is this the same project? Service {', '.join(changed)} will be updated and keeps its data."
+        confirm(deployment.client, deployment.namespace, question)
     review_volumes(deployment, assume_yes=assume_yes)
     return review_values(deployment, values, assume_yes=assume_yes)
 
 
 def describe_effects(deployment: Deployment) -> Iterator[str]:
     """Yield the notes and warnings that `plan` and `up` have in common."""
-    if deployment.record.origins:
+    if deployment.origin_warning:
+        yield f"warning: {deployment.origin_warning}"
+    elif deployment.record.origins:
         latest = deployment.record.origins[0]
         if latest != detect_origin(deployment.client, deployment.project.directory):
             yield f"note: project {deployment.project.name} was last deployed by {latest.user} from {latest}"

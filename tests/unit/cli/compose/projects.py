@@ -99,6 +99,9 @@ class Cluster:
 
     def _apply(self, request):
         manifests = list(yaml.safe_load_all(request.manifest))
+        changed = [
+            m for m in manifests if self.workloads.get((m["metadata"]["namespace"], m["metadata"]["name"]), m) != m
+        ]
         for manifest in () if request.dry_run else manifests:
             namespace, name = manifest["metadata"]["namespace"], manifest["metadata"]["name"]
             self.workloads[namespace, name] = manifest
@@ -107,6 +110,7 @@ class Cluster:
                     self.add_volume(mount.get("claim") or f"{name}.{mount['name']}.0", namespace)
         results = [
             {"namespace": m["metadata"]["namespace"], "name": m["metadata"]["name"], "warnings": self.warnings}
+            | ({"action": "changed"} if m in changed else {})
             for m in manifests
         ]
         return workload_pb2.ApplyWorkloadResponse(results=results)

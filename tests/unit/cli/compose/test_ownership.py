@@ -119,6 +119,27 @@ def test_another_checkout_is_recognized_by_its_repository_or_its_services(
     assert "deployed by ann from example.com/acme/shop//shop" in compose("up", "-d", code=code).stderr
 
 
+def test_a_new_directory_without_git_gets_a_warning(compose, checkout):
+    checkout("ann", FIRST)
+    compose("up", "-d")
+    checkout("bob", FIRST)
+    for command in ("plan", "down", "up -d"):
+        assert "warning: project shop was last deployed by ann" in compose(*command.split()).stderr
+    assert "warning: project" not in compose("up", "-d").stderr
+
+
+def test_a_new_directory_without_git_is_confirmed_before_it_changes_a_service(compose, checkout, terminal):
+    checkout("ann", FIRST)
+    compose("up", "-d")
+    checkout("runner", FIRST)
+    compose("up", "-d")
+    checkout("bob", {**FIRST, "db": {**DB, "environment": {"POSTGRES_DB": "wiki"}}})
+    assert "Namespace: shop\nIs this the same project?" in compose("up", "-d", stdin="n\n", code=130).stderr
+    compose("up", "-d", stdin="y\n")
+    write(FIRST, volumes={"data": None})
+    compose("up", "-d")
+
+
 def test_a_git_worktree_has_the_origin_of_its_repository(compose, checkout, tmp_path):
     checkout("ann", FIRST, "git@example.com:acme/shop.git")
     compose("up", "-d")
@@ -186,7 +207,7 @@ def test_a_project_without_a_record_is_recognized_by_its_services(compose, check
     del cluster.configs[RECORD]
     checkout("bob", {"db": DB, **services})
     message = compose(*command.split(), code=code).stderr
-    assert ("defines wiki instead of its service billing" in message) == bool(code)
+    assert ("defines service `wiki` instead of service `billing`" in message) == bool(code)
 
 
 def test_a_shared_ci_directory_does_not_make_two_repositories_the_same_project(compose, checkout, tmp_path):

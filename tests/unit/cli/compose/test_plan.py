@@ -60,6 +60,13 @@ def test_a_service_with_a_secret_may_change(coordinator):
     assert (done.exit_code, has_written(coordinator)) == (1, False)
 
 
+@pytest.mark.parametrize(("is_equal", "action", "code"), [(True, "unchanged", 0), (False, "changed", 1)])
+def test_a_secret_is_compared_if_the_cluster_supports_it(coordinator, is_equal, action, code):
+    coordinator.answer(methods.COMPARE_SECRET, secret_pb2.CompareSecretResponse(equal=is_equal))
+    done = run(coordinator, "compose", "plan", "-o", "json", "db")
+    assert ([plan["action"] for plan in json.loads(done.stdout)], done.exit_code) == ([action], code)
+
+
 def test_a_secret_that_is_not_stored_yet_changes_its_service(coordinator):
     coordinator.answer(methods.LIST_SECRETS, secret_pb2.ListSecretsResponse())
     assert "workload/shop/db would be changed" in run(coordinator, "compose", "plan", "db").stdout
