@@ -159,7 +159,7 @@ def test_shop_is_built_run_changed_stopped_and_removed(shell):
     assert sorted(first.values()) == ["db", "each", "each", "web"]
     assert "building" not in shell.compose(*moved, "up", "-d").stderr
     assert shell.tasks() == first
-    assert "secret password" not in shell.compose("plan", "db", *moved, code=1).stdout
+    assert "secret password" not in shell.compose("plan", *moved).stdout
     assert "db-1 | db is up" in shell.compose("logs", "db").stdout
 
     shell.write("password", "second\n")
@@ -436,3 +436,26 @@ def test_crm_takes_over_the_data_in_its_anonymous_volumes(shell):
     read = "; ".join(f"cat {path}/rows; stat -c %u:%g {path}" for path in paths)
     expected = [line for path in paths for line in (path, "70:71")]
     assert shell.compose("exec", "db", "sh", "-c", read).stdout.split() == expected
+
+
+def test_cache_starts_again_after_an_interrupted_renewal(shell):
+    def list_files():
+        return shell.compose("exec", "db", "find", "/named", "/anonymous", "-type", "f").stdout.split()
+
+    shell.write(
+        "compose.yaml",
+        f"""
+        services:
+          db: {{image: "{IMAGE}", command: sleep 999, volumes: ["data:/named", "/anonymous"], {QUICK}}}
+        volumes: {{data: }}
+        """,
+    )
+    shell.compose("up", "-d")
+    shell.compose("exec", "db", "touch", "/named/rows", "/anonymous/rows")
+    with shell.start("compose", "up", "-d", "-V") as renewal:
+        undo = next(line for line in renewal.stderr if "volume undelete" in line)
+        renewal.send_signal(signal.SIGTERM)
+        assert "db may still be stopped" in renewal.stderr.read()
+    assert (renewal.returncode, "cache/db.anonymous" in undo) == (130, True)
+    shell.compose("up", "-d")
+    assert list_files() == ["/named/rows"]
