@@ -17,6 +17,7 @@ from cloudless.cli.compose.file_permissions import supports_file_permissions
 from cloudless.cli.compose.identity.checkout import detect_origin
 from cloudless.cli.compose.identity.ownership import describe_unknown_origin, open_project, verify_record
 from cloudless.cli.compose.identity.record import ProjectRecord, update_record
+from cloudless.cli.compose.orders import describe_offline_nodes
 from cloudless.cli.compose.supplies import (
     Values,
     build_images,
@@ -115,7 +116,11 @@ class Deployment:
         manifests.pop(without, None)
         deleted = [name for name, one in self.deployed.services.items() if one.record.deleted_at_ms]
         if busy := [name for name in deleted if name in manifests]:
-            raise Conflict(f"{', '.join(busy)} is still being removed", hint="`cloudless compose down` waits for that")
+            names = [self.deployed.services[service].record.name for service in busy]
+            offline = describe_offline_nodes(self.client, self.namespace, names)
+            raise Conflict(
+                f"{', '.join(busy)} is still being removed{offline}", hint="`cloudless compose down` waits for that"
+            )
         manifests |= {one.record.name: _build_idle(one) for one in leaving if not one.record.deleted_at_ms}
         results = apply_manifests(self.client, self.conversion, manifests, dry_run=True)
         by_service = dict(zip(manifests, results, strict=False))

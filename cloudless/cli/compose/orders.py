@@ -6,11 +6,19 @@ machine can start it again.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 
 from cloudless.adapters.yaml_documents import load_documents
-from cloudless.cli.client.methods import APPLY_WORKLOAD, DELETE_VOLUME, DELETE_WORKLOAD, GET_WORKLOAD, UPDATE_ROLLOUT
+from cloudless.cli.client.methods import (
+    APPLY_WORKLOAD,
+    DELETE_VOLUME,
+    DELETE_WORKLOAD,
+    GET_WORKLOAD,
+    LIST_NODES,
+    UPDATE_ROLLOUT,
+)
+from cloudless.cli.client.paging import pages
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.compose.converted import Manifest, copy_manifest, write_manifests
 from cloudless.cli.compose.deployed import STOPPED_ANNOTATION, is_stopped, list_tasks, list_workloads
@@ -19,6 +27,7 @@ from cloudless.cli.operations.volume_prompts import describe_deletion
 from cloudless.cli.operations.waiting import wait_for
 from cloudless.errors import NotFound
 from cloudless.rpc.v1.common_pb2 import WriteOptions
+from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING
 from cloudless.rpc.v1.volume_pb2 import DeleteVolumeRequest, PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import (
@@ -113,10 +122,19 @@ def wait_gone(client: Client, workloads: Sequence[Workload], timeout_s: float) -
     def look() -> tuple[bool, None, str]:
         found = list_workloads(client, workloads[0].record.namespace)
         left = [one.record.name for one in found if one.record.uid in uids]
-        return not left, None, f"removing {', '.join(left)}"
+        offline = describe_offline_nodes(client, workloads[0].record.namespace, left) if left else ""
+        return not left, None, f"removing {', '.join(left)}{offline}"
 
     if workloads:
         wait_for(look, timeout_s, "removed")
+
+
+def describe_offline_nodes(client: Client, namespace: str, workloads: Collection[str]) -> str:
+    """Return a remark that names the offline nodes on which the workloads still have tasks, or "" if there are none."""
+    node_ids = {task.desired.node_id for task in list_tasks(client, namespace) if task.desired.workload in workloads}
+    nodes = (node for page in pages(client, LIST_NODES, ListNodesRequest()) for node in page.nodes) if node_ids else ()
+    offline = [node.id for node in nodes if node.id in node_ids and node.phase == "OFFLINE"]
+    return f" (node {', '.join(offline)} is offline)" if offline else ""
 
 
 def _wait_ended(client: Client, workloads: Sequence[Workload], timeout_s: float) -> None:

@@ -136,9 +136,9 @@ def _find_changed_mounts(deployment: Deployment, service: str, manifest: Manifes
         volumes = tuple(volume for key, volume in deployment.volumes.items() if strip_slot(key) == source)
         if not volumes or (path in all_mounts and path not in after):
             continue
-        if path not in before and _image_declares(manifest, path) is False:
+        if path not in before and _image_declares(workload.record.spec.image, path) is False:
             continue
-        if path not in after and not _image_declares(manifest, path):
+        if path not in after and not _image_declares(manifest["spec"].get("image", ""), path):
             continue
         yield StrandedData(
             f"{service} would get an empty volume at {path} instead of its anonymous volume {volumes[0].name}",
@@ -152,9 +152,9 @@ def _is_anonymous(workload: str, path: str, volume: str, claim: str) -> bool:
     return claim == name_path(f"{workload}{path}") if claim else volume == name_path(path, PART_LENGTH_MAX)
 
 
-def _image_declares(manifest: Manifest, path: str) -> bool | None:
-    """Return whether the service's image has a `VOLUME` at `path`, or None if this machine lacks the image."""
-    image = docker.find_image(manifest["spec"].get("image", ""))
+def _image_declares(name: str, path: str) -> bool | None:
+    """Return whether an image has a `VOLUME` at `path`, or None if this machine lacks the image."""
+    image = docker.find_image(name)
     return None if image is None else path in {key.rstrip("/") for key in image["Config"].get("Volumes") or ()}
 
 

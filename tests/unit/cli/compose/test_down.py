@@ -27,6 +27,20 @@ def test_services_go_before_those_they_depend_on_and_volumes_stay(coordinator):
     assert "volume data kept" in done.stderr
 
 
+def test_an_offline_node_that_delays_the_removal_is_named(coordinator):
+    write({"db": {"image": "x"}})
+    db = service("db")
+    db.record.deleted_at_ms = 1
+    hold(coordinator, db)
+    coordinator.answer(methods.DELETE_WORKLOAD, methods.DELETE_WORKLOAD.response())
+    tasks = [{"desired": {"workload": "db", "node_id": "n2"}}]
+    coordinator.answer(methods.LIST_TASKS, methods.LIST_TASKS.response(tasks=tasks))
+    nodes = [{"id": name, "phase": "OFFLINE", "info": {"executors": ["docker"]}} for name in ("n1", "n2")]
+    coordinator.answer(methods.LIST_NODES, methods.LIST_NODES.response(nodes=nodes))
+    assert "removing db (node n2 is offline)" in run(coordinator, "compose", "down", "--wait-timeout", "0.1").stderr
+    assert "being removed (node n2 is offline)" in run(coordinator, "compose", "up", "-d").stderr
+
+
 def test_with_a_file_only_its_own_services_and_volumes_go_also_if_it_has_refused_lines(coordinator):
     write({"db": {"image": "x", "runtime": "kata"}}, volumes={"data": None})
     held = hold(coordinator, service("db", volumes=MOUNTS), service("old"), volumes=VOLUMES)

@@ -5,6 +5,7 @@ import signal
 import pytest
 
 from cloudless.cli.client import methods
+from cloudless.cli.compose import docker
 from cloudless.cli.compose.safeguards import anonymous_volumes
 from cloudless.core.volumes.choices import COPY
 from cloudless.errors import Denied, NoSpace, NotFound, Unavailable
@@ -177,6 +178,18 @@ def test_a_new_anonymous_mount_does_not_silently_hide_a_path_that_the_image_decl
     assert "mounted by no service" not in compose(*UP).stderr
     write({"db": {"image": "x", "volumes": ["/data"]}})
     assert "instead of its anonymous volume db.image-volumes.0" in compose(*UP, code=5).stderr
+
+
+@pytest.mark.parametrize(("path", "code"), [("/data", 5), ("/cache", 0)])
+def test_a_new_anonymous_mount_is_compared_with_the_deployed_image(compose, cluster, monkeypatch, path, code):
+    pulled = {"RepoDigests": ["old@sha256:0", "new@sha256:0"]}
+    images = {"old": {**pulled, "Config": {"Volumes": {"/data": {}}}}, "new": {**pulled, "Config": {}}}
+    monkeypatch.setattr(docker, "find_image", images.get)
+    write({"db": {"image": "old"}})
+    compose(*UP)
+    cluster.add_volume("db.image-volumes.0")
+    write({"db": {"image": "new", "volumes": [path]}})
+    compose(*UP, code=code)
 
 
 @pytest.mark.parametrize("selection", [(), ("-p", "shop")])
