@@ -7,9 +7,12 @@ errors only. `Client` blocks and is for one thread; `AsyncClient` (`async_client
 
 from __future__ import annotations
 
+import signal
+import threading
 import time
 import uuid
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
@@ -109,10 +112,7 @@ class Client:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        # After Ctrl-C the process is about to exit. Closing a channel would wait forever for a call that gRPC had
-        # created, but not yet started to poll, when the interrupt arrived.
-        if not isinstance(error, KeyboardInterrupt):
-            self.close()
+        self.close()
 
     def close(self) -> None:
         while self._channels:
@@ -145,9 +145,11 @@ class Client:
         attempts = self._attempts(method, self.timeout_s)
         while True:
             begun = False
-            call = self._channel(attempts.address).unary_stream(
+            start = self._channel(attempts.address).unary_stream(
                 method.path, method.request.SerializeToString, method.response.FromString
-            )(request, timeout=timeout_s)
+            )
+            with _interrupt_deferred():
+                call = start(request, timeout=timeout_s)
             try:
                 for answer in call:
                     begun = True
@@ -171,9 +173,12 @@ class Client:
         attempts = self._attempts(method, self.timeout_s)
         while True:
             begun = False
-            call = self._channel(attempts.address).stream_stream(
+            start = self._channel(attempts.address).stream_stream(
                 method.path, method.request.SerializeToString, method.response.FromString
-            )(open_requests())
+            )
+            requests = open_requests()
+            with _interrupt_deferred():
+                call = start(requests)
             try:
                 for answer in call:
                     begun = True
@@ -212,3 +217,23 @@ class Client:
         if address not in self._channels:
             self._channels[address] = _open(address, self._credentials)
         return self._channels[address]
+
+
+@contextmanager
+def _interrupt_deferred() -> Iterator[None]:
+    """Deliver Ctrl-C after the block.
+
+    gRPC registers a streaming call and then starts the thread that polls it. After an interrupt between the two,
+    closing the channel would wait for that call forever.
+    """
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    received: list[int] = []
+    handler = signal.signal(signal.SIGINT, lambda number, frame: received.append(number))
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, handler)
+        if received:
+            signal.raise_signal(signal.SIGINT)

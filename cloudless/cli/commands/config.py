@@ -32,6 +32,7 @@ def config() -> None:
 def set_(name: str, file: str, no_rollout: bool, if_revision: int, request_id: str) -> None:
     """Store file NAME, or give it new content. Workloads that use it get that by a rollout."""
     from cloudless.cli.client.methods import SET_CONFIG
+    from cloudless.cli.operations.early_warnings import warn_about_ephemeral_paths
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.secret_view import describe_set
     from cloudless.cli.output.views import qualified
@@ -47,6 +48,7 @@ def set_(name: str, file: str, no_rollout: bool, if_revision: int, request_id: s
     request = SetConfigRequest(options=written, namespace=namespace, name=name, value=value, no_rollout=no_rollout)
     with options.client() as client:
         answer = client.call(SET_CONFIG, request)
+        warn_about_ephemeral_paths(client, namespace, answer.workloads)
     show_done(options, "config", qualified(namespace, name), describe_set(answer, namespace))
 
 

@@ -32,6 +32,7 @@ def secret() -> None:
 def set_(name: str, file: str | None, no_rollout: bool, if_revision: int, request_id: str) -> None:
     """Create secret NAME, or give it a new value. Workloads that use it get the new value by a rollout."""
     from cloudless.cli.client.methods import SET_SECRET
+    from cloudless.cli.operations.early_warnings import warn_about_ephemeral_paths
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.secret_view import describe_set
     from cloudless.cli.output.views import qualified
@@ -51,6 +52,7 @@ def set_(name: str, file: str | None, no_rollout: bool, if_revision: int, reques
     )
     with options.client() as client:
         answer = client.call(SET_SECRET, request)
+        warn_about_ephemeral_paths(client, namespace, answer.workloads)
     show_done(options, "secret", qualified(namespace, name), describe_set(answer, namespace))
 
 

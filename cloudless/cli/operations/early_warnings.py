@@ -10,11 +10,12 @@ from contextlib import suppress
 
 import click
 
-from cloudless.cli.client.methods import APPLY_WORKLOAD, GET_WORKLOAD
+from cloudless.cli.client.methods import APPLY_WORKLOAD, GET_WORKLOAD, LIST_TASKS
+from cloudless.cli.client.paging import pages
 from cloudless.cli.client.sync_client import Client
 from cloudless.core.text.qualified import qualified
-from cloudless.errors import UserError
-from cloudless.rpc.v1.workload_pb2 import ApplyResult, ApplyWorkloadRequest, GetWorkloadRequest
+from cloudless.errors import CloudlessError, UserError
+from cloudless.rpc.v1.workload_pb2 import ApplyResult, ApplyWorkloadRequest, GetWorkloadRequest, ListTasksRequest
 
 Printed = tuple[str, str, str]
 """The namespace and name of a workload, and a warning about it."""
@@ -46,6 +47,16 @@ def warn_before_scale(client: Client, namespace: str, name: str, replicas: int) 
         request = GetWorkloadRequest(namespace=namespace, name=name, planned_replicas=replicas)
         for warning in client.call(GET_WORKLOAD, request).warnings:
             _print(namespace, name, warning)
+
+
+def warn_about_ephemeral_paths(client: Client, namespace: str, workloads: Collection[str]) -> None:
+    """Print the paths whose data the workloads lose because a new secret or config replaces their tasks."""
+    for name in workloads:
+        with suppress(CloudlessError):  # the value is stored, so the command must not fail now
+            request = ListTasksRequest(namespace=namespace, workload=name)
+            tasks = (task for page in pages(client, LIST_TASKS, request) for task in page.tasks)
+            if paths := sorted({path for task in tasks for path in task.observed.ephemeral_paths}):
+                _print(namespace, name, f"this rollout discards the data in {', '.join(paths)}, a VOLUME of the image")
 
 
 def _print(namespace: str, name: str, warning: str) -> None:

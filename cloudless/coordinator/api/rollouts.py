@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.coordinator.api.access import Access, Decided, check_revision, content_of, with_puts
+from cloudless.coordinator.api.storage.change_warnings import find_replacement_warnings
 from cloudless.coordinator.api.workload_messages import to_workload
 from cloudless.coordinator.api.workloads import find_workload, write_manifest
 from cloudless.coordinator.identity.caller import current_actor, may_see, require_allowed
@@ -75,6 +76,7 @@ class Rollouts:
 
     async def UpdateRollout(self, request: pb.UpdateRolloutRequest, context: Any) -> pb.UpdateRolloutResponse:
         _check_order(request)
+        warnings: list[str] = []
 
         def decide(view: View) -> Decided:
             held = find_workload(view, request.namespace, request.name)
@@ -89,6 +91,8 @@ class Rollouts:
                 require_kept(view, changed.record)
                 require_pushed(view, changed.record)
             record = replace(changed.record, updated_at_ms=self._access.clock.wall_ms())
+            if request.action in _MAKES_TASKS:
+                warnings[:] = find_replacement_warnings(view, held.record, record.spec)
             if request.keep_files and has_reached(feature_level_of(view), image_volumes.LEVEL):
                 record = replace(record, resumed_generation=record.task_generation)
             key = keys.workload(record.namespace, record.name)
@@ -111,7 +115,9 @@ class Rollouts:
         )
         workload = find_workload(self._access.view, request.namespace, request.name)
         return pb.UpdateRolloutResponse(
-            header=self._access.header(written.revision), workload=to_workload(self._access.view, workload)
+            header=self._access.header(written.revision),
+            workload=to_workload(self._access.view, workload),
+            warnings=warnings,
         )
 
     def _order_of(self, request: pb.UpdateRolloutRequest) -> Callable[[View, WorkloadRecord], SpecChange | None]:

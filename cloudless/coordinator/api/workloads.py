@@ -101,7 +101,9 @@ class Workloads:
             header=self._access.header(),
             workload=self._messages.of(workload),
             manifest=write_manifest(workload.record) if request.with_manifest else "",
-            warnings=find_scale_warnings(view, workload.record, request.planned_replicas),
+            warnings=find_scale_warnings(view, workload.record, request.planned_replicas)
+            if request.HasField("planned_replicas")
+            else (),
             exposure=self._exposures(view).find(workload.record) if request.with_exposure else None,
         )
 

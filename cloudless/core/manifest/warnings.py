@@ -24,12 +24,16 @@ def find_warnings(
     `changed_fields` are those that differ from what runs, as `text.diff_fields` names them; `before` its volumes.
     `list_names` returns the names under which `cloudless volume list` shows a persistent volume of `before`.
     """
-    replaces = replaces_tasks(changed_fields)
-    emptied = (
-        (*_find_emptied(spec.volumes, before), *_find_dropped(spec.volumes, before, list_names)) if replaces else ()
-    )
+    emptied = find_volume_warnings(spec.volumes, before, list_names) if replaces_tasks(changed_fields) else ()
     of_spec = (_find_overlap(spec), _find_clear_secrets(spec), _find_drives(spec), _find_strangers(spec))
     return (*emptied, *(warning for found in of_spec for warning in found))
+
+
+def find_volume_warnings(
+    after: Collection[Volume], before: Collection[Volume], list_names: Callable[[Volume], Iterable[str]]
+) -> tuple[str, ...]:
+    """Return the warnings about the volumes whose data the replacements of the tasks do not get."""
+    return (*_find_emptied(after, before), *_find_dropped(after, before, list_names))
 
 
 def replaces_tasks(changed_fields: Collection[str]) -> bool:

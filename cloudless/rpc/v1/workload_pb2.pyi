@@ -374,14 +374,16 @@ class GetWorkloadRequest(_message.Message):
         namespace: _builtins.str = ...,
         name: _builtins.str = ...,
         with_manifest: _builtins.bool = ...,
-        planned_replicas: _builtins.int = ...,
+        planned_replicas: _builtins.int | None = ...,
         with_exposure: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_planned_replicas", b"_planned_replicas", "planned_replicas", b"planned_replicas", "read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "planned_replicas", b"planned_replicas", "read", b"read", "with_exposure", b"with_exposure", "with_manifest", b"with_manifest"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_planned_replicas", b"_planned_replicas", "name", b"name", "namespace", b"namespace", "planned_replicas", b"planned_replicas", "read", b"read", "with_exposure", b"with_exposure", "with_manifest", b"with_manifest"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__planned_replicas: _TypeAlias = _typing.Literal["planned_replicas"]  # noqa: Y015
+    _WhichOneofArgType__planned_replicas: _TypeAlias = _typing.Literal["_planned_replicas", b"_planned_replicas"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__planned_replicas) -> _WhichOneofReturnType__planned_replicas | None: ...
 
 Global___GetWorkloadRequest: _TypeAlias = GetWorkloadRequest  # noqa: Y015
 
@@ -1009,19 +1011,25 @@ class UpdateRolloutResponse(_message.Message):
 
     HEADER_FIELD_NUMBER: _builtins.int
     WORKLOAD_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
     def workload(self) -> Global___Workload: ...
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """With UNDO and RESTART: the data that the new tasks do not get."""
+
     def __init__(
         self,
         *,
         header: _common_pb2.ResponseHeader | None = ...,
         workload: Global___Workload | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "warnings", b"warnings", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -173,3 +173,14 @@ def test_logout_from_another_cluster_keeps_the_current_context(coordinator, run)
     run("context use web")
     result = run(f"logout -c {coordinator.address}")
     assert (result.exit_code, ContextFile().load().current) == (2, "web")
+
+
+@pytest.mark.parametrize("kind", ["secret", "config"])
+def test_setting_a_value_names_the_paths_that_its_rollout_discards(coordinator, run, tmp_path, kind):
+    method = getattr(methods, f"SET_{kind.upper()}")
+    coordinator.answer(method, lambda request: method.response(version=2, created=True, workloads=["web"]))
+    tasks = workload_pb2.ListTasksResponse(tasks=[{"observed": {"ephemeral_paths": ["/data"]}}])
+    coordinator.answer(methods.LIST_TASKS, lambda request: tasks)
+    (tmp_path / "value").write_text("new")
+    result = run(f"{kind} set key -f value")
+    assert (result.exit_code, "workload/web: this rollout discards the data in /data" in result.stderr) == (0, True)

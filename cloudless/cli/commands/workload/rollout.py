@@ -160,7 +160,10 @@ def _order(name: str, request_id: str, action: str, done: str, generation: int =
         new_values=new_values,
     )
     with options.client() as client:
-        record = client.call(UPDATE_ROLLOUT, request).workload.record
+        answer = client.call(UPDATE_ROLLOUT, request)
+    record = answer.workload.record
+    for warning in answer.warnings:
+        click.echo(f"warning: workload/{qualified(namespace, name)}: {warning}", err=True)
     show_done(options, "workload", qualified(namespace, name), f"{done} (generation {record.task_generation})")
 
 

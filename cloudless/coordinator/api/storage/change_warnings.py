@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
-from cloudless.core.manifest.warnings import find_warnings, replaces_tasks
+from cloudless.core.manifest.warnings import find_volume_warnings, find_warnings, replaces_tasks
 from cloudless.core.model import TaskDesired, Volume, WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.state import View
@@ -29,10 +29,19 @@ def find_spec_warnings(
     return (*discarded, *_find_separate_volumes(view, before, spec), *warnings)
 
 
+def find_replacement_warnings(view: View, before: WorkloadRecord, spec: WorkloadSpec) -> tuple[str, ...]:
+    """Return the warnings about data when a restart or a rollback replaces the tasks."""
+    dropped = find_volume_warnings(spec.volumes, before.spec.volumes, lambda volume: _list_names(view, before, volume))
+    return (*_find_discarded_paths(view, before, spec), *dropped)
+
+
 def find_scale_warnings(view: View, record: WorkloadRecord, replicas: int) -> list[str]:
     """Return the warnings about scaling a workload to `replicas`."""
     if replicas <= record.spec.replicas:
-        return []
+        paths = (
+            sorted({path for _, path in _list_ephemeral_paths(view, record)}) if replicas < record.spec.replicas else []
+        )
+        return [f"spec.replicas: the tasks that stop lose their data in {_describe_paths(paths)}"] if paths else []
     scaled = replace(record, spec=replace(record.spec, replicas=replicas))
     writers = find_writer_warnings(view, [(record, scaled)]).get((record.namespace, record.name), [])
     return [*writers, *_find_separate_volumes(view, record, scaled.spec)]
@@ -62,15 +71,29 @@ def _find_separate_volumes(view: View, before: WorkloadRecord, spec: WorkloadSpe
 
 def _find_discarded_paths(view: View, before: WorkloadRecord, spec: WorkloadSpec) -> tuple[str, ...]:
     """Warn about the paths that the image declares and whose data is discarded with the running tasks."""
-    tasks = (view.tasks[task_id] for task_id in view.tasks_of(before.namespace, before.name))
-    paths = ((task, path) for task in tasks if task.active and task.observed for path in task.observed.ephemeral_paths)
-    discarded = sorted({path for task, path in paths if not _is_taken_over(view, task.desired, spec, path)})
+    paths = _list_ephemeral_paths(view, before)
+    discarded = sorted({path for task, path in paths if not _is_taken_over(view, task, spec, path)})
     if not discarded:
         return ()
-    return (
-        f"spec.volumes: this update discards the data in {', '.join(discarded)}, which the image declares as a VOLUME; "
-        "to keep the data, mount a new persistent volume there",
-    )
+    if all(find_cover(spec, path) for path in discarded):
+        advice = "the new tasks get the data of the volume that is mounted there"
+    else:
+        advice = "to keep the data, mount a new persistent volume there"
+    return (f"spec.volumes: this update discards the data in {_describe_paths(discarded)}; {advice}",)
+
+
+def _list_ephemeral_paths(view: View, record: WorkloadRecord) -> list[tuple[TaskDesired, str]]:
+    tasks = (view.tasks[task_id] for task_id in view.tasks_of(record.namespace, record.name))
+    return [
+        (task.desired, path)
+        for task in tasks
+        if task.active and task.observed
+        for path in task.observed.ephemeral_paths
+    ]
+
+
+def _describe_paths(paths: Collection[str]) -> str:
+    return f"{', '.join(paths)}, which the image declares as a VOLUME"
 
 
 def _is_taken_over(view: View, task: TaskDesired, spec: WorkloadSpec, path: str) -> bool:

@@ -6,7 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.coordinator.api.storage.change_warnings import find_spec_warnings
+from cloudless.coordinator.api.storage.change_warnings import (
+    find_replacement_warnings,
+    find_scale_warnings,
+    find_spec_warnings,
+)
 from cloudless.coordinator.controllers.event_messages import describe
 from cloudless.core import keys
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
@@ -274,3 +278,16 @@ def test_plan_and_apply_name_the_paths_that_an_update_discards(change, field, di
     stage.cluster.report(stage.only().id, TaskState.RUNNING, ephemeral_paths=("/var/lib/db", "/cache"))
     warnings = find_spec_warnings(stage.cluster.machine, stage.record, replace(stage.record.spec, **change), [field])
     assert re.findall("discards the data in (.*), which", " ".join(warnings)) == ([discarded] if discarded else [])
+
+
+def test_a_restart_a_rollback_and_scaling_down_name_the_data_that_they_leave_behind():
+    stage = deploy(labels={}, volumes=(Volume(name="data", mount_path="/data", persistent=True),))
+    stage.cluster.report(stage.only().id, TaskState.RUNNING, ephemeral_paths=("/cache",))
+    view, record = stage.cluster.machine, stage.record
+    (restart,) = find_replacement_warnings(view, record, record.spec)
+    assert "discards the data in /cache" in restart
+    rollback = find_replacement_warnings(view, record, replace(record.spec, volumes=()))
+    assert (rollback[0], "web.data.0" in rollback[1]) == (restart, True)
+    assert find_scale_warnings(view, record, 0) == [
+        "spec.replicas: the tasks that stop lose their data in /cache, which the image declares as a VOLUME"
+    ]
