@@ -108,5 +108,8 @@ def test_compose_starts_no_second_server(shell, docker_daemon):  # noqa: F811
     with shell.start("compose", "run", "db", "postgres") as process:
         refusal = process.communicate(timeout=TIMEOUT_S)[1]
     assert (process.returncode != 0, "pgdata" in refusal) == (True, True)
-    assert "sidecar" in run(shell, "compose", "run", "--entrypoint", "sh", "db", "-c", "echo sidecar")
+    with shell.start("compose", "run", "db", "sh", "-c", "timeout 5 docker-entrypoint.sh postgres") as process:
+        assert "second database server" in process.communicate(timeout=TIMEOUT_S)[1]
+    output = run(shell, "compose", "run", "--entrypoint", "sh", "db", "-c", "echo sidecar")
+    assert (output.count(WARNING), output.index(WARNING) < output.index("sidecar")) == (1, True)
     assert_no_second_server(shell)

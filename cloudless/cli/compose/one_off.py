@@ -80,6 +80,7 @@ def run_once(deployment: Deployment, call: Call, timeout_s: float) -> int:
     if not deployment.wish.with_awaited:
         manifest["spec"].pop("after", None)
     client = deployment.client
+    _warn_about_volumes(deployment, call.service, manifest)
     if call.interactive and _has_input():
         command = _find_command(manifest["spec"])
         if command:
@@ -153,6 +154,16 @@ def _starts_server(deployment: Deployment, call: Call) -> bool:
     if call.entrypoint is None and words[0].startswith("-"):  # database images pass options to their server
         words = (list_images(deployment.project).get(call.service, ""), *words)
     return bool(find_started_servers(words))
+
+
+def _warn_about_volumes(deployment: Deployment, service: str, manifest: Manifest) -> None:
+    """Print the cluster's warnings about the task's volumes. Any script may start a second database server."""
+    if any("claim" in mount for mount in manifest["spec"].get("volumes", ())):
+        manifests = {service: name_anew(manifest, "run")}
+        for result in apply_manifests(deployment.client, deployment.conversion, manifests, dry_run=True):
+            for warning in result.warnings:
+                if warning.startswith("spec.volumes"):
+                    click.echo(f"warning: {service}: {warning}", err=True)
 
 
 def _prepare(deployment: Deployment, service: str, timeout_s: float, *, assume_yes: bool) -> None:

@@ -9,17 +9,24 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import dropwhile, takewhile
+from itertools import dropwhile, islice, takewhile
 
 from cloudless.core.model import TaskSpec
 from cloudless.core.volumes.databases import SERVER_EXECUTABLES
 
 _SHELLS = frozenset({"sh", "bash", "ash", "dash", "zsh"})
 _INTERPRETER = re.compile(r"(?:python|java|node|ruby|perl|php)[\d.]*")
-_WRAPPERS = frozenset({"exec", "env", "nice", "nohup", "tini", "dumb-init", "busybox", "then", "else", "do"})
+_WRAPPERS = frozenset(
+    "exec env nice ionice nohup setsid stdbuf time timeout taskset numactl sudo runuser tini dumb-init busybox "
+    "if while until then else do".split()
+)
+_NUMBER = re.compile(r"[\d.,]+[smhd]?")
+"""An argument of a wrapper, such as the duration of `timeout`."""
 _ENTRYPOINT = re.compile(r"entrypoint|\bentry\b")
 _USER_SWITCHES = frozenset({"gosu", "su-exec", "chpst", "setuidgid", "s6-setuidgid"})
 """Wrappers whose first argument is a user name, which is often the name of the server."""
+_OPTIONS_WITH_VALUE = {"sudo": ("-u", "--user", "-g"), "runuser": ("-u", "--user", "-g"), "timeout": ("-s", "--signal")}
+_POSTGRESQL_CONTROLS = frozenset({"pg_ctl", "pg_ctlcluster"})
 _SHELL_TOKEN = re.compile(r"""(?P<word>(?:"[^"]*"|'[^']*'|\\\n|[^\s;&|()"'])+)|[;&|()\n]""")
 _INFORMATIONAL = frozenset({"--version", "-V", "--help"})
 
@@ -69,14 +76,17 @@ def find_started_servers(words: Sequence[str]) -> frozenset[str]:
     return frozenset(kind for kind, names in SERVER_EXECUTABLES.items() if not executables.isdisjoint(names))
 
 
-def _list_executables(words: Sequence[str]) -> Iterator[str]:
+def _list_executables(words: Sequence[str], depth: int = 3) -> Iterator[str]:
+    """Yield the executables of a command line, through at most `depth` nested shells."""
     command = _strip_wrappers(words)
     if not command:
         return
     name, *arguments = command
     if name in _SHELLS:
-        lines = map(_strip_wrappers, _split_script(" ".join(dropwhile(_is_option, arguments))))
-        yield from (line[0] for line in lines if line and _INFORMATIONAL.isdisjoint(line))
+        for line in _split_script(" ".join(dropwhile(_is_option, arguments))) if depth else ():
+            yield from _list_executables(line, depth - 1)
+    elif name in _POSTGRESQL_CONTROLS and not {"start", "restart"}.isdisjoint(arguments):
+        yield "postgres"
     elif _INFORMATIONAL.isdisjoint(arguments):
         yield name
 
@@ -94,14 +104,24 @@ def _split_script(script: str) -> list[list[str]]:
 
 def _strip_wrappers(words: Sequence[str]) -> tuple[str, ...]:
     """Return the command from its actual executable on, with the executable's directory removed."""
-    remaining = iter(words)
+    remaining, wrapper = iter(words), ""
     for word in remaining:
         name = word.rpartition("/")[2]
         if name in _USER_SWITCHES:
             next(dropwhile(_is_option, remaining), "")
-        elif not (name in _WRAPPERS or _ENTRYPOINT.search(name) or _is_option(word) or "=" in word):
+        elif name == "su":  # the user may come before or after the script
+            return ("sh", *islice(dropwhile(lambda argument: argument != "-c", remaining), 2))
+        elif name in _WRAPPERS:
+            wrapper = name
+        elif word in _OPTIONS_WITH_VALUE.get(wrapper, ()):
+            next(remaining, "")
+        elif not (_ENTRYPOINT.search(name) or _is_wrapper_argument(word)):
             return (name, *remaining)
     return ()
+
+
+def _is_wrapper_argument(word: str) -> bool:
+    return _is_option(word) or "=" in word or _NUMBER.fullmatch(word) is not None
 
 
 def _strip_options(words: Sequence[str]) -> tuple[str, ...]:
