@@ -66,6 +66,22 @@ def wait_deleted(client: Client, namespace: str, name: str, timeout_s: float) ->
     wait_for(look, timeout_s, f"deleted: {namespace}/{name}")
 
 
+def wait_stopped(client: Client, namespace: str, name: str, timeout_s: float) -> None:
+    """Return when no task of a workload is left on a reachable node, so that its volumes are free."""
+    from cloudless.cli.client.methods import LIST_TASKS
+    from cloudless.cli.client.paging import pages
+    from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING
+    from cloudless.rpc.v1.workload_pb2 import ListTasksRequest
+
+    def look() -> tuple[bool, None, str]:
+        request = ListTasksRequest(namespace=namespace, workload=name)
+        tasks = (task for page in pages(client, LIST_TASKS, request) for task in page.tasks)
+        stopping = sum(task.desired.desired != DESIRED_RUNNING and task.state != "UNKNOWN" for task in tasks)
+        return not stopping, None, f"{namespace}/{name} has {stopping} task(s) that are still stopping"
+
+    wait_for(look, timeout_s, f"stopped: {namespace}/{name}")
+
+
 def wait_exposed(client: Client, applied: ApplyResult, timeout_s: float) -> Exposure:
     """Return where a workload is reached once the proxies have said where they listen, or what is known by then."""
     from cloudless.cli.client.methods import GET_WORKLOAD

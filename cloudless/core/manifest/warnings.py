@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Callable, Collection, Iterable, Iterator
 
 from cloudless.core.model import ExecutorKind, Volume, WorkloadMode, WorkloadSpec
@@ -33,7 +34,7 @@ def find_volume_warnings(
     after: Collection[Volume], before: Collection[Volume], list_names: Callable[[Volume], Iterable[str]]
 ) -> tuple[str, ...]:
     """Return the warnings about the volumes whose data the replacements of the tasks do not get."""
-    return (*_find_emptied(after, before), *_find_dropped(after, before, list_names))
+    return (*_find_emptied(after, before), *_find_dropped(after, before, list_names), *_find_shifted(after, before))
 
 
 def replaces_tasks(changed_fields: Collection[str]) -> bool:
@@ -68,6 +69,32 @@ def _find_dropped(
     dropped = (old for old in before if old.persistent and not any(_is_same(volume, old) for volume in after))
     if names := ", ".join(dict.fromkeys(name for old in dropped for name in list_names(old))):
         yield f"spec.volumes: new tasks begin without the data in {names}, which stay: see cloudless volume list"
+
+
+def _find_shifted(after: Collection[Volume], before: Collection[Volume]) -> Iterator[str]:
+    """Warn when a mount moves to a parent or child directory, so that the application finds its files elsewhere."""
+    for old in (volume for volume in before if volume.persistent):
+        mounts = [volume for volume in after if _is_same(volume, old)]
+        if len(mounts) != 1 or sum(_is_same(volume, old) for volume in before) != 1:
+            continue
+        new = mounts[0]
+        outer, inner = sorted((posixpath.normpath(old.mount_path), posixpath.normpath(new.mount_path)), key=len)
+        if outer == inner or posixpath.commonpath((outer, inner)) != outer:
+            continue
+        was, becomes = (_locate(volume, inner) for volume in (old, new))
+        if was != becomes:
+            is_deeper = posixpath.normpath(new.mount_path) == inner
+            advice = f"set subPath: {was}" if is_deeper else f"keep mountPath: {old.mount_path}"
+            yield (
+                f"spec.volumes: {inner} becomes another directory of volume {new.claim or new.name}, so the new tasks "
+                f"do not find its files there; to keep them, {advice}"
+            )
+
+
+def _locate(volume: Volume, path: str) -> str:
+    """Return the directory of a volume that a task sees at `path`."""
+    inside = path.removeprefix(posixpath.normpath(volume.mount_path)).lstrip("/")
+    return posixpath.normpath(posixpath.join(volume.sub_path, inside))
 
 
 def _find_strangers(spec: WorkloadSpec) -> tuple[str, ...]:

@@ -184,3 +184,15 @@ def test_setting_a_value_names_the_paths_that_its_rollout_discards(coordinator, 
     (tmp_path / "value").write_text("new")
     result = run(f"{kind} set key -f value")
     assert (result.exit_code, "workload/web: this rollout discards the data in /data" in result.stderr) == (0, True)
+
+
+def test_scaling_to_zero_waits_until_the_tasks_on_reachable_nodes_have_stopped(coordinator, run):
+    states = iter((["STOPPING", "UNKNOWN"], ["UNKNOWN"]))
+
+    def list_tasks(request):
+        tasks = [{"desired": {"desired": "DESIRED_STOPPED"}, "state": state} for state in next(states)]
+        return workload_pb2.ListTasksResponse(tasks=tasks)
+
+    coordinator.answer(methods.LIST_TASKS, list_tasks)
+    result = run("workload scale web 0 --wait")
+    assert (result.exit_code, len(sent(coordinator, methods.LIST_TASKS))) == (0, 2)

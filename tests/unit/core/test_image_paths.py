@@ -2,6 +2,7 @@
 
 import pytest
 
+from cloudless.core.manifest.warnings import find_volume_warnings
 from cloudless.core.model import ContainerSettings, TaskSpec, Volume
 from cloudless.core.tasks.image_paths import find_cover, is_mounted, normalize_paths
 
@@ -43,3 +44,20 @@ def test_mounts_of_every_kind_count_as_mounted():
 
 def test_paths_are_normalized_as_docker_does():
     assert normalize_paths(["/a/b/", "a", "//a/../c", "/", "/a"]) == ["/a", "/a/b", "/c"]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "sub_path", "advice"),
+    [
+        ("/var/lib/db", "/var/lib/db/data", "", ["set subPath: data"]),
+        ("/var/lib/db", "/var/lib/db/data", "data", []),
+        ("/var/lib/db/data", "/var/lib/db", "", ["keep mountPath: /var/lib/db/data"]),
+        ("/var/lib/db", "/var/lib/db/", "", []),
+        ("/var/lib/db", "/var/lib/db2", "", []),
+    ],
+)
+def test_moving_a_mount_between_a_path_and_its_parent_causes_a_warning(before, after, sub_path, advice):
+    old = Volume(name="data", mount_path=before, persistent=True)
+    new = Volume(name="data", mount_path=after, persistent=True, sub_path=sub_path)
+    warnings = find_volume_warnings([new], [old], lambda volume: [volume.name])
+    assert [warning.partition("to keep them, ")[2] for warning in warnings] == advice

@@ -219,6 +219,7 @@ def scale(
     from cloudless.cli.client.methods import SCALE_WORKLOAD
     from cloudless.cli.operations.early_warnings import warn_before_scale
     from cloudless.cli.operations.rollouts import wait_rolled_out
+    from cloudless.cli.operations.waiting import wait_stopped
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.views import qualified
     from cloudless.rpc.v1.workload_pb2 import ScaleWorkloadRequest
@@ -239,6 +240,8 @@ def scale(
         show_done(options, "workload", qualified(namespace, name), f"scaled to {wanted}")
         if wait:
             stands = wait_rolled_out(client, namespace, name, wait_timeout)
+            if not wanted:
+                wait_stopped(client, namespace, name, wait_timeout)
             click.echo(f"workload/{qualified(namespace, name)}: {stands}", err=True)
 
 
