@@ -153,11 +153,16 @@ def move(
 @click.argument("name", type=VOLUME)
 @click.option("--node", "node_id", type=NODE, default="", metavar="NODE", help="Take the copy on this node.")
 @click.option("--id", "volume_id", default="", metavar="ID", help="Take the copy with this id.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @_write_options
-@accepts_yes
-def adopt(name: str, node_id: str, volume_id: str, if_revision: int, request_id: str) -> None:
-    """Use the copy of volume NAME that a node holds. The next task starts there, with its data."""
+def adopt(name: str, node_id: str, volume_id: str, yes: bool, if_revision: int, request_id: str) -> None:
+    """Use the copy of volume NAME that a node holds. The next task starts there, with its data.
+
+    The volume's current data become a copy. Unless you select the copy, repeating the command switches back.
+    """
     from cloudless.cli.client.methods import ADOPT_VOLUME
+    from cloudless.cli.operations.left_volumes import has_person
+    from cloudless.cli.operations.volume_prompts import build_prompt, confirm, find_replaced
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.views import qualified
     from cloudless.rpc.v1.volume_pb2 import AdoptVolumeRequest
@@ -168,7 +173,12 @@ def adopt(name: str, node_id: str, volume_id: str, if_revision: int, request_id:
         options=_write(request_id, if_revision), namespace=namespace, name=name, node_id=node_id, id=volume_id
     )
     with options.client() as client:
+        current_data, copies = find_replaced(client, namespace, name)
+        if current_data is not None and not (yes or node_id or volume_id) and len(copies) == 1 and has_person():
+            confirm(build_prompt(client, [current_data, *copies], "Use the copy instead of the current data?"))
         adopted = client.call(ADOPT_VOLUME, request).volume
+    if current_data is not None and current_data.id != adopted.id:
+        click.echo(f"note: the previous data on {current_data.node_id} are now a copy", err=True)
     show_done(options, "volume", qualified(namespace, name), f"adopted on {adopted.node_id}")
 
 

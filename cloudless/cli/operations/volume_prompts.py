@@ -11,14 +11,20 @@ from contextlib import suppress
 
 import click
 
-from cloudless.cli.client.methods import INSPECT_VOLUMES
+from cloudless.cli.client.methods import GET_VOLUME, INSPECT_VOLUMES
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.options.confirmation import describe_cluster
 from cloudless.cli.output.artifact_view import format_size
 from cloudless.cli.output.views import now_ms, qualified
 from cloudless.core.volumes.choices import describe_data
-from cloudless.errors import CloudlessError
-from cloudless.rpc.v1.volume_pb2 import DeleteVolumeResponse, InspectVolumesRequest, PersistentVolume, VolumeDetails
+from cloudless.errors import CloudlessError, UserError
+from cloudless.rpc.v1.volume_pb2 import (
+    DeleteVolumeResponse,
+    GetVolumeRequest,
+    InspectVolumesRequest,
+    PersistentVolume,
+    VolumeDetails,
+)
 
 _UNDO = "can be undone for 24 hours with `cloudless volume undelete`, unless the node runs short of space"
 _NO_UNDO = "Undoing a deletion requires free disk space, a 0.4 agent and `cloudless cluster upgrade --finish`."
@@ -65,6 +71,14 @@ def describe_deletion(namespace: str, name: str, response: DeleteVolumeResponse)
     if response.node_ids:
         return f"deleted permanently; its data are being removed on {', '.join(response.node_ids)}"
     return "deleted"
+
+
+def find_replaced(client: Client, namespace: str, name: str) -> tuple[PersistentVolume | None, list[PersistentVolume]]:
+    """Return the data that adopting a copy would replace, if there are any, and the copies."""
+    with suppress(UserError):  # the adoption reports the same error
+        found = client.call(GET_VOLUME, GetVolumeRequest(namespace=namespace, name=name))
+        return found.volume if found.volume.id else None, list(found.copies)
+    return None, []
 
 
 def inspect_volumes(client: Client, volumes: Sequence[PersistentVolume]) -> list[VolumeDetails]:

@@ -87,6 +87,7 @@ def test_who_releases_a_network_drive_is_asked_whether_the_node_is_off(coordinat
 
 
 def test_a_copy_is_adopted_where_it_is(coordinator):
+    coordinator.answer(methods.GET_VOLUME, volume_pb2.GetVolumeResponse())
     coordinator.answer(methods.ADOPT_VOLUME, volume_pb2.AdoptVolumeResponse(volume=DATA))
     assert run(coordinator, "volume", "adopt", "db.data.0").stdout == "volume/db.data.0 adopted on agent-1\n"
 
@@ -175,3 +176,15 @@ def test_an_archive_is_imported_without_its_compression(coordinator, tmp_path, m
         files.addfile(tarfile.TarInfo("a"))
     result = run(coordinator, "volume", "import", "shop/rows", "-f", str(tmp_path / "archive"), "--node", "agent-2")
     assert "imported on agent-2" in result.stdout
+
+
+def test_adopt_asks_at_a_terminal_before_a_copy_replaces_the_current_data(coordinator, monkeypatch):
+    copy = volume_pb2.PersistentVolume(namespace="default", name="db.data.0", id="old", node_id="agent-3", state="COPY")
+    current = volume_pb2.PersistentVolume(namespace="default", name="db.data.0", id="new", node_id="agent-1")
+    coordinator.answer(methods.GET_VOLUME, volume_pb2.GetVolumeResponse(volume=current, copies=[copy]))
+    coordinator.answer(methods.ADOPT_VOLUME, volume_pb2.AdoptVolumeResponse(volume=copy))
+    monkeypatch.setattr("cloudless.cli.operations.left_volumes.has_person", lambda: True)
+    assert run(coordinator, "volume", "adopt", "db.data.0").exit_code == 130
+    assert not any(isinstance(request, volume_pb2.AdoptVolumeRequest) for request in coordinator.requests)
+    result = run(coordinator, "volume", "adopt", "db.data.0", "--node", "agent-3")
+    assert (result.exit_code, result.stderr) == (0, "note: the previous data on agent-1 are now a copy\n")

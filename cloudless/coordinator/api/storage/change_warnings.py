@@ -6,12 +6,14 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from cloudless.core.manifest.warnings import find_volume_warnings, find_warnings, replaces_tasks
-from cloudless.core.model import TaskDesired, Volume, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import RolloutStrategy, TaskDesired, Volume, WorkloadRecord, WorkloadSpec
+from cloudless.core.orchestration.course import pace_of
 from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.state import View
 from cloudless.core.tasks.image_paths import find_cover
 from cloudless.core.volumes.binding import find_binding
 from cloudless.core.volumes.claims import list_known
+from cloudless.core.volumes.image_volumes import find_image_volume_id, name_image_volume
 from cloudless.core.volumes.names import IMAGE_VOLUME, name_volume, parse_name
 from cloudless.core.volumes.writer_warnings import find_writer_warnings
 
@@ -25,14 +27,18 @@ def find_spec_warnings(
     warnings = find_warnings(
         spec, changed_fields, before.spec.volumes, lambda volume: _list_names(view, before, volume)
     )
-    discarded = _find_discarded_paths(view, before, spec) if replaces_tasks(changed_fields) else ()
-    return (*discarded, *_find_separate_volumes(view, before, spec), *warnings)
+    of_image = (
+        (*_find_discarded_paths(view, before, spec), *_find_overlap(view, before, spec))
+        if replaces_tasks(changed_fields)
+        else ()
+    )
+    return (*of_image, *_find_separate_volumes(view, before, spec), *warnings)
 
 
 def find_replacement_warnings(view: View, before: WorkloadRecord, spec: WorkloadSpec) -> tuple[str, ...]:
     """Return the warnings about data when a restart or a rollback replaces the tasks."""
     dropped = find_volume_warnings(spec.volumes, before.spec.volumes, lambda volume: _list_names(view, before, volume))
-    return (*_find_discarded_paths(view, before, spec), *dropped)
+    return (*_find_discarded_paths(view, before, spec), *_find_overlap(view, before, spec), *dropped)
 
 
 def find_scale_warnings(view: View, record: WorkloadRecord, replicas: int) -> list[str]:
@@ -80,6 +86,20 @@ def _find_discarded_paths(view: View, before: WorkloadRecord, spec: WorkloadSpec
     else:
         advice = "to keep the data, mount a new persistent volume there"
     return (f"spec.volumes: this update discards the data in {_describe_paths(discarded)}; {advice}",)
+
+
+def _find_overlap(view: View, before: WorkloadRecord, spec: WorkloadSpec) -> tuple[str, ...]:
+    """Warn when a rollout starts a task while its predecessor still writes to their image volume."""
+    if spec.rollout.strategy is RolloutStrategy.RECREATE or not pace_of(spec).surge_of(spec.replicas):
+        return ()
+    tasks = (view.tasks[task_id] for task_id in view.tasks_of(before.namespace, before.name))
+    slots = sorted(task.desired.slot for task in tasks if task.active and find_image_volume_id(task.desired))
+    if not slots or any(has_database(view, before.namespace, before.name, slot) for slot in slots):
+        return ()
+    return (
+        f"spec.rollout: the new task starts first, so two tasks will write to volume "
+        f"{name_image_volume(before.name, slots[0])} for a short time; if that is unsafe, use `order: stop-first`",
+    )
 
 
 def _list_ephemeral_paths(view: View, record: WorkloadRecord) -> list[tuple[TaskDesired, str]]:

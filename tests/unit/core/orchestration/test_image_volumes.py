@@ -291,3 +291,12 @@ def test_a_restart_a_rollback_and_scaling_down_name_the_data_that_they_leave_beh
     assert find_scale_warnings(view, record, 0) == [
         "spec.replicas: the tasks that stop lose their data in /cache, which the image declares as a VOLUME"
     ]
+
+
+@pytest.mark.parametrize(
+    ("rollout", "database", "count"), [(Rollout(), "", 1), (Rollout(), "SQLite", 0), (STOP_FIRST, "", 0)]
+)
+def test_an_update_warns_if_two_tasks_will_share_the_volume(rollout, database, count):
+    stage, _ = deploy_with_data(database, rollout=rollout)
+    warnings = find_spec_warnings(stage.cluster.machine, stage.record, stage.record.spec, ["command"])
+    assert sum(f"two tasks will write to volume {NAME}" in warning for warning in warnings) == count
