@@ -156,8 +156,18 @@ def test_renaming_keeps_what_docker_compose_keeps(sides):
             [
                 ("key-with-name", up(**names), NAMED | ANONYMOUS),
                 ("service", up("--remove-orphans", service="web", **names), NAMED),
-                ("key", up(service="web", key="new", **names), ANONYMOUS | NAMED - {"/named"}),
             ],
         )
     )
     assert kept["service"] == NAMED | {"/named/declared"}
+
+    # Docker Compose keeps /named/declared when /named becomes another volume. cloudless stores it in that volume.
+    reference, subject = sides
+    rename_key = up(service="web", key="new", **names)
+    assert "/named/declared/key.file" in reference.take("key", rename_key)
+    subject.describe(service="web", key="new", **names)
+    refusal = subject.run("up", "-d")
+    assert (refusal.returncode, "without its data in /named/declared" in refusal.stderr) == (5, True)
+    files = subject.take("key", up("--yes", service="web", key="new", **names))
+    places = {place for place in PLACES if f"{place}/key.file" in files}
+    assert places == (NAMED | ANONYMOUS) - {"/named", "/named/declared"}

@@ -40,7 +40,7 @@ class Deployed:
         if not self.services:
             raise NotFound(
                 f"no Compose project is in namespace {self.namespace}",
-                hint="`cloudless compose up` starts it, `cloudless compose ls` lists those there are",
+                hint="`cloudless compose up` starts it, `cloudless compose ls` lists the deployed projects",
             )
         if unknown := [one for one in services if one not in self.services]:
             raise NotFound(
@@ -57,7 +57,7 @@ def observe_project(client: Client, namespace: str, name: str = "") -> Deployed:
     if name and others:
         raise Conflict(
             f"namespace {namespace} has the project {min(others)}, not {name}",
-            hint=f"if it is the same, say `-p {min(others)}`; else choose another namespace by -n",
+            hint=f"if it is the same project, add `-p {min(others)}`; otherwise select another namespace with -n",
         )
     lasting = {one.record.name: one for one in own if ONE_OFF_ANNOTATION not in one.record.annotations}
     order = in_start_order({key: [each.workload for each in one.record.spec.after] for key, one in lasting.items()})

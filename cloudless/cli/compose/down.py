@@ -66,7 +66,7 @@ def take_down(client: Client, choice: Choice, removal: Removal) -> list[tuple[st
     remaining = {strip_slot(name) for name in volumes if name not in doomed}
     _forget_volumes(client, namespace, {strip_slot(name) for name in doomed} - remaining)
     if not going and not doomed:
-        click.echo(f"nothing of the project runs in namespace {namespace}", err=True)
+        click.echo(f"the project has no services to remove in namespace {namespace}", err=True)
     _report_kept(namespace, [name for name in free if name not in doomed], deletable)
     if not removal.services and (left := [name for name, workload in deployed.services.items() if workload in staying]):
         click.echo(f"warning: {', '.join(left)} left: name the profile, or say --remove-orphans", err=True)

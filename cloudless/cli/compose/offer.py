@@ -95,7 +95,7 @@ def describe_move(move: Move) -> Iterator[str]:
 
 def refuse_undecided(move: Move) -> UserError:
     return UserError(
-        f"it is not said what becomes of the data that Docker has of {move.deployment.project.name}",
+        f"Docker on this machine has data of project {move.deployment.project.name}; choose whether to take it over",
         hint="`cloudless compose up --take-over` stops its containers and copies its volumes; "
         "with --no-take-over they stay as they are, and the volumes here begin empty",
     )

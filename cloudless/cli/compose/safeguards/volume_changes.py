@@ -17,8 +17,12 @@ from cloudless.cli.compose.safeguards.questions import confirm
 from cloudless.cli.operations import left_volumes
 from cloudless.core.compose.claims import list_custom_names
 from cloudless.core.compose.names import PART_LENGTH_MAX, name_path
+from cloudless.core.manifest import parse_manifest
+from cloudless.core.model import WorkloadSpec
+from cloudless.core.tasks.image_paths import Cover, find_cover, is_mounted, normalize_paths
 from cloudless.core.volumes.names import IMAGE_VOLUME, is_claim
 from cloudless.errors import Conflict, Denied
+from cloudless.rpc import codec
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 
@@ -52,6 +56,7 @@ def find_stranded_data(deployment: Deployment) -> list[StrandedData]:
     found = [*_find_unrecorded_renames(deployment), *_find_volumes_of_other_projects(deployment)]
     for service, manifest in deployment.conversion.manifests.items():
         found += _find_changed_mounts(deployment, service, manifest)
+        found += _find_relocated_image_paths(deployment, service, manifest)
     return found
 
 
@@ -145,6 +150,45 @@ def _find_changed_mounts(deployment: Deployment, service: str, manifest: Manifes
             f"to keep the data, undo the change to the mount at {path}",
             volumes,
         )
+
+
+def _find_relocated_image_paths(deployment: Deployment, service: str, manifest: Manifest) -> Iterator[StrandedData]:
+    """Docker Compose reuses the volume at an image's `VOLUME` path unless the file mounts another at exactly that path.
+
+    Here the data is in the mount around the path, so it stays behind if that mount is removed or replaced.
+    """
+    workload = deployment.deployed.services.get(service)
+    if workload is None:
+        return
+    name, after = workload.record.name, parse_manifest(manifest).spec
+    before = codec.from_message(workload.record.spec, WorkloadSpec)
+    if before.volumes == after.volumes or (image := docker.find_image(after.image)) is None:
+        return
+    for path in normalize_paths(image["Config"].get("Volumes") or ()):
+        old, new = find_cover(before, path), find_cover(after, path)
+        if is_mounted(after, path) or (is_mounted(before, path) and not _is_named_volume(name, path, old)):
+            continue
+        source = _locate(name, old)
+        volumes = tuple(volume for key, volume in deployment.volumes.items() if strip_slot(key) == source[0])
+        if volumes and source != _locate(name, new) and (old or _image_declares(before.image, path) is not False):
+            yield StrandedData(
+                f"{service} would start without its data in {path}, which is in volume {volumes[0].name}",
+                "to keep the data, restore the mount that you have changed or removed; check for a missing -f",
+                volumes,
+            )
+
+
+def _locate(workload: str, cover: Cover | None) -> tuple[str, str]:
+    """Return the volume, without a slot number, and the directory in which a declared path is stored."""
+    if cover is None:
+        return f"{workload}.{IMAGE_VOLUME}", ""
+    return cover.volume.host_path or cover.volume.claim or f"{workload}.{cover.volume.name}", cover.path
+
+
+def _is_named_volume(workload: str, path: str, cover: Cover | None) -> bool:
+    if cover is None or cover.volume.folder or not cover.volume.claim:
+        return False
+    return not _is_anonymous(workload, path, cover.volume.name, cover.volume.claim)
 
 
 def _is_anonymous(workload: str, path: str, volume: str, claim: str) -> bool:

@@ -192,6 +192,30 @@ def test_a_new_anonymous_mount_is_compared_with_the_deployed_image(compose, clus
     compose(*UP, code=code)
 
 
+@pytest.mark.parametrize(
+    ("before", "after", "code"),
+    [
+        (["a:/pg/data"], [], 5),
+        (["a:/pg/data"], ["a:/pg"], 5),
+        (["a:/pg"], [], 5),
+        (["a:/pg"], ["b:/pg"], 5),
+        ([], ["a:/pg"], 5),
+        (["a:/pg/data"], ["b:/pg/data"], 0),
+        (["a:/pg"], ["a:/pg", "b:/logs"], 0),
+        (["a:/logs"], [], 0),
+    ],
+)
+def test_the_data_of_a_declared_path_is_not_left_behind_silently(compose, cluster, monkeypatch, before, after, code):
+    image = {"RepoDigests": ["x@sha256:0"], "Config": {"Volumes": {"/pg/data": {}}}}
+    monkeypatch.setattr(docker, "find_image", lambda _: image)
+    write({"db": {"image": "x", "volumes": before}}, volumes={"a": None, "b": None})
+    compose(*UP)
+    cluster.add_volume("db.image-volumes.0")
+    write({"db": {"image": "x", "volumes": after}}, volumes={"a": None, "b": None})
+    assert ("db would start without its data in /pg/data" in compose(*UP, code=code).stderr) == bool(code)
+    compose(*UP, "--yes")
+
+
 @pytest.mark.parametrize("selection", [(), ("-p", "shop")])
 @pytest.mark.parametrize("is_down", [False, True])
 def test_down_deletes_the_volumes_that_the_project_has_mounted_and_no_others(compose, cluster, selection, is_down):
