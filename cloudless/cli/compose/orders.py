@@ -143,7 +143,8 @@ def _wait_ended(client: Client, workloads: Sequence[Workload], timeout_s: float)
     def look() -> tuple[bool, None, str]:
         tasks = list_tasks(client, workloads[0].record.namespace)
         left = sorted({one.desired.workload for one in tasks if one.state not in ENDED} & names)
-        return not left, None, f"stopping {', '.join(left)}"
+        offline = describe_offline_nodes(client, workloads[0].record.namespace, left) if left else ""
+        return not left, None, f"stopping {', '.join(left)}{offline}"
 
     wait_for(look, timeout_s, "stopped")
 

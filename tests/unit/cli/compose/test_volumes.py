@@ -302,6 +302,18 @@ def test_an_interrupted_renewal_names_the_stopped_service_and_the_remaining_volu
         assert part in done.stderr
 
 
+def test_renewal_deletes_nothing_while_the_node_is_offline(compose, cluster, coordinator):
+    write({"db": {"image": "x", "volumes": ["/cache"]}})
+    compose(*UP)
+    tasks = [{"desired": {"workload": "db", "node_id": "n1"}, "state": "RUNNING"}]
+    coordinator.answer(methods.LIST_TASKS, methods.LIST_TASKS.response(tasks=tasks))
+    node = {"id": "n1", "phase": "OFFLINE", "info": {"executors": ["docker"]}}
+    coordinator.answer(methods.LIST_NODES, methods.LIST_NODES.response(nodes=[node]))
+    message = run(coordinator, "compose", *UP, "-V", "--wait-timeout", "0.1").stderr
+    assert "stopping db (node n1 is offline)" in message
+    assert not asked(coordinator, methods.DELETE_VOLUME)
+
+
 def test_renewal_continues_if_a_concurrent_command_has_deleted_the_volume(compose, coordinator):
     write({"db": {"image": "x", "volumes": ["/cache"]}})
     compose(*UP)
