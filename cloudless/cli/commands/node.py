@@ -230,10 +230,17 @@ def uncordon(node_ids: tuple[str, ...], if_revision: int, request_id: str) -> No
 )
 @click.option("--wait", is_flag=True, help="Wait until the nodes have no tasks left.")
 @click.option("--wait-timeout", default=300.0, show_default=True, metavar="SECONDS", help="Time limit for --wait.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask before tasks restart without their data.")
 @_write_options
 @cluster_wide
 def drain(
-    node_ids: tuple[str, ...], deadline: str, wait: bool, wait_timeout: float, if_revision: int, request_id: str
+    node_ids: tuple[str, ...],
+    deadline: str,
+    wait: bool,
+    wait_timeout: float,
+    yes: bool,
+    if_revision: int,
+    request_id: str,
 ) -> None:
     """Move all tasks away from NODE_IDS and schedule no new ones there. `uncordon` ends it.
 
@@ -241,13 +248,15 @@ def drain(
     while enough replicas stay available.
     """
     from cloudless.cli.operations.draining import wait_drained
-    from cloudless.cli.operations.left_volumes import warn_stopped
+    from cloudless.cli.operations.left_volumes import confirm_drain, warn_stopped
     from cloudless.cli.operations.several import several
     from cloudless.cli.output.formats import show_done
 
     changes = {"draining": True, "drain_deadline_s": _parse_deadline(deadline)}
     _refuse_for_many(node_ids, if_revision, request_id)
     with current().client() as client, several() as attempt:
+        for node_id in node_ids:
+            confirm_drain(client, node_id, assume_yes=yes)
         draining = _update_each(client, attempt, node_ids, if_revision, request_id, "draining", changes)
         for node_id, answer in draining.items() if wait else ():
             wait_drained(client, node_id, wait_timeout)

@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 
 import click
 
-from cloudless.cli.client.methods import LIST_VOLUMES
+from cloudless.cli.client.methods import GET_NODE, LIST_TASKS, LIST_VOLUMES
+from cloudless.cli.client.paging import pages
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.operations.volume_prompts import build_prompt, confirm
 from cloudless.cli.output.views import qualified
 from cloudless.core.volumes.choices import COPY
 from cloudless.errors import UserError
-from cloudless.rpc.v1.node_pb2 import BoundTask
+from cloudless.rpc.v1.node_pb2 import BoundTask, GetNodeRequest
+from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING
 from cloudless.rpc.v1.volume_pb2 import ListVolumesRequest, PersistentVolume
+from cloudless.rpc.v1.workload_pb2 import ListTasksRequest
 
 
 def list_left(client: Client, node_id: str) -> list[str]:
@@ -29,6 +33,39 @@ def _list_on_node(client: Client, node_id: str) -> list[PersistentVolume]:
     except UserError:
         return []
     return [volume for volume in found if volume.node_id == node_id and volume.id and volume.state != COPY]
+
+
+def confirm_drain(client: Client, node_id: str, *, assume_yes: bool) -> None:
+    """Warn about the tasks that a drain moves without their data, and ask at a terminal. Raises Abort."""
+    warnings: list[str] = []
+    with suppress(UserError):  # the drain itself reports an unknown node or a missing permission
+        warnings = list(_find_abandoned_data(client, node_id))
+    for warning in warnings:
+        click.echo(f"warning: node/{node_id}: {warning}", err=True)
+    if warnings and not assume_yes and has_person():
+        confirm(build_prompt(client, [], f"Drain node {node_id} and restart these tasks without their data?"))
+
+
+def _find_abandoned_data(client: Client, node_id: str) -> Iterator[str]:
+    from cloudless.core.volumes.names import IMAGE_VOLUME
+
+    tasks = [task for page in pages(client, LIST_TASKS, ListTasksRequest(node_id=node_id)) for task in page.tasks]
+    for task in tasks:
+        desired = task.desired
+        if desired.desired != DESIRED_RUNNING or any(volume.persistent for volume in desired.spec.volumes):
+            continue  # a task with a persistent volume stays on the node
+        workload = qualified(desired.namespace, desired.workload)
+        if paths := ", ".join(task.observed.ephemeral_paths):
+            yield f"task {desired.id} of {workload} loses the data in {paths}, which its image declares as a VOLUME"
+        if IMAGE_VOLUME in desired.volume_ids:
+            volumes = client.call(GET_NODE, GetNodeRequest(node_id=node_id)).node.info.volumes
+            for volume in (volume for volume in volumes if volume.id == desired.volume_ids[IMAGE_VOLUME]):
+                if not volume.database:
+                    yield (
+                        f"task {desired.id} of {workload} restarts with an empty volume, and its data stay here as a "
+                        f"copy; to keep them in use, first run `cloudless volume move "
+                        f"{qualified(volume.namespace, volume.name)} --to NODE`"
+                    )
 
 
 def warn_stopped(client: Client, node_id: str, bound: Iterable[BoundTask]) -> None:

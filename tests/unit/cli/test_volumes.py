@@ -188,3 +188,27 @@ def test_adopt_asks_at_a_terminal_before_a_copy_replaces_the_current_data(coordi
     assert not any(isinstance(request, volume_pb2.AdoptVolumeRequest) for request in coordinator.requests)
     result = run(coordinator, "volume", "adopt", "db.data.0", "--node", "agent-3")
     assert (result.exit_code, result.stderr) == (0, "note: the previous data on agent-1 are now a copy\n")
+
+
+@pytest.mark.parametrize(("terminal", "options", "code"), [(True, (), 130), (True, ("-y",), 0), (False, (), 0)])
+def test_a_drain_first_names_the_tasks_that_restart_without_their_data(
+    coordinator, monkeypatch, terminal, options, code
+):
+    def task(name, paths=(), **desired):
+        desired |= {"id": name, "namespace": "default", "workload": name, "desired": "DESIRED_RUNNING"}
+        return {"desired": desired, "observed": {"ephemeral_paths": paths}}
+
+    tasks = [task("cache", ["/data"]), *(task(name, volume_ids={"image-volumes": name}) for name in ("files", "db"))]
+    volumes = [
+        {"id": "files", "namespace": "default", "name": "files.image-volumes.0"},
+        {"id": "db", "database": "MySQL"},
+    ]
+    coordinator.answer(methods.LIST_TASKS, workload_pb2.ListTasksResponse(tasks=tasks))
+    coordinator.answer(methods.GET_NODE, node_pb2.GetNodeResponse(node={"info": {"volumes": volumes}}))
+    coordinator.answer(methods.UPDATE_NODE, node_pb2.UpdateNodeResponse())
+    monkeypatch.setattr("cloudless.cli.operations.left_volumes.has_person", lambda: terminal)
+    result = run(coordinator, "node", "drain", "agent-1", *options)
+    assert "task cache of cache loses the data in /data" in result.stderr
+    assert "`cloudless volume move files.image-volumes.0 --to NODE`" in result.stderr
+    assert (result.exit_code, "task db" in result.stderr) == (code, False)
+    assert any(isinstance(request, node_pb2.UpdateNodeRequest) for request in coordinator.requests) == (code == 0)
