@@ -210,7 +210,12 @@ async def test_a_compose_service_keeps_the_path_in_an_image_volume_and_reports_a
     await node.run("t1", keeps_image_volumes=True)
     assert node.sh("t1", "echo 15 > PG_VERSION; stat -c '%u %a' .") == "999 750\n"
     await until(lambda: [held.database for held in node.image_volumes()] == ["PostgreSQL"])
+    for coordinator in node.pair:
+        coordinator.reports.clear()
+    await node.boot()
+    await until(lambda: node.report("t1").declared_paths == [PATH])
     await node.run("t2", keeps_image_volumes=True)
+    assert node.report("t2").declared_paths == [PATH]
     assert (node.sh("t2", "cat PG_VERSION"), node.docker_volumes()) == ("15\n", [])
 
     node.assign(node.build("t3", keeps_image_volumes=True))

@@ -149,6 +149,14 @@ def list_volumes(client: Client, namespace: str) -> dict[str, PersistentVolume]:
     return {one.name: one for one in found if one.state != COPY}
 
 
+def list_image_volume_copies(client: Client, namespace: str) -> list[PersistentVolume]:
+    """Return the image volumes that services have left behind on other nodes."""
+    from cloudless.core.volumes.names import IMAGE_VOLUME
+
+    found = client.call(LIST_VOLUMES, ListVolumesRequest(namespace=namespace)).volumes
+    return [volume for volume in found if volume.state == COPY and strip_slot(volume.name).endswith(f".{IMAGE_VOLUME}")]
+
+
 def list_taken_volumes(client: Client, deployed: Deployed) -> set[str]:
     """Return the names of the volumes that may contain data.
 

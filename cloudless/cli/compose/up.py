@@ -23,6 +23,7 @@ from cloudless.cli.compose.deployed import (
     Deployed,
     has_ended,
     is_stopped,
+    list_image_volume_copies,
     list_tasks,
     list_volumes,
     mounts,
@@ -246,6 +247,9 @@ def _tell_leftovers(deployment: Deployment) -> None:
     if unused := [name for name in kept if not any(mounts(one, name) for one in workloads)]:
         cure = f"`cloudless volume delete -n {namespace} NAME` deletes one"
         click.echo(f"note: kept, and mounted by no service: volume {', '.join(unused)}; {cure}", err=True)
+    for copy in list_image_volume_copies(client, namespace):
+        remedy = "`cloudless volume adopt` uses them again, and `cloudless volume delete` deletes them"
+        click.echo(f"warning: node {copy.node_id} has earlier data of volume {copy.name}; {remedy}", err=True)
 
 
 def _name(workloads: Sequence[Workload]) -> str:

@@ -162,8 +162,8 @@ class ReportWriter:
             report = replace(report, retries=None)
         if report.gpus and not has_reached(level, GPUS_LEVEL):
             report = replace(report, gpus=())
-        if report.ephemeral_paths and not has_reached(level, image_volumes.LEVEL):
-            report = replace(report, ephemeral_paths=())
+        if (report.ephemeral_paths or report.declared_paths) and not has_reached(level, image_volumes.LEVEL):
+            report = replace(report, ephemeral_paths=(), declared_paths=())
         return Change(
             puts=(PutRecord(key, report),),
             preconditions=(

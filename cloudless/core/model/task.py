@@ -145,6 +145,7 @@ class TaskObserved(Evolving):
     those that the task has.
 
     `ephemeral_paths` are the paths that the image declares and whose data is discarded when the task is replaced.
+    `declared_paths` are all paths that the image of a Compose service declares.
     """
 
     task_id: str
@@ -167,6 +168,7 @@ class TaskObserved(Evolving):
     retries: int | None = None
     gpus: tuple[str, ...] = ()
     ephemeral_paths: tuple[str, ...] = ()
+    declared_paths: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

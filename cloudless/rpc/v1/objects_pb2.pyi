@@ -3336,6 +3336,7 @@ class TaskObserved(_message.Message):
     RETRIES_FIELD_NUMBER: _builtins.int
     GPUS_FIELD_NUMBER: _builtins.int
     EPHEMERAL_PATHS_FIELD_NUMBER: _builtins.int
+    DECLARED_PATHS_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     sequence: _builtins.int
@@ -3365,6 +3366,10 @@ class TaskObserved(_message.Message):
     def ephemeral_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Paths that the image declares with VOLUME and whose data is discarded when the task is replaced."""
 
+    @_builtins.property
+    def declared_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Compose services only: all paths that the image declares with VOLUME."""
+
     def __init__(
         self,
         *,
@@ -3388,10 +3393,11 @@ class TaskObserved(_message.Message):
         retries: _builtins.int | None = ...,
         gpus: _abc.Iterable[_builtins.str] | None = ...,
         ephemeral_paths: _abc.Iterable[_builtins.str] | None = ...,
+        declared_paths: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "ready", b"ready", "retries", b"retries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "finished_at_ms", b"finished_at_ms", "gpus", b"gpus", "host", b"host", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "probe_failures", b"probe_failures", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "declared_paths", b"declared_paths", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "finished_at_ms", b"finished_at_ms", "gpus", b"gpus", "host", b"host", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "probe_failures", b"probe_failures", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ready: _TypeAlias = _typing.Literal["ready"]  # noqa: Y015
     _WhichOneofArgType__ready: _TypeAlias = _typing.Literal["_ready", b"_ready"]  # noqa: Y015

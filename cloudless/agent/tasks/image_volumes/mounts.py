@@ -90,6 +90,7 @@ class ImageVolumeMounts:
     async def forget(self, task_id: str, pin_dir: Path) -> None:
         """Forget a task that has been removed. Raises OSError."""
         self._exclusion.forget(task_id)
+        self.state.declared_paths.pop(task_id, None)
         for place in await asyncio.to_thread(lambda: list(pin_dir.glob(f"{task_id}.{MOUNT_PREFIX}*"))):
             await asyncio.to_thread(pins.remove, place)
 
@@ -99,7 +100,10 @@ class ImageVolumeMounts:
             return []
         volume_id = await self.state.store.open(task) if self.state.store.find(task) else ""
         unmigrated = selection.list_unmigrated_paths(self.state.ledger.entries, task, volume_id)
-        return sorted(unmigrated.union(await docker.list_declared_paths(request)))
+        declared = await docker.list_declared_paths(request)
+        if task.keeps_image_volumes:
+            self.state.declared_paths[task.id] = tuple(declared)
+        return sorted(unmigrated.union(declared))
 
     async def _record(self, start: _Start) -> None:
         volumes = await start.docker.list_mounted(start.task.workload)

@@ -24,13 +24,17 @@ PATHS_MAX = 32
 
 @dataclass(slots=True)
 class ImageVolumeState:
-    """`docker` is None until the engine has answered. `feature_level` is "" until a coordinator has sent it."""
+    """`docker` is None until the engine has answered. `feature_level` is "" until a coordinator has sent it.
+
+    `declared_paths` maps the tasks of Compose services to the paths that their images declare.
+    """
 
     ledger: Ledger
     store: ImageVolumeStore
     list_tasks: Callable[[], Mapping[str, LocalTask]]
     docker: AnonymousVolumes | None = None
     feature_level: str = ""
+    declared_paths: dict[str, tuple[str, ...]] = field(default_factory=dict)
     _locks: WeakValueDictionary[Hashable, asyncio.Lock] = field(default_factory=WeakValueDictionary)
 
     @property
@@ -80,6 +84,8 @@ class ImageVolumeState:
 
     def annotate(self, report: TaskObserved) -> TaskObserved:
         """Add to a task's report which of its data is not in a persistent volume."""
+        if declared := self.declared_paths.get(report.task_id):
+            report = replace(report, declared_paths=declared[:PATHS_MAX])
         entries = self.list_entries(report.task_id)
         if not entries:
             return report

@@ -13,7 +13,9 @@ from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.image_volumes.databases import DatabaseScanner
 from cloudless.agent.tasks.image_volumes.ledger import Entry, Phase, needs_image_volume
 from cloudless.agent.tasks.image_volumes.state import ImageVolumeState
+from cloudless.core.model import TaskState
 from cloudless.errors import ExecutorError
+from cloudless.ports import StartRequest
 
 PERIOD_S = 3.0
 
@@ -34,7 +36,8 @@ class ImageVolumeUpkeep:
         """Take the cluster's feature level from a coordinator's assignments."""
         if level != self._state.feature_level:
             self._state.feature_level = level
-            self._reported.clear()  # the status of a task depends on the level
+            self._reported.clear()  # the reports of tasks depend on the level
+            self._state.declared_paths.clear()
             self._due.set()
 
     async def run(self) -> None:
@@ -49,7 +52,8 @@ class ImageVolumeUpkeep:
     async def reconcile(self) -> None:
         """Run every step once. A step that fails does not prevent the others, and is repeated in the next round."""
         faults = []
-        for step in (self._assign_destinations, self.databases.scan, self._remove_unwanted, self._state.ledger.flush):
+        steps = (self._assign_destinations, self.databases.scan, self._find_declared_paths, self._remove_unwanted)
+        for step in (*steps, self._state.ledger.flush):
             try:
                 await step()
             except (ExecutorError, OSError) as error:
@@ -61,6 +65,18 @@ class ImageVolumeUpkeep:
         for task_id in sorted({entry.task_id for entry in entries ^ self._reported}):
             self._report_again(task_id)
         self._reported = entries
+
+    async def _find_declared_paths(self) -> None:
+        """Report the declared paths of the Compose services that were already running when the agent started."""
+        docker, known = self._state.docker, self._state.declared_paths
+        for task in list(self._state.list_tasks().values()):
+            if docker is None or task.id in known or not task.desired.keeps_image_volumes:
+                continue
+            if task.state is TaskState.RUNNING:
+                request = StartRequest(task_id=task.id, attempt=task.attempt, spec=task.desired.spec)
+                known[task.id] = tuple(await docker.list_declared_paths(request))
+                if known[task.id]:
+                    self._report_again(task.id)
 
     async def _assign_destinations(self) -> None:
         """Give the Docker volumes of Compose services an image volume, so that the leader knows where the data is."""

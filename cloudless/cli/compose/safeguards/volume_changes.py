@@ -10,7 +10,7 @@ import click
 
 from cloudless.cli.compose import docker
 from cloudless.cli.compose.converted import Manifest, list_values
-from cloudless.cli.compose.deployed import list_volumes, mounts, strip_slot
+from cloudless.cli.compose.deployed import list_tasks, list_volumes, mounts, strip_slot
 from cloudless.cli.compose.deployment import Deployment
 from cloudless.cli.compose.identity.record import list_records
 from cloudless.cli.compose.safeguards.questions import confirm
@@ -72,7 +72,7 @@ def describe_adoptions(deployment: Deployment) -> Iterator[str]:
 
 
 def _find_unrecorded_renames(deployment: Deployment) -> Iterator[StrandedData]:
-    """Releases before 0.4 did not record `name:`, so a renamed key cannot be told from a renamed volume."""
+    """Releases before 0.4 did not record `name:`, so a renamed key looks the same as a renamed volume."""
     record, deployed = deployment.record, deployment.deployed
     created = [name for name in _list_created(deployment) if name in list_custom_names(deployment.project).values()]
     assigned = {*record.claims.values(), *deployment.claims.values(), *record.folders}
@@ -143,7 +143,7 @@ def _find_changed_mounts(deployment: Deployment, service: str, manifest: Manifes
             continue
         if path not in before and _image_declares(workload.record.spec.image, path) is False:
             continue
-        if path not in after and not _image_declares(manifest["spec"].get("image", ""), path):
+        if path not in after and path not in _list_declared_paths(deployment, name, manifest["spec"].get("image", "")):
             continue
         yield StrandedData(
             f"{service} would get an empty volume at {path} instead of its anonymous volume {volumes[0].name}",
@@ -162,9 +162,9 @@ def _find_relocated_image_paths(deployment: Deployment, service: str, manifest: 
         return
     name, after = workload.record.name, parse_manifest(manifest).spec
     before = codec.from_message(workload.record.spec, WorkloadSpec)
-    if before.volumes == after.volumes or (image := docker.find_image(after.image)) is None:
+    if before.volumes == after.volumes:
         return
-    for path in normalize_paths(image["Config"].get("Volumes") or ()):
+    for path in _list_declared_paths(deployment, name, after.image):
         old, new = find_cover(before, path), find_cover(after, path)
         if is_mounted(after, path) or (is_mounted(before, path) and not _is_named_volume(name, path, old)):
             continue
@@ -194,6 +194,14 @@ def _is_named_volume(workload: str, path: str, cover: Cover | None) -> bool:
 def _is_anonymous(workload: str, path: str, volume: str, claim: str) -> bool:
     """An anonymous volume is a claim if another service borrows it with `volumes_from`."""
     return claim == name_path(f"{workload}{path}") if claim else volume == name_path(path, PART_LENGTH_MAX)
+
+
+def _list_declared_paths(deployment: Deployment, workload: str, image: str) -> list[str]:
+    """Return the `VOLUME` paths of an image. If this machine lacks it, use those that the workload's nodes reported."""
+    if (found := docker.find_image(image)) is not None:
+        return normalize_paths(found["Config"].get("Volumes") or ())
+    tasks = list_tasks(deployment.client, deployment.namespace, workload)
+    return next((list(task.observed.declared_paths) for task in reversed(tasks) if task.observed.declared_paths), [])
 
 
 def _image_declares(name: str, path: str) -> bool | None:

@@ -216,6 +216,22 @@ def test_the_data_of_a_declared_path_is_not_left_behind_silently(compose, cluste
     compose(*UP, "--yes")
 
 
+def test_declared_paths_come_from_the_tasks_if_this_machine_lacks_the_image(compose, cluster, coordinator):
+    write({"db": {"image": "x", "volumes": ["a:/pg/data"]}}, volumes={"a": None})
+    compose(*UP)
+    tasks = [{"observed": {"declared_paths": ["/pg/data"]}}]
+    coordinator.answer(methods.LIST_TASKS, methods.LIST_TASKS.response(tasks=tasks))
+    write({"db": {"image": "x"}})
+    assert "db would start without its data in /pg/data" in compose(*UP, code=5).stderr
+
+
+def test_up_names_an_image_volume_that_a_service_has_left_behind(compose, cluster, coordinator):
+    write({"db": {"image": "x"}})
+    copy = {"namespace": "shop", "name": "db.image-volumes.0", "id": "old", "node_id": "h2", "state": "COPY"}
+    coordinator.answer(methods.LIST_VOLUMES, methods.LIST_VOLUMES.response(volumes=[copy]))
+    assert "warning: node h2 has earlier data of volume db.image-volumes.0" in compose(*UP).stderr
+
+
 @pytest.mark.parametrize("selection", [(), ("-p", "shop")])
 @pytest.mark.parametrize("is_down", [False, True])
 def test_down_deletes_the_volumes_that_the_project_has_mounted_and_no_others(compose, cluster, selection, is_down):
