@@ -181,7 +181,7 @@ class DockerDaemon:
 
     def clear(self) -> None:
         """Remove all containers, volumes and networks."""
-        from docker.errors import APIError
+        from docker.errors import APIError, NotFound
 
         with contextlib.closing(self.client()) as client:
             deadline_s = time.monotonic() + START_S
@@ -194,7 +194,8 @@ class DockerDaemon:
                         if error.status_code not in (404, 409):  # gone, or still being removed for an agent
                             raise
             for volume in client.volumes()["Volumes"] or ():
-                client.remove_volume(volume["Name"])
+                with contextlib.suppress(NotFound):  # an agent has just removed it
+                    client.remove_volume(volume["Name"])
             client.prune_networks()
 
     def log_tail(self) -> str:

@@ -211,6 +211,9 @@ def main() -> NoReturn:
     os.environ.clear()
     os.environ.update(wanted["environment"])
     time.tzset()
+    # The inherited objects remember whether the parent's files were seekable.
+    sys.stdout = open(1, "w", encoding="utf-8", closefd=False)  # noqa: SIM115
+    sys.stderr = open(2, "w", buffering=1, encoding="utf-8", errors="backslashreplace", closefd=False)  # noqa: SIM115
     program = importlib.import_module(wanted["module"])
     sys.argv = [str(program.__file__), *wanted["arguments"]]
     try:

@@ -337,9 +337,9 @@ def test_ended_or_stopped_database_is_back_before_a_changed_service(shell):
         f"""
         services:
           db:
-            <<: {{image: "{IMAGE}", volumes: ["data:/data"], {QUICK}}}
-            command: sh -c 'sleep 2; touch /data/up /ready; while test -f /data/up; do sleep 0.1; done'
-            healthcheck: {{test: test -f /ready, interval: 1s}}
+            <<: {{image: "{IMAGE}", volumes: ["data:/data"], tmpfs: [/run], {QUICK}}}
+            command: sh -c 'sleep 2; touch /data/up /run/ready; while test -f /data/up; do sleep 0.1; done'
+            healthcheck: {{test: test -f /run/ready, interval: 1s}}
           web:
             <<: {{image: "{IMAGE}", volumes: ["data:/data"], {QUICK}}}
             command: sh -c 'test -f /data/up && exec sleep 99$V'

@@ -12,6 +12,7 @@ import shlex
 from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.architecture.tree import ROOT
 from tests.integration.cloudless_cli import run_cli
@@ -32,6 +33,7 @@ NOT_RUN = {
     r"s3://|snapshot (save|restore|verify)": "needs a bucket, or restores a member: test_backups",
     r"maintenance run": "takes each member out for a while: test_full_store",
     r"volume (adopt|release|move)": "needs a volume with its data: tests/unit/coordinator/api/test_volumes.py",
+    r"volume (un)?delete": "needs a volume with its data: test_undelete",
     r"task logs .*--previous": "needs a task that was restarted: test_logs",
     r"--no-rollout": "needs files of its reader: tests/unit/coordinator/api/test_secrets.py",
     r"certificate (set|delete)|--acme-roots|logins\.txt": "needs files of its reader, and a cluster with TLS: test_tls",
@@ -81,7 +83,9 @@ def test_a_printed_command_is_answered_whichever_coordinator_is_off(
 ) -> None:
     prepare(cluster)
     manifest = tmp_path / "web.yaml"
-    manifest.write_text(manifest_of("web", replicas=3, env={"VERSION": "3"}))
+    document = yaml.safe_load(manifest_of("web", replicas=3, env={"VERSION": "3"}))
+    del document["metadata"]["namespace"]  # the manual's web.yaml names none
+    manifest.write_text(yaml.safe_dump(document))
     turn = COORDINATORS.index(off)
     cluster.kill(off, etcd=True)
     wrong = []

@@ -32,6 +32,7 @@ ABILITIES = {
     "0.1.0": "limit-cpu limit-memory limit-pids run-as-user mounts",
     "0.2.0": "secrets files keep-volumes fields-of-0.2",
     "0.3.0": "configs service-map fields-of-0.3 give-gpus give-containers-gpus move-volumes",
+    "0.4.0": "fields-of-0.4 retain-deleted-volumes",
 }
 """By release: the features that its agents name, beside those that earlier ones do."""
 
