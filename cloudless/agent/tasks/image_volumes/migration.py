@@ -108,7 +108,10 @@ async def _require_source(docker: AnonymousVolumes, entry: Entry, destination: D
 
 async def _require_empty(destination: Destination) -> None:
     if not await destination.is_empty():
-        raise Temporary(f"{destination.top / destination.path} on the node is not empty; empty it and restart the task")
+        raise Temporary(
+            f"{destination.top / destination.path} on the node is not empty; if no other task needs those files, "
+            "move them elsewhere and restart this task"
+        )
 
 
 @asynccontextmanager
