@@ -209,7 +209,7 @@ def _run(program: Any) -> int:
     except OSError as error:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):
             raise
-        hint = "make room on this machine; what the command has changed in the cluster stays changed"
+        hint = "free disk space on this machine; changes that the command made to the cluster remain"
         show_error(CloudlessError(f"cannot write {error.filename or 'its output'}: {error.strerror}", hint=hint))
         return 1
 

@@ -47,7 +47,7 @@ _NAME_MAX = 255
 
 @dataclass(frozen=True, slots=True)
 class Hierarchy:
-    """A mounted hierarchy, with those of the controllers (`cpuacct` and `devices` too) that it has."""
+    """A mounted hierarchy and its controllers, including `cpuacct` and `devices`."""
 
     mount: Path
     controllers: frozenset[str]

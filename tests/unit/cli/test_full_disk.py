@@ -11,4 +11,4 @@ def test_output_that_cannot_be_written_is_an_error_without_a_traceback():
         done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, text=True, check=False)
     error, hint = done.stderr.splitlines()
     assert (done.returncode, error) == (1, "error: cannot write its output: No space left on device")
-    assert hint.startswith("hint: make room")
+    assert hint.startswith("hint: free disk space")
