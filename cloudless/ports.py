@@ -2,7 +2,7 @@
 
 `Store` is etcd's data model reduced to what cloudless relies on: one revision counter for all keys,
 transactions with compares and nested transactions, leases, and watches that start at any revision
-still kept. Its semantics are etcd's (v3 API); `cloudless.testing.MemoryStore` imitates them.
+still kept. Its semantics are etcd's (v3 API); the tests' `MemoryStore` imitates them.
 """
 
 from __future__ import annotations

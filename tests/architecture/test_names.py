@@ -25,5 +25,5 @@ def test_modules_say_what_they_are_for() -> None:
 
 def test_a_folder_has_no_more_files_than_can_be_taken_in() -> None:
     """Of one that has, ask which rooms it wants."""
-    folders = Counter(path.parent for path in python_files("cloudless", "etcd"))
+    folders = Counter(path.parent for path in python_files("cloudless", "etcd", "tests/harness"))
     assert {name_of(folder): count for folder, count in folders.items() if count > FOLDER_FILES_MAX} == {}

@@ -7,7 +7,7 @@ import pytest
 
 ON_DEMAND = "acme boto3 dns docker josepy opentelemetry rich".split()
 """Libraries of features that a host may never use."""
-OF_THE_COMMAND_LINE = "cloudless.cli.client cloudless.core.compose cloudless.core.diagnosis cloudless.testing".split()
+OF_THE_COMMAND_LINE = "cloudless.cli.client cloudless.core.compose cloudless.core.diagnosis".split()
 UNWANTED = {
     "coordinator": ["cloudless.agent", "cloudless.adapters.docker", "cloudless.adapters.process"],
     "agent": [

@@ -19,11 +19,11 @@ import psutil
 from cloudless.cli.client.methods import LIST_NODES
 from cloudless.coordinator.bootstrap.resources import prefer_coordinator
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest, Node
-from cloudless.testing.fleet.news import News, Order
 from etcd.find import Search, find
 from tests.architecture.tree import ROOT
 from tests.bench.bench import Bench
 from tests.bench.children import PROFILED
+from tests.harness.fleet.news import News, Order
 from tests.integration.cluster import LocalCluster, Loopback
 from tests.integration.trusted import Trusted
 
@@ -44,7 +44,7 @@ class Fleet:
     def __init__(self, order: Order) -> None:
         self.now: News | None = None
         self._child = subprocess.Popen(
-            [sys.executable, "-m", "cloudless.testing.fleet"],
+            [sys.executable, "-m", "tests.harness.fleet"],
             cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True,
         )  # fmt: skip
         prefer_coordinator(self._child.pid)

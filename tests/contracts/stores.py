@@ -17,9 +17,9 @@ import pytest
 from cloudless.adapters.etcd.store import EtcdStore
 from cloudless.adapters.etcd_process.datadir import DataDir
 from cloudless.ports import Store, WatchBatch, WatchStream
-from cloudless.testing.memory_store import MemoryStore
 from etcd.find import Search, find
 from etcd.flags import build_argv
+from tests.harness.memory_store import MemoryStore
 from tests.integration.etcd_fixture import build_config, until
 
 _prefixes = itertools.count(1)

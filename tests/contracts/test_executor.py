@@ -28,8 +28,8 @@ from cloudless.core.model import Instance, KillMode, Limits, TaskSpec
 from cloudless.core.tasks.usage import Usage
 from cloudless.errors import NotFound, Permanent, Temporary
 from cloudless.ports import LogChunk, LogQuery, StartRequest
-from cloudless.testing.fake_executor import FakeExecutor, FakeMachine
 from tests.docker_engine import IMAGE, DockerDaemon
+from tests.harness.fake_executor import FakeExecutor, FakeMachine
 from tests.waiting import DEADLINE_S, Stopwatch
 
 LOG_BYTES_MAX = 200_000

@@ -11,9 +11,9 @@ import pytest
 from cloudless.adapters.etcd.store import EtcdStore
 from cloudless.errors import CommitUncertain, Unavailable
 from cloudless.ports import Put, Store, Txn
-from cloudless.testing.faulty_store import FaultyStore
-from cloudless.testing.memory_store import MemoryStore
 from tests.free_ports import free_ports
+from tests.harness.faulty_store import FaultyStore
+from tests.harness.memory_store import MemoryStore
 from tests.waiting import Stopwatch
 
 TIMEOUT_S = 0.3

@@ -16,7 +16,6 @@ import pytest
 from cloudless.cli.drill.report import Ack, Sighting
 from cloudless.cli.drill.writer import ANNOTATION, NAMESPACE
 from cloudless.core.model import NodeStatus, Reachability, Record, WorkloadRecord
-from cloudless.testing.builders import build_workload
 from tests.faults.rig import oracles
 from tests.faults.rig.processes import strangers
 from tests.faults.rig.proxy import Mode, Proxy
@@ -25,6 +24,7 @@ from tests.faults.rig.releases import build_release
 from tests.faults.rig.results import merge
 from tests.faults.rig.scenario import Scenario
 from tests.faults.rig.trial import Trial
+from tests.harness.builders import build_workload
 
 
 def written(name: str, number: int) -> WorkloadRecord:

@@ -19,10 +19,10 @@ from cloudless.ports import Put
 from cloudless.rpc.codec import encode_record
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest, ListWorkloadsRequest
-from cloudless.testing.builders import build_workload
 from etcd.find import Found
 from tests.architecture.tree import ROOT
 from tests.free_ports import free_ports
+from tests.harness.builders import build_workload
 from tests.integration.cluster import LocalCluster, manifest_of
 
 QUOTA_MB = 16

@@ -13,10 +13,10 @@ from cloudless.ports import Put
 from cloudless.rpc import codec
 from cloudless.rpc.codec import encode_record
 from cloudless.rpc.v1.workload_pb2 import ListWorkloadsRequest
-from cloudless.testing.history import Fault
-from cloudless.testing.load import NotReached, blocking_load, recorded_load
-from cloudless.testing.load.objects import VALUE
 from etcd.find import Found
+from tests.harness.history import Fault
+from tests.harness.load import NotReached, blocking_load, recorded_load
+from tests.harness.load.objects import VALUE
 from tests.integration.cluster import COORDINATORS, LocalCluster
 
 pytestmark = pytest.mark.integration

@@ -22,8 +22,8 @@ KILL_A_TASK = """
 import signal, sys
 from cloudless.cli.dev.orphans import find_orphans
 from cloudless.cli.dev.processes import send
-from cloudless.testing.soak import __main__ as soak
-from cloudless.testing.soak.faults import FAULTS, Injected
+from tests.harness.soak import __main__ as soak
+from tests.harness.soak.faults import FAULTS, Injected
 
 async def kill_a_task(ground):
     name, shim = next((n, w) for n, w in find_orphans(ground.table).items() if "steady" in n)
@@ -35,7 +35,7 @@ sys.exit(soak.main(sys.argv[1:]))
 """
 
 
-def start(tmp_path: Path, *arguments: str, program: tuple[str, ...] = ("-m", "cloudless.testing.soak")) -> Any:
+def start(tmp_path: Path, *arguments: str, program: tuple[str, ...] = ("-m", "tests.harness.soak")) -> Any:
     more = ["--state-dir", str(tmp_path / "state"), "--json", str(tmp_path / "report.json"), "--minutes", "5"]
     command = [sys.executable, *program, *more, *arguments]
     return subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)

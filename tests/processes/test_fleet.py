@@ -12,7 +12,7 @@ import pytest
 from cloudless.adapters.grpc.channel import INSECURE
 from cloudless.adapters.system import SystemClock
 from cloudless.core.model import Desired, Port
-from cloudless.testing.fleet import FleetAgent, LightTasks
+from tests.harness.fleet import FleetAgent, LightTasks
 from tests.processes.agent_process import Pair, assign_all, both_open, other_of, primary_of
 from tests.processes.scripted_coordinator import build_task
 from tests.waiting import until

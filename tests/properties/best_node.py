@@ -25,7 +25,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.scheduling.node_groups import WHOLE, share, size_of
 from cloudless.core.state import Node
-from cloudless.testing.placement_rules import Standing, covers
+from tests.harness.placement_rules import Standing, covers
 
 TOLERANCE = 1e-3
 """Losses are added up in whole millionths of each weight; weights are 50 here, and there are seven."""

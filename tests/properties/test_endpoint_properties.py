@@ -21,7 +21,7 @@ from cloudless.core.naming import (
     usable_endpoints,
 )
 from cloudless.core.state import Task
-from cloudless.testing.builders import TestCluster
+from tests.harness.builders import TestCluster
 from tests.unit.core.naming.cluster import NODES, PORTS, add_task, build_cluster, stop
 
 

@@ -33,7 +33,7 @@ from cloudless.core.orchestration.rebalance import plan_move
 from cloudless.core.plan import Change
 from cloudless.core.scheduling import FreeCapacity
 from cloudless.core.state import Task
-from cloudless.testing.builders import TestCluster, build_task_template, build_workload
+from tests.harness.builders import TestCluster, build_task_template, build_workload
 
 NODES = ("n1", "n2", "n3", "n4")
 REF = ("default", "web")

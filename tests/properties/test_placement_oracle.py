@@ -43,8 +43,8 @@ from cloudless.core.orchestration import plan_workloads
 from cloudless.core.plan import Change
 from cloudless.core.scheduling import FreeCapacity, Placed, PlacementRequest, place, scheduler_of
 from cloudless.core.state import Task
-from cloudless.testing.builders import TestCluster, build_workload
-from cloudless.testing.placement_rules import Standing, find_breaches
+from tests.harness.builders import TestCluster, build_workload
+from tests.harness.placement_rules import Standing, find_breaches
 from tests.properties.best_node import judge_node
 
 T = TypeVar("T")

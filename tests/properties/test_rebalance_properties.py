@@ -28,8 +28,8 @@ from cloudless.core.plan import Change
 from cloudless.core.scheduling import FreeCapacity
 from cloudless.core.scheduling.node_groups import share, size_of
 from cloudless.core.state import Task
-from cloudless.testing.builders import TestCluster, build_workload
-from cloudless.testing.placement_rules import find_breaches
+from tests.harness.builders import TestCluster, build_workload
+from tests.harness.placement_rules import find_breaches
 from tests.properties.test_placement_oracle import NAMES, Draw, carry_out, holding, obey, standing, telling
 
 SEEDS = range(120)

@@ -10,7 +10,7 @@ from cloudless.core.orchestration import plan_workloads
 from cloudless.core.scheduling import FreeCapacity
 from cloudless.core.scheduling.touched import find_touched
 from cloudless.core.state import Applied
-from cloudless.testing.builders import TestCluster, build_malformed
+from tests.harness.builders import TestCluster, build_malformed
 from tests.properties.test_placement_oracle import NAMES, Draw, obey, telling
 
 SEEDS = range(150)

@@ -29,7 +29,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.scheduling import FreeCapacity, HostPort, Placed, PlacementRequest, place
 from cloudless.core.scheduling.filters import find_class_obstacle, find_node_obstacle, find_obstacle, may_take
-from cloudless.testing.builders import TestCluster
+from tests.harness.builders import TestCluster
 from tests.properties.plain_scheduler import place_plainly, summarise
 
 ZONES = st.sampled_from(["a", "b", "c"])

@@ -24,7 +24,7 @@ from cloudless.core.model import (
     TaskState,
 )
 from cloudless.core.state import MalformedEntry, Removed, StateEvent, StateMachine, StoredEntry
-from cloudless.testing.builders import (
+from tests.harness.builders import (
     build_malformed,
     build_node,
     build_stored,

@@ -13,7 +13,7 @@ from typing import Any
 
 from cloudless.coordinator.controllers.event_messages import describe
 from cloudless.core.model import TaskDesired, TaskObserved
-from cloudless.testing.sim.happenings import Finished, StartedLeading, StoppedLeading, Stored
+from tests.harness.sim.happenings import Finished, StartedLeading, StoppedLeading, Stored
 
 PAUSE_S = 0.95
 """A pause is told from here on, rounded to seconds."""

@@ -18,11 +18,11 @@ from loguru import logger
 
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1 import common_pb2, node_pb2, workload_pb2
-from cloudless.testing.sim.etcd.cluster import STORE
-from cloudless.testing.sim.loop import START_S
-from cloudless.testing.sim.options import Options
-from cloudless.testing.sim.run import collecting_later
-from cloudless.testing.sim.world import USERS, World
+from tests.harness.sim.etcd.cluster import STORE
+from tests.harness.sim.loop import START_S
+from tests.harness.sim.options import Options
+from tests.harness.sim.run import collecting_later
+from tests.harness.sim.world import USERS, World
 from tests.scenarios.narrator import Narrator
 
 QUIET_S = 8.0

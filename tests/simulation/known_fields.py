@@ -13,9 +13,9 @@ from typing import Any
 
 from cloudless import __version__
 from cloudless.core.versions import level_of
-from cloudless.testing.sim.checkers import Checker
-from cloudless.testing.sim.happenings import Stored
 from tests.architecture.tree import ROOT
+from tests.harness.sim.checkers import Checker
+from tests.harness.sim.happenings import Stored
 
 
 class KnownFields(Checker):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from cloudless.testing.sim.options import (
+from tests.harness.sim.options import (
     SMALL,
     Certificates,
     Membership,

@@ -21,9 +21,9 @@ from concurrent.futures import ProcessPoolExecutor, as_completed
 from dataclasses import dataclass
 from typing import Any
 
-from cloudless.testing.sim.command import die_with_parent
-from cloudless.testing.sim.options import FULL
-from cloudless.testing.sim.run import collecting_later, run_seed
+from tests.harness.sim.command import die_with_parent
+from tests.harness.sim.options import FULL
+from tests.harness.sim.run import collecting_later, run_seed
 from tests.simulation.move_bugs import MOVE_BUGS
 from tests.simulation.mutation import Mutation, Patch
 from tests.simulation.network_bugs import NETWORK_BUGS

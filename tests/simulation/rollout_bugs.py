@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cloudless.testing.sim.options import Rollouts
+from tests.harness.sim.options import Rollouts
 from tests.simulation.mutation import Mutation, Patch
 
 RECONCILER = "cloudless.core.orchestration.slot_reconciler:SlotReconciler"

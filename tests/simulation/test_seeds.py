@@ -10,10 +10,10 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.testing.sim.checkers import checkers_for
-from cloudless.testing.sim.options import FULL, SMALL, Membership, build_options, draw_options
-from cloudless.testing.sim.report import explain
-from cloudless.testing.sim.run import run_seed
+from tests.harness.sim.checkers import checkers_for
+from tests.harness.sim.options import FULL, SMALL, Membership, build_options, draw_options
+from tests.harness.sim.report import explain
+from tests.harness.sim.run import run_seed
 from tests.simulation.known_fields import KnownFields
 
 SEEDS = range(1, 26)
@@ -134,7 +134,7 @@ def hashes_under(hash_seed: str) -> list[str]:
     """Return the hashes of the same runs, without and with members, in a process of this hash seed."""
     code = (
         "import gc; gc.disable()\n"  # what is imported is no garbage, and this ends soon
-        "from cloudless.testing.sim.options import draw_options; from cloudless.testing.sim.run import run_seed\n"
+        "from tests.harness.sim.options import draw_options; from tests.harness.sim.run import run_seed\n"
         "for members in (False, True):"
         " print(run_seed(draw_options(9, members=members, certificates=members)).trace_hash)"
     )

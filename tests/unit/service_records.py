@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from cloudless.core.model import Port, TaskDesired, TaskObserved, TaskState
 from cloudless.core.tasks.local_task import LocalTask
-from cloudless.testing.builders import build_task_template
+from tests.harness.builders import build_task_template
 
 PORTS = (Port(name="http", container_port=8080),)
 HOST = "192.0.2.1"

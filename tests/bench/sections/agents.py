@@ -21,7 +21,6 @@ from collections.abc import Iterator
 
 from cloudless.cli.client.methods import APPLY_WORKLOAD, DELETE_WORKLOAD, LIST_WORKLOADS
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, DeleteWorkloadRequest, ListWorkloadsRequest
-from cloudless.testing.fleet.agent import CAPACITY
 from tests.bench.bench import Bench
 from tests.bench.figures import Figure, at_least, at_most
 from tests.bench.fleet import (
@@ -34,6 +33,7 @@ from tests.bench.fleet import (
     trusted_cluster,
 )
 from tests.bench.machine import additions_per_s
+from tests.harness.fleet.agent import CAPACITY
 from tests.integration.cluster import LocalCluster, manifest_of
 
 NODES_PLACING, NODES_HELD = 1_000, 5_000

@@ -24,10 +24,10 @@ from cloudless.core.model import NodeStatus, Placement, Reachability, Record, Sp
 from cloudless.core.orchestration import plan_workloads
 from cloudless.core.scheduling import FreeCapacity, Placed, PlacementRequest, place
 from cloudless.core.state import StateMachine
-from cloudless.testing.builders import SMALL, build_node, build_stored, build_workload
 from tests.bench.bench import Bench
 from tests.bench.figures import Bar, Figure, at_least, at_most
 from tests.bench.mixed import mixed_asks, mixed_view, mixed_workload, name_of
+from tests.harness.builders import SMALL, build_node, build_stored, build_workload
 
 TASKS = 10_000
 NODES = (1_000, 5_000, 10_000)

@@ -30,8 +30,8 @@ from cloudless.agent.tasks.reports import ReportBook
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import Role
 from cloudless.settings import AgentSettings
-from cloudless.testing.fake_executor import FakeExecutor
-from cloudless.testing.fleet import FleetAgent, ForgetfulJournal
+from tests.harness.fake_executor import FakeExecutor
+from tests.harness.fleet import FleetAgent, ForgetfulJournal
 
 ZONE = "swarm"
 _TELL_S = 0.25

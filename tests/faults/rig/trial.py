@@ -26,13 +26,13 @@ from cloudless.cli.client.methods import GET_DIGEST
 from cloudless.cli.drill.report import Ack
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.cluster_pb2 import GetDigestRequest
-from cloudless.testing.load import BlockingLoad, Entrance, blocking_load
 from tests.faults.rig.load import Load
 from tests.faults.rig.net import Net
 from tests.faults.rig.oracles import ENGINE_FDS, FDS_SPARE, ORACLES, Evidence, head_of
 from tests.faults.rig.processes import RUN_VARIABLE, holdings, tasks_running
 from tests.faults.rig.record import StoreRecord
 from tests.faults.rig.scenario import Need, Scenario
+from tests.harness.load import BlockingLoad, Entrance, blocking_load
 from tests.integration.cluster import COORDINATORS, LocalCluster, Loopback, Place, manifest_of
 from tests.integration.trusted import Plain, Trusted
 

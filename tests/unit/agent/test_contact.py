@@ -13,8 +13,8 @@ from cloudless.agent.coordinators.contact import Contact
 from cloudless.core.model import TaskDesired
 from cloudless.core.tasks.disconnected import LastContact, TaskLimit
 from cloudless.core.tasks.local_task import LocalTask
-from cloudless.testing.builders import build_task_template
-from cloudless.testing.virtual_time import running
+from tests.harness.builders import build_task_template
+from tests.harness.virtual_time import running
 from tests.waiting import until
 
 DESIRED = TaskDesired(

@@ -19,7 +19,7 @@ from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import ExecutorKind, TaskState
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.settings import AgentSettings
-from cloudless.testing.fake_executor import FakeExecutor
+from tests.harness.fake_executor import FakeExecutor
 from tests.unit.adapters.docker.scripted_engine import serving
 from tests.unit.agent.test_late_executor import build_task, until
 

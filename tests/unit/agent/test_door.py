@@ -27,8 +27,8 @@ from cloudless.errors import CloudlessError, Denied, Unauthenticated, Unavailabl
 from cloudless.rpc.v1 import exec_pb2
 from cloudless.rpc.v1.agent_pb2_grpc import AgentExecServiceStub
 from cloudless.settings import AgentSettings
-from cloudless.testing.builders import build_task_template
-from cloudless.testing.fake_executor import FakeExecutor, FakeMachine
+from tests.harness.builders import build_task_template
+from tests.harness.fake_executor import FakeExecutor, FakeMachine
 from tests.waiting import DEADLINE_S
 
 FROM_CORE = "Internal error from Core"

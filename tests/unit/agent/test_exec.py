@@ -36,8 +36,8 @@ from cloudless.rpc.v1 import exec_pb2 as pb
 from cloudless.rpc.v1 import workload_pb2
 from cloudless.rpc.v1.workload_pb2_grpc import TaskServiceStub
 from cloudless.settings import AgentSettings
-from cloudless.testing.builders import TestCluster, build_task_template
-from cloudless.testing.fake_executor import FakeExecutor, FakeMachine
+from tests.harness.builders import TestCluster, build_task_template
+from tests.harness.fake_executor import FakeExecutor, FakeMachine
 from tests.waiting import DEADLINE_S, until
 
 AT_ONCE_MAX = 5

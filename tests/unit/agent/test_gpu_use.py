@@ -12,7 +12,7 @@ from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import Desired, Resources, TaskState
 from cloudless.core.tasks.gpus import Gpu, GpuVendor
 from cloudless.settings import AgentSettings
-from cloudless.testing.fake_executor import FakeExecutor, FakeMachine
+from tests.harness.fake_executor import FakeExecutor, FakeMachine
 from tests.unit.agent.test_probes import build_task
 from tests.waiting import until
 

@@ -15,7 +15,7 @@ from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import Desired, ExecutorKind, TaskDesired, TaskObserved, TaskSpec, TaskState
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.settings import AgentSettings
-from cloudless.testing.fake_executor import FakeExecutor, FakeMachine
+from tests.harness.fake_executor import FakeExecutor, FakeMachine
 from tests.waiting import until
 
 

@@ -32,8 +32,8 @@ from cloudless.rpc.codec import to_message
 from cloudless.rpc.v1 import agent_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1.usage_pb2 import NodeUsage
-from cloudless.testing.fixed_seeds import FixedSeeds
-from cloudless.testing.virtual_time import VirtualClock, eventually, running, virtually
+from tests.harness.fixed_seeds import FixedSeeds
+from tests.harness.virtual_time import VirtualClock, eventually, running, virtually
 
 CLOCK = VirtualClock()
 

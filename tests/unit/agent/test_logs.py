@@ -29,8 +29,8 @@ from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.agent_pb2 import ReadTaskLogsRequest
 from cloudless.rpc.v1.workload_pb2_grpc import WorkloadServiceStub
 from cloudless.settings import AgentSettings
-from cloudless.testing.builders import TestCluster, build_workload
-from cloudless.testing.fake_executor import FakeExecutor, FakeMachine
+from tests.harness.builders import TestCluster, build_workload
+from tests.harness.fake_executor import FakeExecutor, FakeMachine
 from tests.waiting import DEADLINE_S, until
 
 SERVICE = pb.DESCRIPTOR.services_by_name["WorkloadService"]

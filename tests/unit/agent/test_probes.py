@@ -32,7 +32,7 @@ from cloudless.core.tasks.local_task import LocalTask
 from cloudless.errors import ExecutorAway
 from cloudless.ports import ExecRequest
 from cloudless.settings import AgentSettings
-from cloudless.testing.fake_executor import FakeExecution, FakeExecutor, FakeMachine
+from tests.harness.fake_executor import FakeExecution, FakeExecutor, FakeMachine
 from tests.waiting import until
 
 RUNNING = TaskState.RUNNING

@@ -18,7 +18,7 @@ from cloudless.errors import ExecutorAway, Permanent
 from cloudless.observability.secrets import without_kept
 from cloudless.ports import StartRequest
 from cloudless.settings import AgentSettings
-from cloudless.testing.fake_executor import FakeExecutor
+from tests.harness.fake_executor import FakeExecutor
 from tests.unit.agent.test_probes import build_task
 from tests.waiting import until
 

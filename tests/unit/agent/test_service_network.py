@@ -20,8 +20,8 @@ from cloudless.errors import ExecutorAway, Permanent
 from cloudless.rpc.map_entries import encode_entry
 from cloudless.rpc.v1 import service_map_pb2 as pb
 from cloudless.rpc.v1.agent_pb2 import CoordinatorMessage
-from cloudless.testing.fake_network_part import FakeNetworkPart
-from cloudless.testing.virtual_time import VirtualClock, eventually, running, virtually
+from tests.harness.fake_network_part import FakeNetworkPart
+from tests.harness.virtual_time import VirtualClock, eventually, running, virtually
 from tests.unit.service_records import HOST, PORTS, desired, local
 
 CLOCK = VirtualClock()

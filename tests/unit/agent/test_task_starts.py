@@ -17,8 +17,8 @@ from cloudless.core.model import Instance, Port, TaskState
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.ports import ExecRequest, StartRequest
 from cloudless.settings import AgentSettings
-from cloudless.testing.fake_executor import FakeExecution, FakeExecutor, FakeMachine
-from cloudless.testing.virtual_time import VirtualClock, eventually, virtually
+from tests.harness.fake_executor import FakeExecution, FakeExecutor, FakeMachine
+from tests.harness.virtual_time import VirtualClock, eventually, virtually
 from tests.unit.agent.test_late_executor import build_task, living, until
 from tests.unit.agent.test_probes import build_task as build_probed
 from tests.unit.agent.test_probes import exec_probe

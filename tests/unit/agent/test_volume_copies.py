@@ -14,8 +14,8 @@ from cloudless.agent.state.volumes import Note, VolumeStore, encode_note, volume
 from cloudless.core.model import HeldVolume, TaskState
 from cloudless.errors import Conflict, NotFound, Temporary, Unavailable
 from cloudless.rpc.v1 import agent_pb2 as pb
-from cloudless.testing.fake_executor import FakeMachine
-from cloudless.testing.virtual_time import VirtualClock
+from tests.harness.fake_executor import FakeMachine
+from tests.harness.virtual_time import VirtualClock
 from tests.unit.agent.test_volumes import build, build_runner
 
 pytestmark = pytest.mark.skipif(bool(find_fault()), reason=find_fault())

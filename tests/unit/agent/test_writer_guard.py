@@ -16,8 +16,8 @@ from cloudless.core.model import Desired, RestartCondition, RestartPolicy, TaskS
 from cloudless.core.volumes.writers import Holder, parse_block
 from cloudless.errors import Temporary
 from cloudless.settings import AgentSettings
-from cloudless.testing.fake_executor import FakeExecutor, FakeMachine
-from cloudless.testing.virtual_time import VirtualClock, eventually, virtually
+from tests.harness.fake_executor import FakeExecutor, FakeMachine
+from tests.harness.virtual_time import VirtualClock, eventually, virtually
 from tests.unit.agent.test_probes import build_task
 from tests.unit.agent.test_task_starts import NoDisk
 

@@ -17,7 +17,7 @@ from cloudless.cli.main import cli
 from cloudless.cli.operations.manifests.first_manifest import Program, write_first_manifest
 from cloudless.core.manifest import parse_manifests
 from cloudless.core.model import ExecutorKind, RestartCondition, RolloutPhase
-from cloudless.testing.builders import build_workload
+from tests.harness.builders import build_workload
 from tests.unit.core.orchestration.rollouts import CAPACITY, Stage
 
 

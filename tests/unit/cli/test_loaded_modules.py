@@ -18,8 +18,8 @@ from cloudless.coordinator.identity.guard import Guard
 from cloudless.core.identity.names import IdentityKind
 from cloudless.core.model import Role
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, identity_pb2, node_pb2, secret_pb2, volume_pb2, workload_pb2
-from cloudless.testing.builders import TestCluster
 from tests.architecture.tree import ROOT
+from tests.harness.builders import TestCluster
 from tests.unit.cli.scripted_coordinator import METHODS
 from tests.unit.coordinator.identity.test_guard import build, enrol
 

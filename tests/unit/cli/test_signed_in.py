@@ -22,7 +22,7 @@ from cloudless.core.identity.names import IdentityKind
 from cloudless.core.identity.tokens import Token
 from cloudless.core.model import Role
 from cloudless.rpc.v1 import common_pb2, node_pb2
-from cloudless.testing.builders import TestCluster
+from tests.harness.builders import TestCluster
 from tests.unit.coordinator.identity.test_guard import THEIRS, build, enrol
 
 CLOSED = "127.0.0.1:1"

@@ -15,9 +15,9 @@ from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.errors import CloudlessError, Fenced
 from cloudless.ports import Put, Txn
 from cloudless.rpc.codec import encode_record
-from cloudless.testing.faulty_store import FaultyStore
-from cloudless.testing.memory_store import MemoryStore
-from cloudless.testing.virtual_time import VirtualClock, eventually, running
+from tests.harness.faulty_store import FaultyStore
+from tests.harness.memory_store import MemoryStore
+from tests.harness.virtual_time import VirtualClock, eventually, running
 
 CLOCK = VirtualClock()
 LEASE_SWEEP_S = 0.5

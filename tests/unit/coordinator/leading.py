@@ -19,10 +19,10 @@ from cloudless.core.model import (
 )
 from cloudless.ports import Put, Txn
 from cloudless.rpc.codec import encode_record
-from cloudless.testing.builders import build_node, build_task_template
-from cloudless.testing.faulty_store import FaultyStore
-from cloudless.testing.memory_store import MemoryStore
-from cloudless.testing.virtual_time import VirtualClock, running
+from tests.harness.builders import build_node, build_task_template
+from tests.harness.faulty_store import FaultyStore
+from tests.harness.memory_store import MemoryStore
+from tests.harness.virtual_time import VirtualClock, running
 
 CLOCK = VirtualClock()
 

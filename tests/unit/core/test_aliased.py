@@ -4,7 +4,7 @@ from cloudless.core import keys
 from cloudless.core.model import ServiceSpec
 from cloudless.core.state import Removed, StateMachine
 from cloudless.core.state.snapshot import Snapshot
-from cloudless.testing.builders import build_stored, build_workload
+from tests.harness.builders import build_stored, build_workload
 
 KEY = keys.workload("default", "web")
 PLAIN = build_workload("web")

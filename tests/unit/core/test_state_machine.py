@@ -17,7 +17,7 @@ from cloudless.core.model import (
     TaskState,
 )
 from cloudless.core.state import Removed, StateEvent, StateMachine
-from cloudless.testing.builders import (
+from tests.harness.builders import (
     build_malformed,
     build_node,
     build_stored,

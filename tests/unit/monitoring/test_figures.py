@@ -26,7 +26,7 @@ from cloudless.core.state import Applied, Transition
 from cloudless.core.tasks.step import accept
 from cloudless.errors import Unavailable
 from cloudless.observability.metrics import NO_NODES, OTHER
-from cloudless.testing.builders import build_task_template
+from tests.harness.builders import build_task_template
 
 REPORT = TaskObserved(task_id="t1", node_id="n1", sequence=1, state=TaskState.RUNNING, attempt=1)
 DESIRED = TaskDesired(

@@ -15,7 +15,7 @@ from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state import Candidate
 from cloudless.observability import tracing
 from cloudless.rpc.codec import decode_record, encode_record
-from cloudless.testing.builders import TestCluster, build_workload
+from tests.harness.builders import TestCluster, build_workload
 from tests.unit.observability.recorded import Recorded
 from tests.unit.observability.test_tracing import ELSEWHERE
 

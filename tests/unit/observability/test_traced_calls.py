@@ -22,8 +22,8 @@ from cloudless.observability import tracing
 from cloudless.observability.logs import LogSettings, configure_logs
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.rpc.v1 import common_pb2
-from cloudless.testing.builders import build_workload
-from cloudless.testing.virtual_time import virtually
+from tests.harness.builders import build_workload
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.httpapi.serving import serving
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading
 from tests.unit.observability.recorded import Recorded

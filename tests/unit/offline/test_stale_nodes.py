@@ -5,8 +5,8 @@ from cloudless.core.model import NodeStatus, Reachability, VolumeMove, VolumeRec
 from cloudless.offline.rebuild import end_moves, mark_stale
 from cloudless.ports import Put, Txn
 from cloudless.rpc.codec import decode_record, encode_record
-from cloudless.testing.builders import build_node
-from cloudless.testing.memory_store import MemoryStore
+from tests.harness.builders import build_node
+from tests.harness.memory_store import MemoryStore
 
 
 async def test_nodes_are_marked_whatever_they_could_then_and_nothing_else_is_changed():

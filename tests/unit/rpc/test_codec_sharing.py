@@ -5,7 +5,7 @@ from dataclasses import replace
 from cloudless.core import keys
 from cloudless.core.model import TaskDesired
 from cloudless.rpc.codec import decode_record, encode_record
-from cloudless.testing.builders import build_task_template
+from tests.harness.builders import build_task_template
 
 KEY = keys.parse(keys.task_desired("t1"))
 DESIRED = TaskDesired(

@@ -21,7 +21,7 @@ from cloudless.adapters.discovery.resolver import (
 )
 from cloudless.core.discovery.endpoints import Endpoint
 from cloudless.core.discovery.seeds import parse_seeds
-from cloudless.testing.virtual_time import VirtualClock, virtually
+from tests.harness.virtual_time import VirtualClock, virtually
 
 NAME = "c.example.org"
 SERVICE = "_c._tcp.example.org"

@@ -13,9 +13,9 @@ from cloudless.core.model import ClusterRecord
 from cloudless.rpc.codec import to_message
 from cloudless.rpc.v1 import agent_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
-from cloudless.testing.builders import build_node, build_workload
-from cloudless.testing.fake_network_part import FakeNetworkPart
-from cloudless.testing.virtual_time import eventually, running
+from tests.harness.builders import build_node, build_workload
+from tests.harness.fake_network_part import FakeNetworkPart
+from tests.harness.virtual_time import eventually, running
 from tests.unit.coordinator.leading import CLOCK, leading
 from tests.unit.service_records import HOST, PORTS, desired, observed
 

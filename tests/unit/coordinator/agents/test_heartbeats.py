@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
-from cloudless.testing.virtual_time import VirtualClock, virtually
+from tests.harness.virtual_time import VirtualClock, virtually
 
 
 @virtually

@@ -7,8 +7,8 @@ from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.agents.purge_events import PurgeEvents
 from cloudless.coordinator.state.record_leases import RollingLease
 from cloudless.core.model import HeldVolume, Severity, TrashedVolume
-from cloudless.testing.builders import build_node
-from cloudless.testing.virtual_time import virtually
+from tests.harness.builders import build_node
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.leading import CLOCK, leading
 
 

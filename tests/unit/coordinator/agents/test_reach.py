@@ -5,7 +5,7 @@ import asyncio
 from cloudless.coordinator.agents.agent_session import AgentSession
 from cloudless.coordinator.agents.reach import AGAIN_S, Reach, find_fault
 from cloudless.core.model import NodeInfo
-from cloudless.testing.virtual_time import eventually, virtually
+from tests.harness.virtual_time import eventually, virtually
 
 
 async def test_a_port_where_nobody_listens_is_a_fault():

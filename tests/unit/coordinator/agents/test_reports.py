@@ -13,8 +13,8 @@ from cloudless.coordinator.agents.reports import RETRY_PAUSE_S, ReportWriter
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, TaskState
 from cloudless.ports import Delete, Txn
-from cloudless.testing.faulty_store import ANSWER_LOST, REFUSED, REQUEST_LOST, Fault, always, script
-from cloudless.testing.virtual_time import eventually, virtually
+from tests.harness.faulty_store import ANSWER_LOST, REFUSED, REQUEST_LOST, Fault, always, script
+from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading, report
 
 OBSERVED = keys.task_observed("t1")

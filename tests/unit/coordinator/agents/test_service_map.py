@@ -20,8 +20,8 @@ from cloudless.core.model import (
 from cloudless.core.network.map.entries import MapEntry
 from cloudless.errors import Unavailable
 from cloudless.ports import Delete, Put, Txn
-from cloudless.testing.builders import build_workload
-from cloudless.testing.virtual_time import eventually, running, virtually
+from tests.harness.builders import build_workload
+from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.agents.map_rig import Node, add_task, coordinating, serving
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.service_records import PORTS, desired, local, observed

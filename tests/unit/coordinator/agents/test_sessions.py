@@ -29,9 +29,9 @@ from cloudless.errors import FormationRefused, NodeTaken, NoSpace, Unavailable
 from cloudless.ports import Delete, Txn
 from cloudless.rpc.codec import to_message
 from cloudless.rpc.v1 import agent_pb2, objects_pb2
-from cloudless.testing.builders import build_node
-from cloudless.testing.faulty_store import NONE, Fault, always
-from cloudless.testing.virtual_time import eventually, running, virtually
+from tests.harness.builders import build_node
+from tests.harness.faulty_store import NONE, Fault, always
+from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading, report
 
 

@@ -14,7 +14,7 @@ from cloudless.agent.tasks.usage import WINDOW_MAX_S, WINDOW_S, UsageMeter
 from cloudless.coordinator.agents.usage import AGENT_TIMEOUT_S, UsageDesk
 from cloudless.core.tasks.usage import UNKNOWN, Usage, cpu_millicores
 from cloudless.rpc.v1 import usage_pb2 as pb
-from cloudless.testing.virtual_time import virtually
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.coordinators import CLOCK
 
 

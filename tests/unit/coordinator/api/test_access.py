@@ -19,8 +19,8 @@ from cloudless.core.model import NodeSpec
 from cloudless.core.plan import Change, PutRecord
 from cloudless.errors import InvalidSpec, Unavailable
 from cloudless.rpc.v1 import common_pb2
-from cloudless.testing.faulty_store import REQUEST_LOST, always
-from cloudless.testing.virtual_time import virtually
+from tests.harness.faulty_store import REQUEST_LOST, always
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading
 
 

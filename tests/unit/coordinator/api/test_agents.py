@@ -7,8 +7,8 @@ import pytest
 from cloudless.coordinator.api.agents import open_agent
 from cloudless.core.model import Resources
 from cloudless.errors import AgentUnreachable
-from cloudless.testing.builders import TestCluster, build_workload
-from cloudless.testing.virtual_time import virtually
+from tests.harness.builders import TestCluster, build_workload
+from tests.harness.virtual_time import virtually
 from tests.unit.core.naming.cluster import add_task
 
 

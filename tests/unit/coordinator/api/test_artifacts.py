@@ -26,7 +26,7 @@ from cloudless.core.model import ClusterRecord, TaskDesired, Volume
 from cloudless.errors import Conflict, ExecutorAway, Unavailable
 from cloudless.rpc.v1 import artifact_pb2 as pb
 from cloudless.rpc.v1.objects_pb2 import ARTIFACT_KIND_IMAGE
-from cloudless.testing.builders import build_node, build_task_template
+from tests.harness.builders import build_node, build_task_template
 from tests.unit.coordinator.api.test_rollouts import Serving
 from tests.unit.coordinator.leading import CLOCK, leading
 from tests.waiting import until

@@ -10,7 +10,7 @@ from cloudless.core import keys
 from cloudless.core.model import CoordinatorRecord
 from cloudless.errors import Conflict, InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb
-from cloudless.testing.virtual_time import virtually
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.api import test_secrets
 from tests.unit.coordinator.api.test_privileges import BOUND, CONTEXT, be, serving
 from tests.unit.coordinator.api.test_scheduler import build_access

@@ -11,8 +11,8 @@ from cloudless.core import keys
 from cloudless.core.model import LeaderRecord, TaskState
 from cloudless.core.orchestration.tally import RESTARTS_MIN
 from cloudless.rpc.v1 import cluster_pb2 as pb
-from cloudless.testing.builders import build_workload
-from cloudless.testing.virtual_time import virtually
+from tests.harness.builders import build_workload
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.api.test_scheduler import CONTEXT, build_access
 from tests.unit.coordinator.leading import CLOCK, leading, report
 

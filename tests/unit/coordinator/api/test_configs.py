@@ -16,7 +16,7 @@ from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import secret_pb2 as pb
 from cloudless.rpc.v1 import workload_pb2
 from cloudless.rpc.v1.agent_pb2 import SecretRef
-from cloudless.testing.virtual_time import virtually
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context
 from tests.unit.coordinator.identity.serving import serving as serving_identity
 

@@ -12,7 +12,7 @@ from cloudless.coordinator.api.access import Access
 from cloudless.coordinator.api.events import Events
 from cloudless.errors import HistoryGone
 from cloudless.rpc.v1 import common_pb2, event_pb2
-from cloudless.testing.virtual_time import eventually, virtually
+from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.state.test_replica import build_store, following, put
 
 

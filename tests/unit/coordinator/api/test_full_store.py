@@ -27,8 +27,8 @@ from cloudless.ports import Delete, Txn
 from cloudless.rpc.v1 import node_pb2, peer_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
-from cloudless.testing.faulty_store import ANSWER_LOST, script
-from cloudless.testing.virtual_time import eventually, running, virtually
+from tests.harness.faulty_store import ANSWER_LOST, script
+from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading
 
 MANIFEST = {"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": {"name": "web"}, "spec": {"command": ["run"]}}

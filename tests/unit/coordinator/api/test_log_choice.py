@@ -10,7 +10,7 @@ from cloudless.coordinator.api import log_choice
 from cloudless.coordinator.api.log_choice import Choice, count_left_out, find_readings, is_over
 from cloudless.core.model import RestartCondition, RestartPolicy, TaskState
 from cloudless.core.orchestration import plan_workload
-from cloudless.testing.builders import TestCluster, build_workload
+from tests.harness.builders import TestCluster, build_workload
 
 S = TaskState
 

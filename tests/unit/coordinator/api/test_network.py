@@ -13,8 +13,8 @@ from cloudless.core.network.certificates.status import CertificateState, Certifi
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import network_pb2 as pb
 from cloudless.rpc.v1.workload_pb2 import PlanWorkloadRequest
-from cloudless.testing.builders import build_node
-from cloudless.testing.virtual_time import virtually
+from tests.harness.builders import build_node
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.api.test_claims import apply, write
 from tests.unit.coordinator.api.test_privileges import BOUND, CONTEXT, be, serving
 from tests.unit.coordinator.api.test_scheduler import build_access

@@ -7,8 +7,8 @@ import pytest
 from cloudless.core import keys
 from cloudless.errors import InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb
-from cloudless.testing.builders import build_workload
-from cloudless.testing.virtual_time import virtually
+from tests.harness.builders import build_workload
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.api.test_privileges import CONTEXT, serving
 
 TYPED = {

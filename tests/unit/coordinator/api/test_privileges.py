@@ -20,8 +20,8 @@ from cloudless.core.model import ClusterRecord, Role, SecurityContext, WorkloadR
 from cloudless.errors import Conflict, Denied, InvalidSpec
 from cloudless.rpc.v1 import cluster_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
-from cloudless.testing.builders import build_workload
-from cloudless.testing.virtual_time import virtually
+from tests.harness.builders import build_workload
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.api.test_scheduler import build_access
 from tests.unit.coordinator.leading import Cluster, leading
 

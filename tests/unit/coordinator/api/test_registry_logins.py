@@ -17,7 +17,7 @@ from cloudless.errors import Conflict, Denied, InvalidSpec, NotFound
 from cloudless.rpc.codec import encode_record
 from cloudless.rpc.v1 import secret_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
-from cloudless.testing.virtual_time import virtually
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context
 from tests.unit.coordinator.identity.serving import serving as serving_identity
 

@@ -22,7 +22,7 @@ from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import node_pb2, objects_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
-from cloudless.testing.virtual_time import eventually, running, virtually
+from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading, report
 
 TERM = 1

@@ -18,8 +18,8 @@ from cloudless.errors import Conflict, InvalidSpec
 from cloudless.rpc.v1 import cluster_pb2, node_pb2, objects_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
-from cloudless.testing.builders import build_workload
-from cloudless.testing.virtual_time import virtually
+from tests.harness.builders import build_workload
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading
 
 CONTEXT: Any = SimpleNamespace(time_remaining=lambda: 5.0)

@@ -23,7 +23,7 @@ from cloudless.errors import Conflict, Denied, InvalidSpec, NotFound
 from cloudless.rpc.v1 import secret_pb2 as pb
 from cloudless.rpc.v1 import workload_pb2
 from cloudless.rpc.v1.common_pb2 import WriteOptions
-from cloudless.testing.virtual_time import virtually
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, HOLDINGS, context
 from tests.unit.coordinator.identity.serving import serving as serving_identity
 from tests.unit.coordinator.leading import report

@@ -4,7 +4,7 @@ import pytest
 
 from cloudless.errors import InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb
-from cloudless.testing.virtual_time import virtually
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.api.test_privileges import CONTEXT, serving
 
 

@@ -14,8 +14,8 @@ from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import node_pb2, workload_pb2
 from cloudless.rpc.v1 import volume_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
-from cloudless.testing.builders import build_node
-from cloudless.testing.virtual_time import eventually, virtually
+from tests.harness.builders import build_node
+from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.api.test_rollouts import serving
 
 DATA = {"name": "data", "mountPath": "/data", "persistent": True}

@@ -11,8 +11,8 @@ from cloudless.core.model import NodeSpec, TaskState, WorkloadMode
 from cloudless.ports import Delete, Put, Txn
 from cloudless.rpc.packed import Packed
 from cloudless.rpc.v1 import workload_pb2 as pb
-from cloudless.testing.builders import build_workload
-from cloudless.testing.virtual_time import virtually
+from tests.harness.builders import build_workload
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.leading import Cluster, leading, report
 
 NAMES = ("web", "api", "job")

@@ -7,7 +7,7 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.model import VolumeRecord
 from cloudless.rpc.v1 import workload_pb2 as pb
-from cloudless.testing.virtual_time import virtually
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.api.test_privileges import CONTEXT, serving
 
 DATA = {"name": "data", "mountPath": "/data", "persistent": True}

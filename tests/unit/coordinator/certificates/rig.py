@@ -17,8 +17,8 @@ from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, NetworkRecord, NodeNetwork, Route, ServiceSpec
 from cloudless.core.network.certificates.status import find_certificate_status
 from cloudless.rpc.v1 import certificate_pb2 as pb
-from cloudless.testing.builders import build_node, build_workload
-from cloudless.testing.virtual_time import running
+from tests.harness.builders import build_node, build_workload
+from tests.harness.virtual_time import running
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context, serving
 
 

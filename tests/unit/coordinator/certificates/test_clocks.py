@@ -8,7 +8,7 @@ from cryptography import x509
 from cloudless.adapters.acme.values import AcmeFailed
 from cloudless.core.network.certificates.orders import DAY_MS, HOUR_MS, MINUTE_MS
 from cloudless.core.network.certificates.records import find_issued
-from cloudless.testing.virtual_time import virtually
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.certificates.authority import Authority
 from tests.unit.coordinator.certificates.rig import later, rigged
 

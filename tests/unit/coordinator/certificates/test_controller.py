@@ -16,8 +16,8 @@ from cloudless.core.network.certificates.records import find_issued
 from cloudless.core.network.certificates.sources import LETS_ENCRYPT_STAGING
 from cloudless.errors import Conflict
 from cloudless.ports import Put, Txn
-from cloudless.testing.faulty_store import Fault, always, script
-from cloudless.testing.virtual_time import virtually
+from tests.harness.faulty_store import Fault, always, script
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.certificates.authority import Authority
 from tests.unit.coordinator.certificates.rig import later, rigged
 

@@ -9,7 +9,7 @@ from cloudless.coordinator.api.secrets.certificates import Certificates
 from cloudless.coordinator.state.record_leases import RecordLeases
 from cloudless.core.network.certificates.orders import DAY_MS
 from cloudless.errors import NoSpace
-from cloudless.testing.virtual_time import virtually
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.certificates.authority import Authority
 from tests.unit.coordinator.certificates.rig import later, rigged
 from tests.unit.coordinator.certificates.test_service import own

@@ -4,7 +4,7 @@ import asyncio
 
 from cloudless.adapters.acme.values import AcmeFailed
 from cloudless.core.network.certificates.orders import HOUR_MS, MINUTE_MS
-from cloudless.testing.virtual_time import virtually
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.certificates.authority import Authority
 from tests.unit.coordinator.certificates.rig import later, rigged
 

@@ -14,7 +14,7 @@ from cloudless.core.network.certificates.orders import DAY_MS
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.secret_pb2 import SetSecretRequest
-from cloudless.testing.virtual_time import virtually
+from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.certificates.rig import rigged
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context
 

@@ -17,7 +17,7 @@ from cloudless.core.membership.records import autopilot_status_of, joins_of, rep
 from cloudless.core.model import AutopilotRecord, CoordinatorRecord, JoinRecord, ReplacementRecord
 from cloudless.ports import Delete, Txn
 from cloudless.rpc.v1 import cluster_pb2 as pb
-from cloudless.testing.virtual_time import eventually, running, virtually
+from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading
 from tests.unit.coordinator.scripted_etcd import ScriptedEtcd
 

@@ -13,7 +13,7 @@ from cloudless.core import keys
 from cloudless.core.backup import Manifest, Part, describe_trouble, find_status
 from cloudless.core.model import BackupSettings, BackupStatus, ClusterRecord, NodeSpec
 from cloudless.errors import CorruptBackup, Unavailable
-from cloudless.testing.virtual_time import eventually, running, virtually
+from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.controllers.test_controllers import Numbered
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading
 

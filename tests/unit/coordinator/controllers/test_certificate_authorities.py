@@ -20,8 +20,8 @@ from cloudless.core import keys
 from cloudless.core.identity.plans import TOKEN_KEPT_MS
 from cloudless.core.model import ClusterRecord, IdentityRecord, Role
 from cloudless.rpc.v1 import identity_pb2 as pb
-from cloudless.testing.faulty_store import NONE, REQUEST_LOST, always
-from cloudless.testing.virtual_time import eventually, running, virtually
+from tests.harness.faulty_store import NONE, REQUEST_LOST, always
+from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, RealDates, Service, at_once, context, serving
 from tests.unit.coordinator.identity.trust import build_token
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading

@@ -26,9 +26,9 @@ from cloudless.core.model import NodeSpec, Placement, Resources, SchedulerRecord
 from cloudless.core.orchestration import OrchestrationPlan, plan_workloads
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.errors import CloudlessError, Fenced, InvariantBroken, LeaseLost, NoSpace, TooLarge, Unavailable
-from cloudless.testing.builders import build_node, build_workload
-from cloudless.testing.faulty_store import ANSWER_LOST, REQUEST_LOST, Fault, script
-from cloudless.testing.virtual_time import eventually, freeze, running, virtually
+from tests.harness.builders import build_node, build_workload
+from tests.harness.faulty_store import ANSWER_LOST, REQUEST_LOST, Fault, script
+from tests.harness.virtual_time import eventually, freeze, running, virtually
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading, report
 
 TERM = 1

@@ -17,9 +17,9 @@ from cloudless.core.model import CoordinatorRecord, Desired, Severity, TaskDesir
 from cloudless.core.state import Transition
 from cloudless.ports import Put, Txn
 from cloudless.rpc.codec import encode_record
-from cloudless.testing.builders import build_task_template
-from cloudless.testing.faulty_store import ANSWER_LOST, script
-from cloudless.testing.virtual_time import eventually, running, virtually
+from tests.harness.builders import build_task_template
+from tests.harness.faulty_store import ANSWER_LOST, script
+from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.leading import CLOCK, leading, report
 
 SEEN = TaskObserved(task_id="t1", node_id="n1", sequence=1, state=TaskState.RUNNING, attempt=1, ready=False)

@@ -20,8 +20,8 @@ from cloudless.core.model import (
     SpreadTopology,
     TaskState,
 )
-from cloudless.testing.builders import build_workload
-from cloudless.testing.virtual_time import eventually, running, virtually
+from tests.harness.builders import build_workload
+from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading, report
 
 AFTER_S = 40

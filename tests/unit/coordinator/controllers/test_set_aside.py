@@ -17,8 +17,8 @@ from cloudless.coordinator.controllers.workload_scheduler import WorkloadSchedul
 from cloudless.core import keys
 from cloudless.core.model import Rollout, RolloutRecord, TaskState
 from cloudless.errors import Fenced, Unavailable
-from cloudless.testing.builders import build_workload
-from cloudless.testing.virtual_time import eventually, running, virtually
+from tests.harness.builders import build_workload
+from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.leading import CLOCK, leading, report
 
 TERM = 1

@@ -6,8 +6,8 @@ from cloudless.coordinator.controllers.workload_scheduler import WorkloadSchedul
 from cloudless.core import keys
 from cloudless.core.model import StartAfter
 from cloudless.core.orchestration.revisions import change_spec
-from cloudless.testing.builders import build_workload
-from cloudless.testing.virtual_time import running, virtually
+from tests.harness.builders import build_workload
+from tests.harness.virtual_time import running, virtually
 from tests.unit.coordinator.leading import CLOCK, leading, report
 
 

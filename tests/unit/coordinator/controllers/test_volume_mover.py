@@ -8,7 +8,7 @@ from cloudless.core import keys
 from cloudless.core.model import ClusterRecord
 from cloudless.errors import AgentUnreachable, Conflict
 from cloudless.rpc.v1 import volume_pb2 as pb
-from cloudless.testing.virtual_time import eventually, virtually
+from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.api.test_rollouts import CLOCK, TERM, running, serving
 from tests.unit.coordinator.api.test_volumes import NAME, Sizes, begin
 

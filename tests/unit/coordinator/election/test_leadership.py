@@ -20,9 +20,9 @@ from cloudless.core import keys
 from cloudless.core.election import CONFIDENCE, ElectionRole
 from cloudless.errors import CloudlessError, LeaseLost, Unavailable
 from cloudless.ports import Delete, Txn
-from cloudless.testing.faulty_store import REFUSED, REQUEST_LOST, Fault, FaultyStore, always, script
-from cloudless.testing.memory_store import MemoryStore
-from cloudless.testing.virtual_time import eventually, freeze, run_virtually, running, virtually
+from tests.harness.faulty_store import REFUSED, REQUEST_LOST, Fault, FaultyStore, always, script
+from tests.harness.memory_store import MemoryStore
+from tests.harness.virtual_time import eventually, freeze, run_virtually, running, virtually
 from tests.unit.coordinator.coordinators import CLOCK, LEASE_SWEEP_S, Coordinator, Election, electing
 
 LEASE_TTL_S = 4

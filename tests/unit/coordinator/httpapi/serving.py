@@ -34,9 +34,9 @@ from cloudless.errors import Unavailable
 from cloudless.ports import Put, Txn
 from cloudless.rpc.codec import encode_record
 from cloudless.settings import CoordinatorSettings
-from cloudless.testing.builders import build_node
-from cloudless.testing.memory_store import MemoryStore
-from cloudless.testing.virtual_time import running
+from tests.harness.builders import build_node
+from tests.harness.memory_store import MemoryStore
+from tests.harness.virtual_time import running
 
 MANIFEST = "apiVersion: cloudless/v1\nkind: Workload\nmetadata: {name: web}\nspec: {command: [run], replicas: 2}\n"
 PAGE = "/livez"

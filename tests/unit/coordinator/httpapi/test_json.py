@@ -19,7 +19,7 @@ from cloudless.rpc.json_answer import to_values, write_answer
 from cloudless.rpc.json_request import DEPTH_MAX, PROBLEMS_MAX, fill, load_object, read_texts
 from cloudless.rpc.packed import Packed
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, identity_pb2, node_pb2, objects_pb2, workload_pb2
-from cloudless.testing.builders import build_node, build_workload
+from tests.harness.builders import build_node, build_workload
 
 NODE = build_node("n1")
 WORKLOAD = build_workload("web")

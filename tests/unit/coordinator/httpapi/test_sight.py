@@ -25,7 +25,7 @@ from cloudless.core.model import (
     TaskDesired,
 )
 from cloudless.core.redaction import MARK
-from cloudless.testing.builders import build_task_template
+from tests.harness.builders import build_task_template
 from tests.unit.coordinator.httpapi.serving import OpenDoor, serving
 from tests.unit.coordinator.httpapi.test_watches import events_of, next_with
 

@@ -27,7 +27,7 @@ from cloudless.core.identity.access import Caller
 from cloudless.core.identity.names import find_identity
 from cloudless.core.model import ClusterRecord, Role
 from cloudless.rpc.v1 import identity_pb2 as pb
-from cloudless.testing.virtual_time import running
+from tests.harness.virtual_time import running
 from tests.unit.coordinator.leading import CLOCK, Cluster
 
 CLUSTER_ID = "0123456789abcdef"

@@ -36,8 +36,8 @@ from cloudless.core.identity.rules import PACKAGE
 from cloudless.core.model import Role
 from cloudless.rpc.v1 import agent_pb2, artifact_pb2
 from cloudless.settings import CoordinatorSettings
-from cloudless.testing.builders import TestCluster
 from tests.architecture.tree import ROOT
+from tests.harness.builders import TestCluster
 from tests.unit.agent.test_door import FROM_CORE
 from tests.unit.coordinator.httpapi.serving import free_port
 from tests.unit.coordinator.identity.test_guard import NOW_MS, OURS, THEIRS, build, enrol

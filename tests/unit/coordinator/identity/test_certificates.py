@@ -13,8 +13,8 @@ from cloudless.core import keys
 from cloudless.core.identity.renewal import Freshness
 from cloudless.core.model import Role
 from cloudless.rpc.v1 import identity_pb2 as pb
-from cloudless.testing.builders import TestCluster
-from cloudless.testing.virtual_time import eventually, running, virtually
+from tests.harness.builders import TestCluster
+from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.identity.serving import HOLDINGS, RealDates, context, serving
 from tests.unit.coordinator.identity.trust import put_identity
 

@@ -34,7 +34,7 @@ from cloudless.core.identity.rules import PACKAGE, RULES, Reach
 from cloudless.core.model import AuthorityPurpose, IdentityRecord, Role
 from cloudless.errors import CloudlessError, Denied, Unauthenticated, Unavailable
 from cloudless.rpc.v1 import agent_pb2, cluster_pb2, exec_pb2, objects_pb2, peer_pb2, workload_pb2
-from cloudless.testing.builders import TestCluster
+from tests.harness.builders import TestCluster
 
 CLUSTER = AuthorityPurpose.CLUSTER
 NOW_MS = int(time.time() * 1000)

@@ -23,8 +23,8 @@ from cloudless.errors import CloudlessError, Conflict, Denied, InvalidSpec, Rate
 from cloudless.rpc.v1 import identity_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1.common_pb2 import WriteOptions
-from cloudless.testing.faulty_store import REQUEST_LOST, always
-from cloudless.testing.virtual_time import eventually, virtually
+from tests.harness.faulty_store import REQUEST_LOST, always
+from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, HOLDINGS, Service, be, context, hash_of, serving
 
 DAY_MS = 86_400_000

@@ -30,7 +30,7 @@ from cloudless.core.model import AuthorityPurpose, CoordinatorRecord, IdentityRe
 from cloudless.errors import Conflict, Denied, NotFound, Unavailable
 from cloudless.rpc.v1 import identity_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
-from cloudless.testing.virtual_time import eventually, running, virtually
+from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.identity.serving import HOLDINGS, Service, context, serving
 from tests.unit.coordinator.leading import CLOCK
 

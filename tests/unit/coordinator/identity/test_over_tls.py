@@ -38,8 +38,8 @@ from cloudless.ports import Put, Txn
 from cloudless.rpc.codec import encode_record
 from cloudless.rpc.v1 import identity_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
-from cloudless.testing.memory_store import MemoryStore
-from cloudless.testing.virtual_time import running
+from tests.harness.memory_store import MemoryStore
+from tests.harness.virtual_time import running
 from tests.waiting import until
 
 CLUSTER_ID = "feedbeef"

@@ -9,7 +9,7 @@ from cloudless.core import keys
 from cloudless.core.identity.names import kind_of
 from cloudless.core.identity.tokens import hash_secret
 from cloudless.core.model import AuthorityPhase, AuthorityPurpose, AuthorityRecord, IdentityRecord, Role, TokenRecord
-from cloudless.testing.builders import TestCluster
+from tests.harness.builders import TestCluster
 
 NOW_MS = 1_800_000_000_000
 SECRET = b"s" * 32

@@ -22,8 +22,8 @@ from cloudless.core.state import StateMachine
 from cloudless.errors import NoSpace, Unavailable
 from cloudless.rpc.v1 import common_pb2
 from cloudless.rpc.v1 import maintenance_pb2 as pb
-from cloudless.testing.memory_store import MemoryStore
-from cloudless.testing.virtual_time import running, virtually
+from tests.harness.memory_store import MemoryStore
+from tests.harness.virtual_time import running, virtually
 from tests.unit.coordinator.api.test_access import build_access
 from tests.unit.coordinator.leading import CLOCK, leading
 
@@ -237,7 +237,7 @@ async def test_only_what_makes_room_is_written_where_there_is_none() -> None:
     from cloudless.coordinator.api.access import Decided
     from cloudless.core import keys
     from cloudless.core.plan import Change, PutRecord
-    from cloudless.testing.builders import build_workload
+    from tests.harness.builders import build_workload
 
     def refuse() -> None:
         raise NoSpace("full")

@@ -22,8 +22,8 @@ from cloudless.core.model import ClusterRecord, CoordinatorRecord
 from cloudless.ports import Delete, Txn
 from cloudless.rpc.codec import to_message
 from cloudless.rpc.v1 import agent_pb2, objects_pb2
-from cloudless.testing.builders import build_node
-from cloudless.testing.virtual_time import eventually, running
+from tests.harness.builders import build_node
+from tests.harness.virtual_time import eventually, running
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading
 
 CLUSTER_ID = 0xABC

@@ -17,8 +17,8 @@ from cloudless.errors import Conflict, FormationRefused, InvalidSpec, VersionRef
 from cloudless.ports import Delete, Put, Txn
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
-from cloudless.testing.faulty_store import REQUEST_LOST, Fault, always, script
-from cloudless.testing.virtual_time import eventually, virtually
+from tests.harness.faulty_store import REQUEST_LOST, Fault, always, script
+from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.api.test_access import build_access
 from tests.unit.coordinator.leading import Cluster, leading
 

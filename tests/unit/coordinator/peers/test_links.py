@@ -17,7 +17,7 @@ from cloudless.core import keys
 from cloudless.core.model import CoordinatorRecord, RequestRecord
 from cloudless.ports import Delete, Txn
 from cloudless.rpc.v1 import peer_pb2 as pb
-from cloudless.testing.virtual_time import VirtualClock, eventually, running, virtually
+from tests.harness.virtual_time import VirtualClock, eventually, running, virtually
 from tests.unit.coordinator.leading import leading
 
 CLOCK = VirtualClock()

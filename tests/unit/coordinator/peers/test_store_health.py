@@ -11,7 +11,7 @@ from cloudless.coordinator.peers.progress import ProgressTable
 from cloudless.coordinator.peers.store_health import describe_health_problem
 from cloudless.core.membership.returning import Reached
 from cloudless.rpc.v1.peer_pb2 import PeerBeat, PeerBeatAck
-from cloudless.testing.virtual_time import VirtualClock, virtually
+from tests.harness.virtual_time import VirtualClock, virtually
 
 DOWN = MemberState(phase=Phase.BACKOFF, last_exit="exit code 2", restarts=3, last_words="no space left on device")
 

@@ -15,7 +15,7 @@ from cloudless.coordinator.maintenance.without_leader import stand_in
 from cloudless.coordinator.recovery.failing_tasks import keep_task_running
 from cloudless.coordinator.recovery.process_restart import Restarts, StartsAnew
 from cloudless.errors import CloudlessError, DataLost, InvariantBroken, MemberRemoved
-from cloudless.testing.virtual_time import VirtualClock, eventually, running, virtually
+from tests.harness.virtual_time import VirtualClock, eventually, running, virtually
 
 CLOCK = VirtualClock()
 

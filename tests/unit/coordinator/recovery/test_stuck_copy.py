@@ -10,9 +10,9 @@ from cloudless.coordinator.recovery.process_restart import Restarts, StartsAnew
 from cloudless.coordinator.recovery.stuck_copy import StuckCopy
 from cloudless.coordinator.state.replica import Replica
 from cloudless.core.identity.turns import BEGIN_S, TURN_S
-from cloudless.testing.faulty_store import FaultyStore
-from cloudless.testing.memory_store import MemoryStore
-from cloudless.testing.virtual_time import VirtualClock, running, virtually
+from tests.harness.faulty_store import FaultyStore
+from tests.harness.memory_store import MemoryStore
+from tests.harness.virtual_time import VirtualClock, running, virtually
 
 CLOCK = VirtualClock()
 VOTERS = frozenset({"c1", "c2", "c3"})

@@ -24,7 +24,7 @@ from cloudless.core.model import NodeSpec, RequestRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.errors import CommitUncertain, Conflict, Fenced, LeaseLost, NoSpace, TooLarge, Unavailable
 from cloudless.ports import Delete, Put, Txn
-from cloudless.testing.faulty_store import (
+from tests.harness.faulty_store import (
     ANSWER_LOST,
     REFUSED,
     REQUEST_LOST,
@@ -34,8 +34,8 @@ from cloudless.testing.faulty_store import (
     always,
     script,
 )
-from cloudless.testing.memory_store import MemoryStore
-from cloudless.testing.virtual_time import VirtualClock, running, virtually
+from tests.harness.memory_store import MemoryStore
+from tests.harness.virtual_time import VirtualClock, running, virtually
 
 CLOCK = VirtualClock()
 

@@ -15,9 +15,9 @@ from cloudless.core.state import Applied
 from cloudless.errors import Stale, Unavailable
 from cloudless.ports import Delete, Put, Txn
 from cloudless.rpc.codec import encode_record
-from cloudless.testing.faulty_store import REFUSED, Fault, FaultyStore, always, script
-from cloudless.testing.memory_store import MemoryStore
-from cloudless.testing.virtual_time import VirtualClock, eventually, running, virtually
+from tests.harness.faulty_store import REFUSED, Fault, FaultyStore, always, script
+from tests.harness.memory_store import MemoryStore
+from tests.harness.virtual_time import VirtualClock, eventually, running, virtually
 
 CLOCK = VirtualClock()
 

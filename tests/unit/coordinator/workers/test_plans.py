@@ -16,7 +16,7 @@ from cloudless.core.orchestration import plan_workloads
 from cloudless.core.state import View
 from cloudless.core.state.snapshot import take_snapshot
 from cloudless.errors import NotFound, TooLarge
-from cloudless.testing.builders import TestCluster
+from tests.harness.builders import TestCluster
 from tests.waiting import DEADLINE_S
 
 LARGE = AT_ONCE_MAX + 1

@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.coordinator.workers.turns import WAITING_EACH_MAX, Turns
 from cloudless.errors import RateLimited
-from cloudless.testing.virtual_time import virtually
+from tests.harness.virtual_time import virtually
 
 
 class Served:

@@ -20,7 +20,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.plan import Change
 from cloudless.errors import Conflict, InvalidSpec
-from cloudless.testing.builders import TestCluster, build_spec, build_workload
+from tests.harness.builders import TestCluster, build_spec, build_workload
 
 KEY = keys.artifact("default", "image", "team/web:latest")
 WEB = {"executor": ExecutorKind.DOCKER, "image": "team/web"}

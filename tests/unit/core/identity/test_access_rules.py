@@ -27,7 +27,7 @@ from cloudless.core.identity.names import Identity, IdentityKind
 from cloudless.core.identity.plans import REVOKED_KEPT_MS, plan_identity_reap
 from cloudless.core.identity.rules import RULES, Reach
 from cloudless.core.model import IdentityRecord, Role
-from cloudless.testing.builders import TestCluster
+from tests.harness.builders import TestCluster
 from tests.unit.coordinator.identity.trust import NOW_MS, put_identity
 
 

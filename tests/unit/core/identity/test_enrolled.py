@@ -6,7 +6,7 @@ from cloudless.core.identity.access import Caller, Forbidden
 from cloudless.core.identity.enrolled import EnrolledCoordinators, follow, judge_coordinator, list_coordinators
 from cloudless.core.identity.names import Identity, IdentityKind
 from cloudless.core.model import IdentityRecord, Role
-from cloudless.testing.builders import TestCluster
+from tests.harness.builders import TestCluster
 from tests.unit.coordinator.identity.trust import put_identity
 
 C1 = IdentityRecord(name="c1", role=Role.COORDINATOR, key_hashes=("k1",))

@@ -20,7 +20,7 @@ from cloudless.core.identity.names import Identity, IdentityKind
 from cloudless.core.identity.tokens import hash_secret
 from cloudless.core.model import Role
 from cloudless.errors import CloudlessError, Conflict, Denied, Unauthenticated
-from cloudless.testing.builders import TestCluster, build_malformed
+from tests.harness.builders import TestCluster, build_malformed
 from tests.unit.coordinator.identity.trust import NOW_MS, SECRET, build_token, put_identity, put_token
 
 ASK = EnrolmentRequest("tokenaaaaa", hash_secret("tokenaaaaa", SECRET), "a1", "key", Role.AGENT)

@@ -24,7 +24,7 @@ from cloudless.core.identity.plans import (
 from cloudless.core.identity.tokens import TTL_MAX_S
 from cloudless.core.model import ClusterRecord, Role
 from cloudless.errors import Conflict, Denied, NotFound
-from cloudless.testing.builders import TestCluster, build_malformed
+from tests.harness.builders import TestCluster, build_malformed
 from tests.unit.coordinator.identity.trust import NOW_MS, build_authority, build_token, put_identity, put_token
 
 FOUNDERS = [build_authority(), build_authority(id="etcd-peers-1")]

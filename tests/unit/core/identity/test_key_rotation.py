@@ -25,7 +25,7 @@ from cloudless.core.identity.key_rotation import (
 from cloudless.core.identity.rotation import plan_rotation, plan_rotation_start
 from cloudless.core.model import AuthorityPhase, CoordinatorRecord, KeyPhase, Role
 from cloudless.errors import Conflict, Unavailable
-from cloudless.testing.builders import TestCluster, build_malformed
+from tests.harness.builders import TestCluster, build_malformed
 from tests.unit.coordinator.identity.trust import NOW_MS, build_authority, put_authority, put_identity
 
 OLD, NEW = "old-key", "new-key"

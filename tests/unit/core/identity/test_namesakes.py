@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cloudless.core.identity.namesakes import find_namesake
-from cloudless.testing.builders import build_node
+from tests.harness.builders import build_node
 
 KNOWN = {"agent_id": "a", "incarnation": 5, "boot_id": "b1"}
 

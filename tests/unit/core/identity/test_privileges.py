@@ -29,8 +29,8 @@ from cloudless.core.model import (
 )
 from cloudless.core.tasks.template import build_task_spec
 from cloudless.errors import InvalidSpec
-from cloudless.testing.builders import TestCluster
 from tests.architecture.tree import ROOT
+from tests.harness.builders import TestCluster
 
 PROCESS = WorkloadSpec(command=("run",), security_context=SecurityContext(run_as_non_root=True))
 CONTAINER = WorkloadSpec(executor=ExecutorKind.DOCKER, image="web")

@@ -18,7 +18,7 @@ from cloudless.core.identity.rotation import (
 )
 from cloudless.core.model import AuthorityPhase, AuthorityPurpose
 from cloudless.errors import Conflict, Unavailable
-from cloudless.testing.builders import TestCluster
+from tests.harness.builders import TestCluster
 from tests.unit.coordinator.identity.trust import DAY_MS, NOW_MS, build_authority, put_authority
 
 CLUSTER = AuthorityPurpose.CLUSTER

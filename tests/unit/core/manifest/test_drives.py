@@ -6,7 +6,7 @@ from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.manifest.warnings import find_warnings
 from cloudless.core.model import Volume
 from cloudless.errors import InvalidSpec
-from cloudless.testing.builders import build_spec
+from tests.harness.builders import build_spec
 from tests.unit.core.manifest.samples import read
 
 PATH = {"hostPath": "/nas/db", "networkDrive": "/nas"}

@@ -17,7 +17,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.redaction import MARK
 from cloudless.errors import InvalidSpec
-from cloudless.testing.builders import build_task_template
+from tests.harness.builders import build_task_template
 
 ENV = {"DB_PASSWORD": "tiger", "URL": "http://u:tiger@db/", "MODE": "fast"}
 SHOWN = {"DB_PASSWORD": MARK, "URL": f"http://u:{MARK}@db/", "MODE": "fast"}

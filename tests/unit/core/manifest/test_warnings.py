@@ -4,7 +4,7 @@ import pytest
 
 from cloudless.core.manifest.warnings import find_warnings
 from cloudless.core.model import Volume
-from cloudless.testing.builders import build_spec
+from tests.harness.builders import build_spec
 
 SCRATCH = Volume(name="data", mount_path="/data")
 KEPT = Volume(name="data", mount_path="/data", persistent=True)

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from cloudless.core import keys
 from cloudless.core.model import CoordinatorRecord, Desired, Port, PortProtocol, TaskDesired, TaskState
-from cloudless.testing.builders import TestCluster, build_task_template, build_workload
+from tests.harness.builders import TestCluster, build_task_template, build_workload
 
 PORTS = (Port(name="http"), Port(name="stats", protocol=PortProtocol.UDP))
 NODES = {"n1": ("eu", "a", "10.0.0.1"), "n2": ("eu", "a", "10.0.0.2"), "n3": ("eu", "b", "10.0.0.3"),

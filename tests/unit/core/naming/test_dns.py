@@ -32,7 +32,7 @@ from cloudless.adapters.dns.wire import DATAGRAM_BYTES_PLAIN, Terms, respond
 from cloudless.adapters.system import SystemClock
 from cloudless.core.naming import Asker, Question, Reply, Zone, answer
 from cloudless.errors import PortInUse, Unavailable
-from cloudless.testing.builders import TestCluster
+from tests.harness.builders import TestCluster
 from tests.unit.core.naming.cluster import add_task, build_cluster
 from tests.waiting import DEADLINE_S
 

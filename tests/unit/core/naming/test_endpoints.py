@@ -9,7 +9,7 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.model import TaskState
 from cloudless.core.naming import Asker, Distance, compare_endpoints, find_endpoints, usable_endpoints
-from cloudless.testing.builders import TestCluster, build_workload
+from tests.harness.builders import TestCluster, build_workload
 from tests.unit.core.naming.cluster import NODES, add_task, build_cluster, ready, stop
 
 

@@ -7,7 +7,7 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.model import CoordinatorRecord, TaskState
 from cloudless.core.naming import Asker, DnsOutcome, Question, RecordType, Reply, ServiceAddress, Zone, answer
-from cloudless.testing.builders import TestCluster, build_workload
+from tests.harness.builders import TestCluster, build_workload
 from tests.unit.core.naming.cluster import NODES, PORTS, add_task, build_cluster, stop
 
 ZONE = Zone("cloudless")

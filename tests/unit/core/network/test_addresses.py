@@ -9,7 +9,7 @@ from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.model import ClusterRecord, NetworkRecord, Port, ServiceAddress
 from cloudless.core.network.addresses import REST_MS, find_address, name_server_of, plan_addresses
-from cloudless.testing.builders import TestCluster, build_malformed, build_workload
+from tests.harness.builders import TestCluster, build_malformed, build_workload
 
 OF_FIVE = "10.9.0.0/29"
 

@@ -20,7 +20,7 @@ from cloudless.core.network.names.table import build_table
 from cloudless.core.tasks.discovered_ports import PORTS_MAX, build_discovered, plan_new_ports
 from cloudless.core.tasks.local_task import Adopted, Discovered, Exited, LocalTask, Moment
 from cloudless.core.tasks.step import step
-from cloudless.testing.builders import TestCluster, build_workload
+from tests.harness.builders import TestCluster, build_workload
 from tests.unit.service_records import HOST, desired, observed
 
 TCP, UDP = PortProtocol.TCP, PortProtocol.UDP

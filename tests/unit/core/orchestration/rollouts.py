@@ -9,7 +9,7 @@ from cloudless.core import keys
 from cloudless.core.model import Resources, Rollout, RolloutRecord, TaskState, WorkloadRecord
 from cloudless.core.orchestration import WorkloadPlan, find_rollout, plan_workload
 from cloudless.core.state import Task
-from cloudless.testing.builders import TestCluster, build_workload
+from tests.harness.builders import TestCluster, build_workload
 
 REF = ("default", "web")
 ROUNDS_MAX = 12

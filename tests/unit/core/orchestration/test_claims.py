@@ -12,7 +12,7 @@ from cloudless.core.orchestration.volumes.move import find_together, order_move
 from cloudless.core.tasks.node_features import MOVE_VOLUMES
 from cloudless.core.volumes.listing import list_volumes
 from cloudless.errors import Conflict
-from cloudless.testing.builders import build_workload
+from tests.harness.builders import build_workload
 from tests.unit.core.orchestration.rollouts import CAPACITY
 from tests.unit.core.orchestration.test_volumes import DATA, DataStage
 

@@ -15,7 +15,7 @@ from cloudless.core.volumes.drives import MARGIN_S
 from cloudless.core.volumes.listing import list_volumes
 from cloudless.core.volumes.orders import delete, release
 from cloudless.errors import Conflict
-from cloudless.testing.builders import build_workload
+from tests.harness.builders import build_workload
 from tests.unit.core.orchestration.rollouts import CAPACITY
 from tests.unit.core.orchestration.test_volumes import DataStage, text_of
 

@@ -22,7 +22,7 @@ from cloudless.core.volumes.copies import find_volume
 from cloudless.core.volumes.image_volumes import keeps_image_volumes
 from cloudless.core.volumes.listing import list_volumes
 from cloudless.errors import Conflict
-from cloudless.testing.builders import build_placement, build_workload
+from tests.harness.builders import build_placement, build_workload
 from tests.unit.core.orchestration.rollouts import CAPACITY
 from tests.unit.core.orchestration.test_volumes import DataStage
 

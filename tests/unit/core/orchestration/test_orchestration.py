@@ -37,7 +37,7 @@ from cloudless.core.orchestration import (
 )
 from cloudless.core.state import Task
 from cloudless.errors import NotFound
-from cloudless.testing.builders import TestCluster, build_malformed, build_workload
+from tests.harness.builders import TestCluster, build_malformed, build_workload
 
 REF = ("default", "web")
 NOW_MS = 1_000_000

@@ -17,7 +17,7 @@ from cloudless.core.model import (
     WorkloadMode,
 )
 from cloudless.core.orchestration import plan_reap, summarise_workload
-from cloudless.testing.builders import build_malformed
+from tests.harness.builders import build_malformed
 from tests.unit.core.orchestration.rollouts import REF, Stage
 
 

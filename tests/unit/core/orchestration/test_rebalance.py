@@ -35,7 +35,7 @@ from cloudless.core.orchestration.succession import SUCCESSOR_DEADLINE_S
 from cloudless.core.plan import Change
 from cloudless.core.scheduling import FreeCapacity
 from cloudless.core.state import Task
-from cloudless.testing.builders import build_workload
+from tests.harness.builders import build_workload
 from tests.unit.core.orchestration.rollouts import REF, Stage
 
 NODE = Placement(spread_topology=SpreadTopology.NODE)

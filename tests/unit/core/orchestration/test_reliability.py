@@ -20,7 +20,7 @@ from cloudless.core.orchestration.reliability import (
     judge,
     plan_reliability,
 )
-from cloudless.testing.builders import TestCluster, build_node
+from tests.harness.builders import TestCluster, build_node
 
 UP, DOWN = (NodeStatus(reachability=found) for found in (Reachability.REACHABLE, Reachability.UNREACHABLE))
 INFO = build_node("n1", boot_id="b1", incarnation=5)

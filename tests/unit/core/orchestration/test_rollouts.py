@@ -13,7 +13,7 @@ from cloudless.core.keys import Kind
 from cloudless.core.model import Resources, Rollout, RolloutPhase, RolloutRecord, RolloutStrategy, TaskState
 from cloudless.core.orchestration import change_spec, explain_workload, find_revision, plan_workload
 from cloudless.core.orchestration.revisions import HISTORY_MAX
-from cloudless.testing.builders import build_malformed
+from tests.harness.builders import build_malformed
 from tests.unit.core.orchestration.rollouts import CAPACITY, REF, Stage
 
 P = RolloutPhase

@@ -26,7 +26,7 @@ from cloudless.core.orchestration.start_order.conditions import tell_missing
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state import Task
 from cloudless.errors import InvalidSpec
-from cloudless.testing.builders import TestCluster, build_workload
+from tests.harness.builders import TestCluster, build_workload
 
 NOW_MS = 1_000_000
 PROBE = Probe(kind=ProbeKind.EXEC, command=("true",))

@@ -6,7 +6,7 @@ from cloudless.core import keys
 from cloudless.core.model import RestartCondition, RestartPolicy, TaskState, WorkloadMode
 from cloudless.core.orchestration import explain_workload
 from cloudless.core.orchestration.tally import RESTARTS_MIN, STEADY_MS, count_cluster
-from cloudless.testing.builders import build_workload
+from tests.harness.builders import build_workload
 from tests.unit.core.orchestration.rollouts import Stage
 
 S = TaskState

@@ -9,7 +9,7 @@ import pytest
 
 from cloudless.core.model import StartAfter, TaskState
 from cloudless.core.orchestration.unwell import PATIENCE_MS, count_unwell
-from cloudless.testing.builders import build_workload
+from tests.harness.builders import build_workload
 from tests.unit.core.orchestration.rollouts import REF, Stage
 
 S = TaskState

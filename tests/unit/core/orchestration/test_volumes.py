@@ -21,7 +21,7 @@ from cloudless.core.model import (
 from cloudless.core.orchestration import WorkloadPlan, plan_workload
 from cloudless.core.state import Task
 from cloudless.core.volumes.copies import find_volume
-from cloudless.testing.builders import build_node, build_workload
+from tests.harness.builders import build_node, build_workload
 from tests.unit.core.orchestration.rollouts import CAPACITY, REF, Stage
 
 DATA = Volume(name="data", mount_path="/data", persistent=True)

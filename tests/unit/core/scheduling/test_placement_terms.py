@@ -24,7 +24,7 @@ from cloudless.core.orchestration import plan_workloads
 from cloudless.core.scheduling import FreeCapacity, Placed, PlacementRequest, place
 from cloudless.core.scheduling.node_terms import holds
 from cloudless.core.scheduling.taints import tolerates
-from cloudless.testing.builders import SMALL, TestCluster, build_workload
+from tests.harness.builders import SMALL, TestCluster, build_workload
 
 GPU = Taint(key="gpu", effect=TaintEffect.NO_SCHEDULE, value="yes")
 

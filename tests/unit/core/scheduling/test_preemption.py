@@ -23,7 +23,7 @@ from cloudless.core.orchestration import SpecChange, plan_workloads, preview_wor
 from cloudless.core.orchestration.replicas import OrchestrationPlan
 from cloudless.core.scheduling.filters import CLASS_FILTERS, NODE_FILTERS
 from cloudless.core.scheduling.queueing_hints import UNBLOCKED_BY, ClusterEvent, unblocking
-from cloudless.testing.builders import TestCluster, build_workload
+from tests.harness.builders import TestCluster, build_workload
 
 ROOMY = Rollout(max_surge=0, max_unavailable=10)
 

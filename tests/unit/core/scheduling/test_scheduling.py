@@ -22,7 +22,7 @@ from cloudless.core.model import (
 from cloudless.core.orchestration import plan_workloads
 from cloudless.core.scheduling import FreeCapacity, Placed, PlacementRequest, Unplaced, place
 from cloudless.core.tasks.node_features import needed_features
-from cloudless.testing.builders import TestCluster, build_workload
+from tests.harness.builders import TestCluster, build_workload
 
 ASK = Resources(cpu_millicores=500, memory_mb=256)
 WHY = "; `cloudless node describe NODE_ID` says why"

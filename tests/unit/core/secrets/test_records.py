@@ -8,7 +8,7 @@ from cloudless.core.secrets import LIMITS, add_version
 from cloudless.core.secrets.records import COUNT_MAX
 from cloudless.core.state import StateMachine
 from cloudless.errors import Conflict
-from cloudless.testing.builders import build_stored
+from tests.harness.builders import build_stored
 
 KEPT_BYTES_MAX = LIMITS[keys.Kind.SECRET].kept_bytes_max
 

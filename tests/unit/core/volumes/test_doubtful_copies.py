@@ -10,7 +10,7 @@ from cloudless.core.volumes.binding import find_newer
 from cloudless.core.volumes.listing import list_volumes
 from cloudless.core.volumes.orders import adopt, delete, release
 from cloudless.errors import Conflict
-from cloudless.testing.builders import build_malformed
+from tests.harness.builders import build_malformed
 from tests.unit.core.orchestration.test_volumes import TOGETHER, DataStage, text_of
 
 NAME = "web.data.0"

@@ -1,0 +1,32 @@
+"""What of a coordinator's life its own parts build on: members and certificates know no more of it."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from cloudless.coordinator.api.access import Access
+from cloudless.coordinator.election.leadership import Leadership
+from cloudless.coordinator.peers.links import Peers
+from cloudless.coordinator.state.commit import Committer
+from cloudless.coordinator.state.record_leases import RecordLeases
+from cloudless.coordinator.state.replica import Replica
+from tests.harness.sim.clock import SimClock, SimIds
+from tests.harness.sim.etcd.store import SimStore
+from tests.harness.sim.loop import Process
+
+
+class CoordinatorParts(Protocol):
+    """One life of a coordinator's process; `life` counts them."""
+
+    id: str
+    life: int
+    process: Process
+    clock: SimClock
+    ids: SimIds
+    store: SimStore
+    replica: Replica
+    committer: Committer
+    leases: RecordLeases
+    leadership: Leadership
+    peers: Peers
+    access: Access
