@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from tests.cluster.stack import NodeSeen, Stack, TaskSeen, Unreachable
-from tests.waiting import Stopwatch
 
 POLL_S = 0.2
 HEALTHY_S = 180.0
@@ -45,7 +44,7 @@ class CheckFailed(Exception):
 class Trial:
     """One run over a stack: what it has written and started, and how it waits. Times in seconds, monotonic.
 
-    Every deadline is `patience` times as long, and longer by what other processes take of the machine meanwhile.
+    Every deadline is `patience` times as long.
     """
 
     stack: Stack
@@ -57,7 +56,7 @@ class Trial:
 
     def until(self, what: str, within_s: float, find_fault: Callable[[], str]) -> float:
         """Ask until nothing is wrong any more; return how long that took. Raises CheckFailed with the last fault."""
-        begun_s, watch = self.clock(), Stopwatch()
+        begun_s = self.clock()
         while True:
             try:
                 fault = find_fault()
@@ -66,8 +65,7 @@ class Trial:
             took_s = self.clock() - begun_s
             if not fault:
                 return took_s
-            watch.look()
-            if took_s > within_s * self.patience * watch.slowness:
+            if took_s > within_s * self.patience:
                 raise CheckFailed(f"{what}: {fault} (after {took_s:.0f} s)")
             self.pause(max(POLL_S, took_s / 10))  # a question costs tenths of a second of a processor
 

@@ -20,6 +20,8 @@ from tests.cluster.private_engine import EngineMissing
 from tests.docker_engine import DockerDaemon
 
 PORTS = (*API_PORT.values(), *METRICS_PORT.values(), *ENROL_PORT.values(), 8081, 8083, 8085, 3010, 3011, 3012)
+PATIENCE = 8
+"""Stretches the script's deadlines so that they only detect a hang, even on a busy machine."""
 
 
 def find_lack() -> str:
@@ -63,7 +65,7 @@ def engine_environ(request: pytest.FixtureRequest) -> dict[str, str]:
 def run_script(environ: dict[str, str], directory: Path, *words: str, within_s: float) -> tuple[int, str]:
     """Run scripts/test-ha-cluster.sh with its files in `directory`; return its exit code and all it printed."""
     command = [str(ROOT / "scripts/test-ha-cluster.sh"), "--results", str(directory / "results.txt")]
-    command += ["--logs", str(directory / "logs.txt"), *words]
+    command += ["--logs", str(directory / "logs.txt"), "--patience", str(PATIENCE), *words]
     done = subprocess.run(command, cwd=ROOT, env=environ, capture_output=True, text=True, timeout=within_s, check=False)
     return done.returncode, done.stdout + done.stderr
 

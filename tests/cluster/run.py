@@ -14,6 +14,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 from tests.architecture.tree import ROOT
@@ -56,6 +57,10 @@ def _parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--logs", type=Path, default=LOGS, help=f"commands, and the containers' logs ({LOGS})")
     parser.add_argument("--patience", type=float, default=1.0, help="deadlines so many times as long (busy machines)")
     parser.add_argument(
+        "--check-patience", nargs=2, action="append", default=[], metavar=("CHECK", "FACTOR"),
+        help="use this factor instead of --patience for the check with this name",
+    )  # fmt: skip
+    parser.add_argument(
         "--override", type=Path, action="append", default=[], metavar="FILE",
         help="a compose file laid over the stack's, as with `docker compose -f`; several are taken in order",
     )  # fmt: skip
@@ -93,14 +98,23 @@ def _run(asked: argparse.Namespace, work: Path, environ: dict[str, str]) -> int:
     )  # fmt: skip
     stack = ComposeStack(placing, environ)
     checks = CHECKS if asked.no_build else (("the image is built", _builder(asked, environ)), *CHECKS)
+    factors = {name: float(factor) for name, factor in asked.check_patience}
+    checks = tuple(
+        (name, partial(_run_with_patience, check, factors.get(name, asked.patience))) for name, check in checks
+    )
     results: list[Result] = []
     try:
-        run_checks(Trial(stack, patience=asked.patience), checks, results, tell=_print)
+        run_checks(Trial(stack), checks, results, tell=_print)
     finally:
         _finish(stack, asked, results)
     print(to_text(results).splitlines()[-1])
     print(f"report: {asked.results} (also .json and .xml); logs: {asked.logs}")
     return 0 if has_passed(results) else 1
+
+
+def _run_with_patience(check: Callable[[Trial], str], patience: float, trial: Trial) -> str:
+    trial.patience = patience
+    return check(trial)
 
 
 def run_checks(trial: Trial, checks: Sequence[Check], results: list[Result], tell: Callable[[str], None]) -> None:
@@ -149,7 +163,7 @@ def _finish(stack: Stack, asked: argparse.Namespace, results: list[Result]) -> N
         _print(f"the logs could not be collected: {error}")
     containers.unlink(missing_ok=True)
     if not asked.keep:
-        run_checks(Trial(stack), [REMOVAL], results, tell=_print)
+        run_checks(Trial(stack, patience=asked.patience), [REMOVAL], results, tell=_print)
     write_report(results, asked.results)
 
 

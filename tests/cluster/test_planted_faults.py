@@ -62,7 +62,8 @@ def test_a_broken_promise_fails_the_script_by_its_name(
     fault: str, stack_environ: dict[str, str], tmp_path: Path
 ) -> None:
     promise = PROMISES[fault]
-    words = ["--no-build", "--override", str(PLANTED / f"{fault}.yml"), "--patience", f"{promise.patience:g}"]
+    words = ["--no-build", "--override", str(PLANTED / f"{fault}.yml")]
+    words += ["--check-patience", promise.check, f"{promise.patience:g}"]
     code, said = run_script(stack_environ, tmp_path, *words, within_s=RUN_S)
     print(said)
     assert code == 1, said

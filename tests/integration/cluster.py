@@ -61,7 +61,7 @@ from tests.architecture.tree import ROOT
 from tests.free_ports import free_ports
 from tests.integration.trusted import Plain
 from tests.preloaded import Started
-from tests.waiting import Stopwatch
+from tests.waiting import DEADLINE_S
 
 Q = TypeVar("Q", bound=Message)
 A = TypeVar("A", bound=Message)
@@ -71,7 +71,6 @@ HOST = "127.0.0.1"
 COORDINATORS = ("coordinator-1", "coordinator-2", "coordinator-3")
 POLL_S = 0.05
 POLL_MAX_S = 0.2
-EXIT_S = 60.0
 TAIL_LINES = 40
 _KEPT_VARIABLES = ("PATH", "HOME", "LANG", "LC_ALL", "TZ")
 _METRIC_PREFIX = "cloudless_coordinator_"
@@ -286,7 +285,7 @@ class LocalCluster:
             code, said = self.exit_of(name)
             assert code == 0, f"{name} ended with {code}:\n{said}"
 
-    def exit_of(self, name: str, timeout_s: float = EXIT_S) -> tuple[int, str]:
+    def exit_of(self, name: str, timeout_s: float = DEADLINE_S) -> tuple[int, str]:
         """Wait until a process has ended; return its code and the end of its log."""
         process = self.processes[name]
         assert process.popen is not None
@@ -311,7 +310,7 @@ class LocalCluster:
                 process.popen.kill()  # type: ignore[union-attr]
         for process in self.processes.values():
             if process.popen is not None:
-                process.popen.wait(EXIT_S)
+                process.popen.wait(DEADLINE_S)
         for process in self.coordinators:
             if process.data_dir.exists() and (etcd := self.etcd_of(process.name)):
                 send(etcd, signal.SIGKILL)
@@ -380,12 +379,14 @@ class LocalCluster:
         """Return the end of every log, for a failed test's report."""
         return [(name, self.tail(name)) for name in self.processes]
 
-    def until(self, look: Callable[[], T | None], what: str, timeout_s: float = 30.0, poll_s: float = POLL_S) -> T:
-        """Poll until `look` returns something true and return that; a coordinator's "not now" is looked past.
+    def until(
+        self, look: Callable[[], T | None], what: str, timeout_s: float = DEADLINE_S, poll_s: float = POLL_S
+    ) -> T:
+        """Poll until `look` returns a true value, and return that value. Retryable errors count as "not yet".
 
-        `timeout_s`: as on a machine that does nothing else, see `Stopwatch`.
+        The default timeout only detects a hang. Functional tests do not shorten it.
         """
-        watch = Stopwatch()
+        started_s = time.monotonic()
         seen: object = None
         while True:
             try:
@@ -397,10 +398,11 @@ class LocalCluster:
                 if isinstance(error, CloudlessError) and not error.retryable:
                     raise
                 seen = error
-            if watch.look() > timeout_s:
+            waited_s = time.monotonic() - started_s
+            if waited_s > timeout_s:
                 raise AssertionError(f"{what}: not within {timeout_s} s; last seen: {seen!r}")
             # What takes long is asked for more seldom: all that wait at 20 questions a second are a load of their own.
-            time.sleep(max(poll_s, min(POLL_MAX_S, watch.wall_s / 20)))
+            time.sleep(max(poll_s, min(POLL_MAX_S, waited_s / 20)))
 
     def http(self, name: str, path: str, timeout_s: float = 2.0) -> int:
         """Return the status a coordinator answers over HTTP, 0 if it does not answer."""
@@ -412,7 +414,7 @@ class LocalCluster:
         except OSError:
             return 0
 
-    def wait_http(self, name: str, path: str, status: int, timeout_s: float = 30.0) -> None:
+    def wait_http(self, name: str, path: str, status: int, timeout_s: float = DEADLINE_S) -> None:
         self.until(lambda: self.http(name, path) == status, f"{name} answers {status} at {path}", timeout_s)
 
     def metric(self, name: str, metric: str) -> float:
@@ -555,7 +557,7 @@ class LocalCluster:
 
     # --- what must hold ---
 
-    def wait_formed(self, timeout_s: float = 40.0) -> None:
+    def wait_formed(self, timeout_s: float = DEADLINE_S) -> None:
         """Wait until all coordinators are voters of one cluster that has a name and a leader."""
         self.until(self._all_vote, "three voters and a leader", timeout_s)
         self.trust.begin(self.coordinators)
@@ -572,7 +574,7 @@ class LocalCluster:
                 return False
         return True
 
-    def wait_ready(self, timeout_s: float = 40.0) -> None:
+    def wait_ready(self, timeout_s: float = DEADLINE_S) -> None:
         """Wait until the coordinators are whole and every agent's node is READY."""
         self.wait_formed(timeout_s)
         wanted = {process.name: "READY" for process in self.agents}

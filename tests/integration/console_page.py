@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -128,10 +127,6 @@ def go(page: Any, route: str) -> None:
     page.evaluate("route => { location.hash = '#/' + route }", route)
 
 
-def now_ms() -> float:
-    return time.time() * 1000
-
-
 def count_thread_time(page: Any) -> Callable[[], float]:
     """Return what tells the processor time, in seconds, that the page's own thread has used."""
     session = page.context.new_cdp_session(page)
@@ -144,8 +139,6 @@ def count_thread_time(page: Any) -> Callable[[], float]:
     return used_s
 
 
-def wait_seen(page: Any, *names: str) -> dict[str, float]:
-    """Wait until the observer has noted these; return when that was."""
+def wait_seen(page: Any, *names: str) -> None:
+    """Wait until the `OBSERVE` script has recorded all of these events."""
     page.wait_for_function("names => names.every(name => window.seen[name])", arg=list(names))
-    seen = page.evaluate("window.seen")
-    return {name: seen[name] for name in names}

@@ -23,7 +23,7 @@ from etcd.find import Found, Search, find
 from etcd.flags import MemberConfig
 from etcd.profiles import PROFILES
 from tests.free_ports import free_ports
-from tests.waiting import Stopwatch, stands_still
+from tests.waiting import DEADLINE_S, stands_still
 
 
 @pytest.fixture(scope="session")
@@ -45,7 +45,7 @@ def datadirs(tmp_path: Path) -> Iterator[Callable[[str], DataDir]]:
 
 
 def kill_etcd_on(datadir: DataDir) -> None:
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + DEADLINE_S
     while (orphan := find_orphan(datadir.pidfile, str(datadir.etcd_dir))) and time.monotonic() < deadline:
         with suppress(ProcessLookupError):
             os.kill(orphan.pid, signal.SIGKILL)
@@ -70,14 +70,14 @@ def build_config(datadir: DataDir, name: str = "c1", **changes: Any) -> MemberCo
     return MemberConfig(**{**settings, **changes})
 
 
-async def until(condition: Callable[[], Awaitable[bool]] | Callable[[], bool], timeout_s: float = 10.0) -> None:
-    """Poll until the condition holds; fail at the deadline, which is that of a machine that does nothing else."""
-    watch = Stopwatch()
+async def until(condition: Callable[[], Awaitable[bool]] | Callable[[], bool], timeout_s: float = DEADLINE_S) -> None:
+    """Poll until the condition holds. The default timeout only detects a hang."""
+    deadline_s = time.monotonic() + timeout_s
     while True:
         result = condition()
         if result if isinstance(result, bool) else await result:
             return
-        assert watch.look() < timeout_s, f"not within {timeout_s} s"
+        assert time.monotonic() < deadline_s, f"not within {timeout_s} s"
         await asyncio.sleep(0.02)
 
 

@@ -34,7 +34,7 @@ def test_imported_data_are_shared_follow_a_folder_and_move(cluster, tmp_path):
 
     def wait_for(name, *words):
         seen = tmp_path / name
-        cluster.until(lambda: seen.exists() and seen.read_text().split() == list(words), f"{name} sees {words}", 60.0)
+        cluster.until(lambda: seen.exists() and seen.read_text().split() == list(words), f"{name} sees {words}")
 
     def push(page):
         (source / "site/page").write_text(f"{page}\n")
@@ -70,6 +70,6 @@ def test_imported_data_are_shared_follow_a_folder_and_move(cluster, tmp_path):
 
     for name in ("backup", "app"):
         assert cluster.call(DELETE_WORKLOAD, DeleteWorkloadRequest(name=name)).kept_volumes == ["files"]
-    cluster.until(lambda: [one.state for one in volumes()] == ["FREE"], "the volume has stayed", 60.0)
+    cluster.until(lambda: [one.state for one in volumes()] == ["FREE"], "the volume has stayed")
     cluster.call(DELETE_VOLUME, DeleteVolumeRequest(name="files", purge=True))
-    cluster.until(lambda: not list(cluster.root.glob("**/volumes/*/data")), "its agents have deleted it", 60.0)
+    cluster.until(lambda: not list(cluster.root.glob("**/volumes/*/data")), "its agents have deleted it")

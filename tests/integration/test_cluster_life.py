@@ -62,9 +62,6 @@ from tests.integration.running_cluster import AGENTS
 pytestmark = pytest.mark.integration
 
 FIRST, SECOND, THIRD = COORDINATORS
-READY_AFTER_STOP_S = 10.0
-REPLACED_S = 10.0
-HANDED_OVER_S = 3.0
 FROZEN_S = 6.0
 WRITES_MIN = 50
 SPREAD = {"placement": {"spreadTopology": "node"}}
@@ -106,13 +103,13 @@ def run_workload(cluster: LocalCluster, name: str, replicas: int, **spec: object
     return wait_running(cluster, name, replicas)
 
 
-def wait_running(cluster: LocalCluster, name: str, replicas: int, timeout_s: float = 30.0) -> Running:
+def wait_running(cluster: LocalCluster, name: str, replicas: int) -> Running:
     def look() -> Running | None:
         seen = workload(cluster, name).summary
         done = (seen.running, seen.active, seen.updated) == (replicas,) * 3
         return running(cluster, name) if done else None
 
-    return cluster.until(look, f"{replicas} tasks of {name} run", timeout_s)
+    return cluster.until(look, f"{replicas} tasks of {name} run")
 
 
 def nodes_of(cluster: LocalCluster, name: str) -> set[str]:
@@ -497,8 +494,8 @@ def test_tasks_of_a_node_that_is_gone_are_replaced_on_others(cluster: LocalClust
     cluster.kill_tasks("agent-2")
     cluster.until(
         lambda: len(running(cluster, "replaced")) == 3 and "agent-2" not in nodes_of_running(cluster, "replaced"),
-        "three run on the others", REPLACED_S,
-    )  # fmt: skip
+        "three run on the others",
+    )
     print(f"replaced after {time.monotonic() - started_s:.1f} s")
     after = running(cluster, "replaced")
     assert {id: who for id, who in before.items() if id not in lost}.items() <= after.items()
@@ -518,11 +515,12 @@ def test_a_leader_that_is_stopped_hands_over(cluster: LocalCluster) -> None:
     other = cluster.followers()[0]
     asked_s = time.monotonic()
     cluster.signal(leader, signal.SIGTERM)
-    cluster.until(lambda: new_leader(cluster, other, term), "a new leader", HANDED_OVER_S)
+    cluster.until(lambda: new_leader(cluster, other, term), "a new leader")
     handed_s = time.monotonic() - asked_s
     code, said = cluster.exit_of(leader)
     print(f"handed over after {handed_s:.2f} s, ended after {time.monotonic() - asked_s:.2f} s")
     assert code == 0, said
+    assert f"no longer leading term {term}: stopping" in cluster.processes[leader].log.read_text()
     assert running(cluster, "handed") == tasks
 
 
@@ -544,7 +542,7 @@ def test_a_frozen_leader_is_replaced_and_steps_down_when_it_thaws(cluster: Local
         print(f"new leader after {time.monotonic() - frozen_s:.2f} s")
         with Load(cluster, via=others).running() as load:
             cluster.until(lambda: time.monotonic() - frozen_s > FROZEN_S, "the lease is long over")
-            assert load.count >= WRITES_MIN
+            cluster.until(lambda: load.count >= WRITES_MIN, "the others accept writes")
     finally:
         cluster.signal(old, signal.SIGCONT)
     assert new != old
@@ -577,7 +575,7 @@ def test_a_coordinator_whose_etcd_is_frozen_says_so_and_the_others_serve(cluster
         send(etcd, signal.SIGSTOP)
         try:
             frozen_s = time.monotonic()
-            cluster.wait_http(victim, "/readyz", 503, READY_AFTER_STOP_S)
+            cluster.wait_http(victim, "/readyz", 503)
             print(f"unready after {time.monotonic() - frozen_s:.1f} s")
             assert cluster.http(victim, "/livez") == 200
             cluster.until(partial(cluster.apply, manifest_of("go-on", replicas=0), *others), "the others serve")

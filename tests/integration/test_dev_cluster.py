@@ -26,7 +26,7 @@ from cloudless.cli.dev.processes import ProcessTable
 from tests.architecture.tree import ROOT
 from tests.claims import claim
 from tests.preloaded import run
-from tests.waiting import Stopwatch
+from tests.waiting import DEADLINE_S
 
 OFFSETS = (6_100, 10_000)
 """With these a dev cluster's ports lie above those of the HA stack and under those that agents give their tasks."""
@@ -56,7 +56,7 @@ class Cli:
         other._environment = {**self._environment, "CLOUDLESS_CONFIG": str(config)}
         return other
 
-    def run(self, *words: str, timeout_s: float = 60.0) -> subprocess.CompletedProcess[str]:
+    def run(self, *words: str, timeout_s: float = DEADLINE_S) -> subprocess.CompletedProcess[str]:
         return run(*self.words(*words), environment=self._environment, timeout_s=timeout_s)
 
     def popen(self, *words: str) -> subprocess.Popen[str]:
@@ -79,10 +79,10 @@ class Cli:
         return json.loads(done.stdout)
 
 
-def eventually(look: Callable[[], Any], timeout_s: float = 30.0) -> Any:
-    watch = Stopwatch()
+def eventually(look: Callable[[], Any]) -> Any:
+    deadline_s = time.monotonic() + DEADLINE_S
     while not (seen := look()):
-        assert watch.look() < timeout_s, "did not come true in time"
+        assert time.monotonic() < deadline_s, "did not come true in time"
         time.sleep(0.2)
     return seen
 

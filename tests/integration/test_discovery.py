@@ -244,7 +244,7 @@ def test_a_node_that_reaches_only_itself_neither_joins_nor_founds_and_says_so(
 
 def test_an_agent_survives_the_replacement_of_all_its_seeds(formed: LocalCluster) -> None:
     everybody = {process.name: process.address() for process in formed.coordinators}
-    formed.until(lambda: learned(formed, "agent-1") == everybody, "the agent knows all", 10)
+    formed.until(lambda: learned(formed, "agent-1") == everybody, "the agent knows all")
     formed.add_coordinators(["coordinator-4"])
     fourth = formed.processes["coordinator-4"]
     fourth.settings["RAFT_JOIN_ADDR"] = formed.processes[SECOND].address()
@@ -254,15 +254,15 @@ def test_an_agent_survives_the_replacement_of_all_its_seeds(formed: LocalCluster
     assert formed.exit_of(FIRST)[0] == outcome_of(MemberRemoved).exit_code
     del everybody[FIRST]
     everybody["coordinator-4"] = fourth.address()
-    formed.until(lambda: learned(formed, "agent-1") == everybody, "the agent knows the new one, not the removed", 30)
+    formed.until(lambda: learned(formed, "agent-1") == everybody, "the agent knows the new one, not the removed")
     seed = formed.processes.pop(FIRST)
     for name in (SECOND, THIRD):
         path = formed.datadir(name).coordinators
-        formed.until(lambda: f'"{FIRST}"' not in path.read_text(), "so have the others", 5)  # noqa: B023
+        formed.until(lambda: f'"{FIRST}"' not in path.read_text(), "so have the others")  # noqa: B023
     formed.kill("agent-1")
     assert formed.processes["agent-1"].settings["COORDINATOR_ADDR"] == seed.address()
     formed.start("agent-1")
-    formed.wait_ready(20)
+    formed.wait_ready()
 
 
 @pytest.mark.slow
@@ -302,7 +302,7 @@ def test_all_api_addresses_change_while_all_are_down_and_the_seeds_in_dns_say_so
         cluster.assert_one_cluster()
         everybody = {process.name: process.address() for process in cluster.coordinators}
         assert not set(before.values()) & set(everybody.values())
-        cluster.until(lambda: learned(cluster, "agent-1") == everybody, "the agent has learned the new addresses", 10)
+        cluster.until(lambda: learned(cluster, "agent-1") == everybody, "the agent has learned the new addresses")
     finally:
         cluster.close()
 
@@ -319,7 +319,7 @@ def test_two_clusters_behind_one_list_are_refused_by_who_belongs_to_neither(
         cluster.processes[name].settings["BOOTSTRAP"] = "true"
     cluster.start(FIRST, SECOND)
     for name in (FIRST, SECOND):
-        cluster.until(lambda: cluster.status(name).header.leader_id == name, f"{name} leads", 20)  # noqa: B023
+        cluster.until(lambda: cluster.status(name).header.leader_id == name, f"{name} leads")  # noqa: B023
     both = f"{cluster.processes[FIRST].address()},{cluster.processes[SECOND].address()}"
     ids = [f"{cluster.status(name).etcd_cluster_id:x}" for name in (FIRST, SECOND)]
     cluster.add_coordinators([THIRD])

@@ -45,7 +45,7 @@ def test_a_stop_signal_waits_for_all_nodes_but_not_for_ever(cluster):
     cluster.apply(
         manifest_of("web", replicas=1, ports=[{"name": "http"}], placement={"nodeSelector": {"name": "near"}})
     )
-    cluster.until(lambda: restart() and count_drains(cluster, "drained"), "all nodes have answered in time", 120)
+    cluster.until(lambda: restart() and count_drains(cluster, "drained"), "all nodes have answered in time")
     timeouts = count_drains(cluster, "timeout")
     cluster.signal("far", signal.SIGSTOP)
     restart()

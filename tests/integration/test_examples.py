@@ -85,9 +85,9 @@ def cluster(own_cluster: LocalCluster, request: pytest.FixtureRequest) -> Iterat
         own_cluster.stop("agent-1")
         own_cluster.processes["agent-1"].settings |= settings
         own_cluster.start("agent-1")
-    own_cluster.until(lambda: "docker" in executors(own_cluster), "agent-1 has an engine", RUNS_S)
+    own_cluster.until(lambda: "docker" in executors(own_cluster), "agent-1 has an engine")
     yield own_cluster
-    own_cluster.until(lambda: not daemon.containers(), "its containers are removed", RUNS_S)
+    own_cluster.until(lambda: not daemon.containers(), "its containers are removed")
 
 
 def executors(cluster: LocalCluster) -> list[str]:
@@ -141,14 +141,14 @@ def test_an_example_runs_or_is_refused_by_just_what_is_not_honoured_yet(example:
     try:
         cluster.apply(text)
         for document in wanted:
-            cluster.until(lambda: _is_well(find(cluster, document)), f"{document.name} runs", RUNS_S)  # noqa: B023
+            cluster.until(lambda: _is_well(find(cluster, document)), f"{document.name} runs")  # noqa: B023
             assert _count(cluster, document) == _replicas(document)
         assert not cluster.apply(text).results[0].changed_fields, "applied again it changes nothing"
     finally:
         for document in wanted:
             cluster.call(DELETE_WORKLOAD, DeleteWorkloadRequest(namespace=document.namespace, name=document.name))
         for document in wanted:
-            cluster.until(lambda: find(cluster, document) is None, f"{document.name} is gone", RUNS_S)  # noqa: B023
+            cluster.until(lambda: find(cluster, document) is None, f"{document.name} is gone")  # noqa: B023
 
 
 def test_the_ingress_example_answers_at_the_url_that_apply_prints(
@@ -170,10 +170,10 @@ def test_the_ingress_example_answers_at_the_url_that_apply_prints(
 
     try:
         must(run_cli(cluster, "workload", "apply", "-f", "example:ingress"))
-        cluster.until(lambda: "READY" in run_cli(cluster, "ingress", "list").text, "the route is ready", RUNS_S)
+        cluster.until(lambda: "READY" in run_cli(cluster, "ingress", "list").text, "the route is ready")
         assert url in must(run_cli(cluster, "workload", "apply", "-f", "example:ingress", "--wait"))
         trust = ssl.create_default_context(cadata=must(run_cli(cluster, "certificate", "root")))
-        cluster.until(lambda: _greets(agent.host, https_port, trust), "the proxy answers", RUNS_S)
+        cluster.until(lambda: _greets(agent.host, https_port, trust), "the proxy answers")
         assert "takes connections" in must(run_cli(cluster, "ingress", "explain", url))
         must(run_cli(cluster, "workload", "scale", "ingress", "0", "--wait"))
         said = run_cli(cluster, "ingress", "explain", url)
@@ -197,11 +197,11 @@ def test_a_container_reaches_the_workload_of_the_guide_to_names(
     both = documents(tmp_path / "both.yaml")
     cluster.apply(text)
     try:
-        cluster.until(lambda: find(cluster, both[1]).summary.state == "COMPLETED", "web has reached db", RUNS_S)
+        cluster.until(lambda: find(cluster, both[1]).summary.state == "COMPLETED", "web has reached db")
     finally:
         for document in both:
             cluster.call(DELETE_WORKLOAD, DeleteWorkloadRequest(namespace=document.namespace, name=document.name))
-        cluster.until(lambda: not any(find(cluster, document) for document in both), "both are gone", RUNS_S)
+        cluster.until(lambda: not any(find(cluster, document) for document in both), "both are gone")
 
 
 def _greets(host: str, port: int, trust: ssl.SSLContext) -> bool:

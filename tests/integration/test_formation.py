@@ -317,7 +317,7 @@ def test_a_joiner_whose_etcd_never_starts_gives_up(cluster: LocalCluster, tmp_pa
     name = "coordinator-4"
     add_joiner(cluster, name, write_program(tmp_path / "broken-etcd", BROKEN_ETCD.format(etcd=binary.path)))
     cluster.start(name)
-    code, said = cluster.exit_of(name, 60.0)
+    code, said = cluster.exit_of(name)
     assert code == outcome_of(MemberFailed).exit_code, said
     assert "asks to join again (5 of 5)" in said
     assert "cannot start" in said

@@ -28,7 +28,6 @@ from tests.integration.cluster import LocalCluster, manifest_of
 QUOTA_MB = 16
 LARGE_BYTES = 1_000_000
 LARGE_COUNT = 9
-CURED_S = 90.0
 
 
 @pytest.fixture(scope="module")
@@ -125,7 +124,7 @@ def test_a_full_store_is_emptied_although_it_takes_no_put_and_its_leader_dies(st
     assert not names_of(cluster, *others)
     cluster.until(lambda: cluster.status(*others).header.leader_id in others, "another leads")
 
-    cluster.until(lambda: takes_writes(cluster, *others), "writes go on", CURED_S)
+    cluster.until(lambda: takes_writes(cluster, *others), "writes go on")
     delete(cluster, "web", "delete-web", *others)
     assert "web" in names_of(cluster, *others), "a request that is repeated has one effect"
     cluster.until(lambda: len(cluster.task_pids("agent-1")) >= 2, "the new one runs")

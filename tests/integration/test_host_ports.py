@@ -29,7 +29,7 @@ def test_a_coordinators_port_is_rejected_and_a_later_conflict_is_reported(tmp_pa
         port = int(cluster.processes["agent-1"].address("metrics").rpartition(":")[2])
         apply(port)
         cluster.start("agent-1")
-        finding = cluster.until(lambda: found(address).get("host-port-conflict"), "the doctor reports the task", 60.0)
+        finding = cluster.until(lambda: found(address).get("host-port-conflict"), "the doctor reports the task")
         assert f"of default/web has hostPort {port} on agent-1, which is the metrics port of the agent" in finding.says
         apply(port, env={"VERSION": "2"})
     finally:

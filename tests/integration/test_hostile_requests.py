@@ -21,6 +21,7 @@ from typing import Any
 
 import grpc
 import grpc.aio
+import psutil
 import pytest
 from google.protobuf import message_factory
 from google.protobuf.descriptor import FieldDescriptor
@@ -47,7 +48,6 @@ from cloudless.rpc.v1.objects_pb2 import NodeInfo
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, GetWorkloadRequest
 from etcd.find import Found
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
-from tests.waiting import Stopwatch
 
 pytestmark = pytest.mark.integration
 
@@ -499,23 +499,26 @@ COSTLY = [
     "- 1\n" * 250_000,
 ]
 CROWD_S = 8.0
-ALIVE_S = 3.0
-OWN_CROWD = 4.0
-"""So many threads for each processor does this want to run by itself."""
+LIVEZ_CPU_MAX_S = 2.0
+"""The CPU time that a coordinator may spend on other requests while a health check waits.
+
+Unlike elapsed time, CPU time does not grow when other processes compete for the machine.
+"""
 
 
 def test_what_costs_most_holds_nobody_up(cluster: LocalCluster) -> None:
     """Twenty clients plan the worst there is, beside a stored workload of that size."""
     cluster.apply(document(metadata={"name": "crowd"}, replicas=HUGE, placement={"nodeSelector": {"is": "nowhere"}}))
     before = {name: cluster.rss_mb(name) for name in COORDINATORS}
-    took: list[float] = []
+    cpu_s: list[float] = []
     over = threading.Event()
 
     def watch(name: str) -> None:
+        process = psutil.Process(cluster.processes[name].pid)
         while not over.wait(0.05):
-            began = time.monotonic()
+            before_s = sum(process.cpu_times()[:2])
             assert cluster.http(name, "/livez", timeout_s=PATIENCE_S) == 200
-            took.append(time.monotonic() - began)
+            cpu_s.append(sum(process.cpu_times()[:2]) - before_s)
 
     async def send(asker: Asker) -> None:
         ends = time.monotonic() + CROWD_S
@@ -536,7 +539,7 @@ def test_what_costs_most_holds_nobody_up(cluster: LocalCluster) -> None:
 
         await asyncio.gather(*map(client, range(20)))
 
-    with Stopwatch() as stopwatch, ThreadPoolExecutor() as pool:
+    with ThreadPoolExecutor() as pool:
         watching = [pool.submit(watch, name) for name in COORDINATORS]
         try:
             judge(cluster, send)
@@ -544,10 +547,9 @@ def test_what_costs_most_holds_nobody_up(cluster: LocalCluster) -> None:
             over.set()
         for watched in watching:
             watched.result()
-    took.sort()
     grown = {name: round(cluster.rss_mb(name) - before[name]) for name in COORDINATORS}
-    print(f"{len(took)} x /livez: p99 {took[int(0.99 * len(took))]:.2f} s, most {took[-1]:.2f} s; grown by {grown} MB")
-    assert took[-1] < ALIVE_S * max(1.0, stopwatch.slowness / OWN_CROWD)
+    print(f"{len(cpu_s)} x /livez: waited for at most {max(cpu_s):.2f} s of CPU time; grown by {grown} MB")
+    assert max(cpu_s) < LIVEZ_CPU_MAX_S
     assert max(grown.values()) < 200
     cluster.call(DELETE_WORKLOAD, workload_pb2.DeleteWorkloadRequest(name="crowd"))
 

@@ -49,7 +49,7 @@ def test_a_host_joins_by_one_command_and_is_upgraded_by_the_same(cluster: LocalC
     finally:
         os.kill(systemd.pid("cloudless-agent.service"), signal.SIGKILL)  # told to stop, it may say that it returns
         systemd.close()
-        cluster.until(lambda: _is_removed(cluster, "installed"), "the node removed", 30.0)
+        cluster.until(lambda: _is_removed(cluster, "installed"), "the node removed")
 
 
 def _is_removed(cluster: LocalCluster, node_id: str) -> bool:

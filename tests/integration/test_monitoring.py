@@ -39,7 +39,6 @@ pytestmark = pytest.mark.integration
 
 AGENTS = ("agent-1", "agent-2", "agent-3")
 SCRAPE_S = "2s"
-DATA_S = 60.0
 MOUNTED = "/etc/cloudless/contexts/monitor"
 
 
@@ -175,7 +174,7 @@ def test_every_target_is_scraped_by_its_name(watched: Watched) -> None:
         wanted = {(job, name) for job in ("cloudless-coordinator", "etcd") for name in coordinators}
         return up == wanted | {("cloudless-agent", name) for name in AGENTS}
 
-    watched.cluster.until(all_up, "nine targets that are up", DATA_S)
+    watched.cluster.until(all_up, "nine targets that are up")
 
 
 def test_every_expression_of_the_dashboards_returns_data(watched: Watched) -> None:
@@ -188,7 +187,7 @@ def test_every_expression_of_the_dashboards_returns_data(watched: Watched) -> No
         return not left
 
     try:
-        watched.cluster.until(all_told, "data for every expression", DATA_S)
+        watched.cluster.until(all_told, "data for every expression")
     except AssertionError as error:
         raise AssertionError("without data:\n" + "\n".join(sorted(left))) from error
     assert all(watched.query(expression) == [] for expression in QUIET)
@@ -202,7 +201,7 @@ def test_every_alert_reads_what_there_is_and_none_fires(watched: Watched) -> Non
             if selector in EMPTY:
                 assert not watched.query(selector), f"{selector} has data although {EMPTY[selector]}"
             else:
-                watched.cluster.until(partial(watched.query, selector), f"{alert}: data for {selector}", DATA_S)
+                watched.cluster.until(partial(watched.query, selector), f"{alert}: data for {selector}")
         holds = bool(watched.query(expression))
         assert not holds or alert in HOLDS_AT_FIRST, f"{alert} holds: {expression}"
     firing = [one["labels"]["alertname"] for one in watched.ask("alerts")["alerts"] if one["state"] == "firing"]
@@ -213,13 +212,13 @@ def test_what_goes_wrong_is_what_the_alerts_see(watched: Watched) -> None:
     """Last: it kills a coordinator."""
     cluster, told = watched.cluster, rules()
     for alert in ("CloudlessTasksUnplaced", "CloudlessCrashLoop"):
-        cluster.until(partial(watched.query, told[alert]), alert, DATA_S)
+        cluster.until(partial(watched.query, told[alert]), alert)
     (unplaced,) = watched.query(told["CloudlessTasksUnplaced"])
     assert (unplaced["metric"]["reason"], float(unplaced["value"][1])) == ("capacity", 1.0)
     victim = cluster.followers()[0]
     cluster.signal(victim, signal.SIGKILL)
     for alert in ("CloudlessTargetDown", "CloudlessMemberDown", "CloudlessQuorumAtRisk"):
-        cluster.until(partial(watched.query, told[alert]), alert, DATA_S)
+        cluster.until(partial(watched.query, told[alert]), alert)
     (down,) = watched.query(told["CloudlessMemberDown"])
     assert down["metric"] == {"member": victim}
     assert not watched.query(told["CloudlessNoLeader"])

@@ -38,7 +38,6 @@ pytestmark = pytest.mark.integration
 WEB = "web.default.svc.cluster.test."
 SERVE = ["python3", "-m", "http.server", "--bind", HOST, "$(CLOUDLESS_PORT_HTTP)"]
 AGENTS = {"agent-1": "zone-a", "agent-2": "zone-b"}
-GONE_S = 3.0
 STALE_MAX_S = 3.0
 
 
@@ -168,18 +167,16 @@ def test_a_killed_tasks_endpoint_goes_with_its_status_and_a_watch_tells_of_it(cl
     victim = cluster.tasks("web")[0]
     os.kill(victim.observed.pid, signal.SIGKILL)
     gone = victim.desired.id
-    cluster.until(lambda: all(e.task_id != gone for e in listed(cluster)), "it is no endpoint any more", GONE_S)
-    cluster.until(lambda: all(key[0] != gone for key in seen), "the watch has told so", GONE_S)
-    cluster.until(
-        lambda: services(cluster, *COORDINATORS).isdisjoint(victim.observed.ports.values()), "DNS too", GONE_S
-    )
-    cluster.until(lambda: len(listed(cluster)) == 4, "it runs again, after its back-off", 30)
+    cluster.until(lambda: all(e.task_id != gone for e in listed(cluster)), "it is no endpoint any more")
+    cluster.until(lambda: all(key[0] != gone for key in seen), "the watch has told so")
+    cluster.until(lambda: services(cluster, *COORDINATORS).isdisjoint(victim.observed.ports.values()), "DNS too")
+    cluster.until(lambda: len(listed(cluster)) == 4, "it runs again, after its back-off")
 
     def adds_up() -> bool:
         now = {(endpoint.task_id, endpoint.port_name): endpoint.port for endpoint in listed(cluster)}
         return {key: endpoint.port for key, endpoint in seen.items()} == now
 
-    cluster.until(adds_up, "the watch adds up to what is listed", 10)
+    cluster.until(adds_up, "the watch adds up to what is listed")
     watching.stream = None  # else it would begin anew, and go on till something changes
     watching.close()
     thread.join(DEADLINE_S)
@@ -211,17 +208,17 @@ def test_one_that_is_cut_off_refuses_to_answer_while_another_is_well(cluster: Lo
 
     send(etcd, signal.SIGSTOP)
     try:
-        cluster.until(refused, "SERVFAIL", 20)
+        cluster.until(refused, "SERVFAIL")
     finally:
         send(etcd, signal.SIGCONT)
-    cluster.until(lambda: len(services(cluster, left)) == 4, "it answers again", 30)
+    cluster.until(lambda: len(services(cluster, left)) == 4, "it answers again")
 
 
 def test_names_outlive_the_majority_as_tasks_do_and_nobody_is_said_to_lead(cluster: LocalCluster) -> None:
     left, *others = COORDINATORS
     wanted = services(cluster, left)
     cluster.kill(*others, etcd=True)
-    cluster.until(lambda: cluster.status(left).header.staleness_s > 2 * STALE_MAX_S, "its state is old", 30)
+    cluster.until(lambda: cluster.status(left).header.staleness_s > 2 * STALE_MAX_S, "its state is old")
     assert services(cluster, left) == wanted
     status = cluster.status(left)
     assert (status.health, status.header.leader_id) == ("unavailable", "")
@@ -230,7 +227,7 @@ def test_names_outlive_the_majority_as_tasks_do_and_nobody_is_said_to_lead(clust
     assert re.search(r"leader +none\n", run_cli(cluster, "cluster", "status", of=left).text)
     cluster.start(*others)
     cluster.wait_formed()
-    cluster.until(lambda: len(services(cluster, left)) == 4, "it answers still", 30)
+    cluster.until(lambda: len(services(cluster, left)) == 4, "it answers still")
 
 
 def test_an_unreachable_nodes_endpoints_are_doubtful_and_those_of_a_deleted_workload_gone(
@@ -243,10 +240,10 @@ def test_an_unreachable_nodes_endpoints_are_doubtful_and_those_of_a_deleted_work
 
     cluster.until(lambda: len(still()) == 2, "two endpoints without ports")
     cluster.kill("agent-2")
-    cluster.until(lambda: [e.doubtful for e in still()] == [False, True], "the lost node's is doubtful, and last", 20)
+    cluster.until(lambda: [e.doubtful for e in still()] == [False, True], "the lost node's is doubtful, and last")
     assert still()[1].node_id == "agent-2"
     cluster.start("agent-2")
-    cluster.until(lambda: [e.doubtful for e in still()] == [False, False], "it is back", 20)
+    cluster.until(lambda: [e.doubtful for e in still()] == [False, False], "it is back")
     cluster.call(DELETE_WORKLOAD, DeleteWorkloadRequest(name="still"))
 
     def gone() -> bool:

@@ -47,7 +47,7 @@ def task_usage(cluster: LocalCluster, workload: str, via: str) -> list[ReadTaskU
 
 def test_usage_of_nodes_and_tasks_is_told_through_any_coordinator(cluster: LocalCluster) -> None:
     cluster.apply(manifest_of("busy", replicas=2, command=BUSY, placement={"spreadTopology": "node"}))
-    cluster.until(lambda: [task.state for task in cluster.tasks("busy")] == ["RUNNING"] * 2, "two tasks run", 30)
+    cluster.until(lambda: [task.state for task in cluster.tasks("busy")] == ["RUNNING"] * 2, "two tasks run")
     for via in COORDINATORS:
         answer = cluster.call(READ_NODE_USAGE, ReadNodeUsageRequest(), via)
         assert [used.node_id for used in answer.nodes] == [*AGENTS], via

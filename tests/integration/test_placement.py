@@ -112,7 +112,7 @@ def test_a_node_that_died_and_is_back_gets_tasks_again_one_by_one_and_none_is_ev
         assert len(wanted) <= 7, f"more than one is moved: {wanted}"
         return Counter(homes(cluster, "web").values()) == dict.fromkeys(AGENTS, 2)
 
-    cluster.until(is_even, "the spread is as it was", timeout_s=60)
+    cluster.until(is_even, "the spread is as it was")
     came = wait_for(cluster, "web", 6).keys() - replaced.keys()
     assert len(came) == 2
     gone = {f"task/{task_id}" for task_id in replaced.keys() - homes(cluster, "web").keys()}

@@ -25,23 +25,23 @@ def test_no_committed_row_is_missing_after_a_new_version_a_drain_a_power_cut_and
         cluster.apply(manifest_of("pg", env={**spec.pop("env"), "VERSION": version}, **spec))
 
     def find_task():
-        return cluster.until(lambda: next(iter(cluster.tasks("pg")), None), "there is a task", 60.0)
+        return cluster.until(lambda: next(iter(cluster.tasks("pg")), None), "there is a task")
 
     run("1")
     load = postgresql.Bench(port)
-    cluster.until(load.prepare, "it answers", 60.0)
+    cluster.until(load.prepare, "it answers")
     with load:
 
         def wait_for_more(what):
             before = len(load.committed)
-            cluster.until(lambda: len(load.committed) > before + 5, f"rows are written after {what}", 60.0)
+            cluster.until(lambda: len(load.committed) > before + 5, f"rows are written after {what}")
 
         wait_for_more("the start")
         run("2")
         wait_for_more("a new version")
         task = find_task().desired
         cluster.call(UPDATE_NODE, UpdateNodeRequest(node_id=task.node_id, draining=True, drain_deadline_s=0.1))
-        cluster.until(lambda: task.id not in {one.desired.id for one in cluster.tasks("pg")}, "it was stopped", 60.0)
+        cluster.until(lambda: task.id not in {one.desired.id for one in cluster.tasks("pg")}, "it was stopped")
         cluster.call(UPDATE_NODE, UpdateNodeRequest(node_id=task.node_id, draining=False, cordoned=False))
         wait_for_more("a drain")
         cluster.kill(task.node_id)

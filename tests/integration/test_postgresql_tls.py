@@ -37,4 +37,4 @@ def test_tls_connections_work_with_a_key_that_belongs_to_the_user_postgres(shell
     )
     assert "secrets[" not in shell.compose("up", "-d").stderr
     server, query = postgresql.Bench(port), "select ssl from pg_stat_ssl where pid = pg_backend_pid()"
-    assert shell.cluster.until(lambda: server.ask(query), "PostgreSQL accepts connections", 60.0) == ["t"]
+    assert shell.cluster.until(lambda: server.ask(query), "PostgreSQL accepts connections") == ["t"]

@@ -70,7 +70,7 @@ def test_a_pushed_image_is_rolled_out_and_back(cluster, docker_daemon, tmp_path)
         def runs():
             return [row["ImageID"] for row in docker_daemon.containers() if row["State"] == "running"] == [image_id]
 
-        cluster.until(runs, f"{image_id} runs", 60.0)
+        cluster.until(runs, f"{image_id} runs")
 
     first = build(docker_daemon, "one")
     assert "pushed" in cloudless("image", "push", "team/web")

@@ -115,7 +115,7 @@ def test_a_bad_change_goes_back_and_no_request_to_the_old_version_fails(
         cluster.until(lambda: len(cluster.tasks("web", all=True)) > 2, "a task of the new version was made")
         if leader_dies:
             cluster.kill(cluster.leader())
-        cluster.until(lambda: phase(cluster) == "COMPLETED", "it went back by itself", 90)
+        cluster.until(lambda: phase(cluster) == "COMPLETED", "it went back by itself")
         asked = visitor.answered
         cluster.until(lambda: visitor.answered > asked + REQUESTS_MIN, "the old version goes on")
     assert visitor.failures == []

@@ -19,7 +19,6 @@ from tests.integration.otlp_receiver import Receiver, Seen, receiving
 from tests.integration.trusted import Trusted
 
 PASSWORD = "mellon-mellon-mellon"
-TOLD_S = 20.0
 
 pytestmark = pytest.mark.integration
 
@@ -71,7 +70,7 @@ def test_a_change_is_one_trace_from_the_command_to_the_running_task(
     cluster: LocalCluster, receiver: Receiver, tmp_path: Path
 ) -> None:
     apply_by_command(cluster, tmp_path, receiver, manifest_of("traced", env={"DB_PASSWORD": PASSWORD}))
-    (root,) = cluster.until(lambda: receiver.named("cloudless workload apply"), "the command's span", TOLD_S)
+    (root,) = cluster.until(lambda: receiver.named("cloudless workload apply"), "the command's span")
 
     leader = cluster.leader()
     steps = {
@@ -92,7 +91,7 @@ def test_a_change_is_one_trace_from_the_command_to_the_running_task(
         trace = receiver.trace(root.trace_id)
         return trace if steps.keys() <= {span.name for span in trace} else []
 
-    trace = cluster.until(told, f"the trace of {root}", TOLD_S)
+    trace = cluster.until(told, f"the trace of {root}")
     names = {span.span_id: span.name for span in trace}
     found = {name: find_span(trace, name, kind) for name, (kind, _) in steps.items()}
     for name, (_, parent) in steps.items():
@@ -124,7 +123,7 @@ def test_a_secret_in_a_workloads_environment_is_not_told_to_anybody(
             for line in lines_of(cluster, "agent-1")
         )
 
-    cluster.until(told, "the agent says that it cannot start it", TOLD_S)
+    cluster.until(told, "the agent says that it cannot start it")
     failed = cluster.until(
         lambda: [t for t in cluster.tasks("broken", all=True) if t.observed.message], "it is reported"
     )
@@ -138,7 +137,7 @@ def test_a_failover_is_one_trace_of_the_new_leader(cluster: LocalCluster, receiv
     known = set(receiver.named("failover"))
     others = cluster.followers()
     cluster.kill(before, etcd=True)
-    (whole,) = cluster.until(lambda: set(receiver.named("failover")) - known, "the failover's trace", TOLD_S)
+    (whole,) = cluster.until(lambda: set(receiver.named("failover")) - known, "the failover's trace")
     assert whole.attributes["cloudless.leader_before"] == before
     assert whole.attributes["cloudless.lost"] is True
     assert whole.service == ("coordinator", whole.attributes["cloudless.leader"])
@@ -151,7 +150,7 @@ def test_a_failover_is_one_trace_of_the_new_leader(cluster: LocalCluster, receiv
     def etcd_is_heard() -> bool:
         return any(line.get("source") == "etcd" for name in others for line in lines_of(cluster, name))
 
-    cluster.until(etcd_is_heard, "etcd's own word for it", TOLD_S)
+    cluster.until(etcd_is_heard, "etcd's own word for it")
     cluster.start(before)
     cluster.wait_ready()
 

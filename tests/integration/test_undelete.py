@@ -37,9 +37,9 @@ class Ledger:
                 securityContext={"runAsNonRoot": False},
             )
         )
-        self.cluster.until(self.seen.exists, f"row {row} is written", 60.0)
+        self.cluster.until(self.seen.exists, f"row {row} is written")
         self.cluster.call(methods.DELETE_WORKLOAD, DeleteWorkloadRequest(name="ledger"))
-        self.cluster.until(lambda: not self.cluster.tasks("ledger", all=True), "the task is removed", 60.0)
+        self.cluster.until(lambda: not self.cluster.tasks("ledger", all=True), "the task is removed")
         return self.seen.read_text().split()
 
     def volumes(self, deleted=False):

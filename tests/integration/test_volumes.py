@@ -40,7 +40,7 @@ def test_a_database_keeps_its_rows_until_its_volume_is_deleted(cluster, tmp_path
         )
 
     def wait_for(*rows):
-        cluster.until(lambda: seen.exists() and seen.read_text().split() == list(rows), f"rows {rows}", 60.0)
+        cluster.until(lambda: seen.exists() and seen.read_text().split() == list(rows), f"rows {rows}")
 
     def volumes():
         return cluster.call(LIST_VOLUMES, ListVolumesRequest(workload="db")).volumes
@@ -56,7 +56,7 @@ def test_a_database_keeps_its_rows_until_its_volume_is_deleted(cluster, tmp_path
     cluster.kill(cluster.leader())
     run("3")
     cluster.start(volume.node_id)
-    cluster.until(lambda: seen.read_text().split()[-1] == "3", "the new version runs", 60.0)
+    cluster.until(lambda: seen.read_text().split()[-1] == "3", "the new version runs")
     assert seen.read_text().split()[:2] == ["1", "2"]
     assert not Path(f"{seen}.bad").exists()
 
@@ -64,19 +64,19 @@ def test_a_database_keeps_its_rows_until_its_volume_is_deleted(cluster, tmp_path
     home = volumes()[0].node_id
     target = next(agent.name for agent in cluster.agents if agent.name != home)
     cluster.call(MOVE_VOLUME, MoveVolumeRequest(name="db.data.0", node_id=target))
-    cluster.until(lambda: [(one.node_id, one.state) for one in volumes()] == [(target, "IN_USE")], "it moved", 90.0)
-    cluster.until(lambda: seen.read_text().split()[-2:] == ["3", "3"], "it goes on there", 60.0)
+    cluster.until(lambda: [(one.node_id, one.state) for one in volumes()] == [(target, "IN_USE")], "it moved")
+    cluster.until(lambda: seen.read_text().split()[-2:] == ["3", "3"], "it goes on there")
     assert seen.read_text().split()[:2] == ["1", "2"]
     assert not Path(f"{seen}.bad").exists()
-    cluster.until(lambda: not list(cluster.root.glob(f"**/volumes/{volume.id}")), "the old data are deleted", 60.0)
+    cluster.until(lambda: not list(cluster.root.glob(f"**/volumes/{volume.id}")), "the old data are deleted")
     (volume,) = volumes()
 
     cluster.call(DELETE_WORKLOAD, DeleteWorkloadRequest(name="db"))
-    cluster.until(lambda: [one.state for one in volumes()] == ["FREE"], "the volume has stayed", 60.0)
+    cluster.until(lambda: [one.state for one in volumes()] == ["FREE"], "the volume has stayed")
     directories = list(cluster.root.glob(f"**/volumes/{volume.id}"))
     assert len(directories) == 1
     cluster.call(DELETE_VOLUME, DeleteVolumeRequest(name="db.data.0", purge=True))
-    cluster.until(lambda: not directories[0].exists(), "its agent has deleted it", 60.0)
+    cluster.until(lambda: not directories[0].exists(), "its agent has deleted it")
     assert not volumes()
 
 
@@ -99,13 +99,13 @@ def test_a_task_with_a_network_drive_goes_on_elsewhere_when_a_person_says_that_i
     command = ["sh", "-c", "echo $CLOUDLESS_NODE_ID >> /mnt/nodes; exec sleep 1000000"]
     cluster.apply(manifest_of("nas", command=command, volumes=[data], securityContext={"runAsNonRoot": False}))
     nodes = drive / "nodes"
-    cluster.until(nodes.exists, "it writes to the drive", 60.0)
+    cluster.until(nodes.exists, "it writes to the drive")
     home = volume().node_id
     cluster.kill(home)
-    cluster.until(lambda: volume().state == "OFFLINE", "its node is silent", 60.0)
+    cluster.until(lambda: volume().state == "OFFLINE", "its node is silent")
     assert nodes.read_text().split() == [home]
     cluster.call(RELEASE_VOLUME, ReleaseVolumeRequest(name="nas.data.0"))
-    cluster.until(lambda: len(nodes.read_text().split()) == 2, "another node goes on", 60.0)
+    cluster.until(lambda: len(nodes.read_text().split()) == 2, "another node goes on")
     assert volume().node_id != home
     cluster.start(home)
     cluster.call(DELETE_WORKLOAD, DeleteWorkloadRequest(name="nas"))

@@ -41,10 +41,12 @@ def test_a_coordinator_that_waits_for_the_other_founders_renews_its_certificates
     cluster.start("coordinator-1")
     identity = IdentityDir(alone.data_dir / "identity")
 
-    def serial() -> str:
-        held = identity.load()
-        return read_peer(held.chain_pem).serial if held is not None else ""
+    def read_expiry_ms() -> int:
+        stored = identity.load()
+        return read_peer(stored.chain_pem).validity.not_after_ms if stored is not None else 0
 
-    first = cluster.until(serial, "it has a certificate")
-    cluster.until(lambda: serial() != first, "it has another one", timeout_s=LIFETIME_S)
+    first_expiry_ms = cluster.until(read_expiry_ms, "it has a certificate")
+    cluster.until(lambda: read_expiry_ms() > first_expiry_ms, "it has renewed the certificate")
+    issued_ms = read_expiry_ms() - LIFETIME_S * 1000
+    assert issued_ms < first_expiry_ms, "the renewal comes before the expiry"
     assert not cluster.has_formed("coordinator-1")
