@@ -16,4 +16,4 @@ def caddy_binary() -> Path:
     try:
         return find_caddy()
     except HostNotReady as error:
-        pytest.skip(f"needs Caddy: {error}")  # .ci/run fails at these words
+        pytest.skip(f"needs Caddy: {error}")

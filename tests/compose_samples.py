@@ -1,10 +1,12 @@
 """Public Compose files as people try them first, each laid out as a project with stand-ins for what it names.
 
-They lie beside the checkout, in `../shared/compose-files`, and are no part of the project. Without them tests skip.
+The files belong to third parties and are not in the repository. `COMPOSE_FILES` names their directory, by default
+`../shared/compose-files`. Without them, the tests that read them are skipped.
 """
 
 from __future__ import annotations
 
+import os
 import shutil
 from pathlib import Path
 
@@ -13,7 +15,7 @@ import yaml
 
 from tests.architecture.tree import ROOT
 
-FOLDER = ROOT.parent / "shared" / "compose-files"
+FOLDER = Path(os.environ.get("COMPOSE_FILES") or ROOT.parent / "shared" / "compose-files")
 NAMES = sorted(path.stem for path in FOLDER.glob("*.yaml"))
 STAND_IN = "cloudless-test/stand-in:1"
 VARIABLES = "PLEX_MEDIA_PATH=/media/plex\nTIMEZONE=Etc/UTC\nVPN_SERVER_URL=vpn.example.com\n"
@@ -21,7 +23,7 @@ VARIABLES = "PLEX_MEDIA_PATH=/media/plex\nTIMEZONE=Etc/UTC\nVPN_SERVER_URL=vpn.e
 
 def require_samples():
     if not NAMES:
-        pytest.skip(f"{FOLDER} is missing")
+        pytest.skip(f"needs the public Compose samples in {FOLDER}")
 
 
 def lay_out(name: str, parent: Path) -> Path:

@@ -1,8 +1,4 @@
-"""Settings shared by all tests; asyncio mode, time-outs and markers are in setup.cfg.
-
-In CI hypothesis draws the same examples every time, so that a red build stays red until something changes;
-on a developer's machine it keeps exploring.
-"""
+"""Settings shared by all tests. The asyncio mode, the timeout and the markers are in setup.cfg."""
 
 from __future__ import annotations
 
@@ -12,10 +8,11 @@ import signal
 from collections.abc import Generator
 
 import pytest
-from hypothesis import HealthCheck, settings
 
 # A developer who has signed in somewhere runs the same tests as one who has not.
 os.environ["CLOUDLESS_CONFIG"] = "/nonexistent/cloudless"
+# scripts/install-test-packages puts the programs there that it does not install system-wide.
+os.environ["PATH"] += ":/opt/cloudless-test-tools/bin"
 # A shell's background job ignores Ctrl-C, and so would every program that a test sends it to.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -26,11 +23,10 @@ pytest_plugins = [
     "tests.docker_engine",
     "tests.faults.rig.plugin",
     "tests.integration.etcd_fixture",
+    "tests.plugins.hypothesis_profiles",
+    "tests.plugins.strict_skips",
+    "tests.plugins.tiers",
 ]
-
-settings.register_profile("developer", deadline=None)
-settings.register_profile("ci", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
-settings.load_profile("ci" if os.environ.get("CI") else "developer")
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,7 +1,7 @@
 """Prometheus and the tools that come with it, for tests that ask them: from PATH. Without them the tests are skipped.
 
 Debian's packages `prometheus` and `prometheus-alertmanager` have them; installing those would start services, so
-`.ci/run` only unpacks them.
+`scripts/install-test-packages` only unpacks them.
 """
 
 from __future__ import annotations

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from contextlib import aclosing
 from pathlib import Path
 
@@ -125,7 +124,7 @@ async def test_a_command_beside_a_process_has_its_directory_its_ports_and_its_li
     assert lines[4:] == Path(f"/proc/{instance.pid}/cgroup").read_text().splitlines()
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to run a task as somebody else")
+@pytest.mark.root
 async def test_a_command_beside_a_process_is_run_by_the_same_user_in_the_same_mounts(real: Harness) -> None:
     script = (
         "mount -t tmpfs own /mnt && touch /mnt/own-$$ && exec setpriv --reuid 65534 --regid 65534 --clear-groups "

@@ -18,7 +18,6 @@ from tests.contracts.test_process_confinement import DEADLINE_S, Rig, directory,
 
 __all__ = ["directory", "rig"]
 
-as_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 OWN = SecurityContext(run_as_non_root=True)
 
 
@@ -29,7 +28,7 @@ async def run_beside(rig: Rig, script: str, terminal: TerminalSize | None = None
         return b"".join([chunk.data async for chunk in execution.output()]).decode().splitlines()
 
 
-@as_root
+@pytest.mark.root
 async def test_a_task_has_a_user_of_its_own_over_all_its_attempts(rig: Rig) -> None:
     script = "id -u; id -g; id -G; grep NoNewPrivs /proc/self/status; touch $HOME/a $TMPDIR/b c && ls $HOME"
     first = await rig.run(script, security_context=OWN)
@@ -44,13 +43,13 @@ async def test_a_task_has_a_user_of_its_own_over_all_its_attempts(rig: Rig) -> N
     assert (rig.root / "t2" / "home").stat().st_uid != user
 
 
-@as_root
+@pytest.mark.root
 async def test_a_task_of_before_runs_as_the_agent_as_it_did(rig: Rig) -> None:
     assert await rig.run("id -u") == ["0"]
     assert await rig.run("id -u", 2, security_context=SecurityContext(run_as_non_root=False)) == ["0"]
 
 
-@as_root
+@pytest.mark.root
 async def test_a_task_reads_nothing_of_other_tasks_or_of_its_agent(rig: Rig, directory: Path) -> None:
     other = await rig.start("echo secret > mine; echo secret; exec sleep 600", task_id="t2", security_context=OWN)
     (directory / "identity").mkdir(0o700)
@@ -64,7 +63,7 @@ async def test_a_task_reads_nothing_of_other_tasks_or_of_its_agent(rig: Rig, dir
     assert "secret" not in said
 
 
-@as_root
+@pytest.mark.root
 async def test_a_task_and_a_command_beside_it_open_their_output_by_name(rig: Rig) -> None:
     await rig.start("echo out > /dev/stdout; echo err > /dev/stderr; exec sleep 600", security_context=OWN)
     script = "id -u; pwd; echo out > /dev/stdout; echo err > /dev/stderr"
@@ -76,7 +75,7 @@ async def test_a_task_and_a_command_beside_it_open_their_output_by_name(rig: Rig
             await asyncio.sleep(0.01)
 
 
-@as_root
+@pytest.mark.root
 async def test_a_task_may_listen_on_its_ports_below_1024(rig: Rig) -> None:
     async def start(attempt: int, port: int, **security: tuple[str, ...]) -> str:
         context = SecurityContext(run_as_non_root=True, **security)
@@ -90,7 +89,7 @@ async def test_a_task_may_listen_on_its_ports_below_1024(rig: Rig) -> None:
     assert await start(3, 80, drop_capabilities=("ALL",)) == ""
 
 
-@as_root
+@pytest.mark.root
 async def test_a_task_gets_to_its_directory_where_the_way_is_closed(rig: Rig, directory: Path) -> None:
     if rig.executor.features["mounts"]:
         pytest.skip(rig.executor.features["mounts"])
@@ -103,7 +102,7 @@ async def test_a_task_gets_to_its_directory_where_the_way_is_closed(rig: Rig, di
     assert sorted(path.name for path in directory.iterdir()) == ["hidden", "tasks"], "seen by the task alone"
 
 
-@as_root
+@pytest.mark.root
 async def test_a_program_that_its_user_may_not_run_is_passed_over_or_named(rig: Rig, directory: Path) -> None:
     closed = directory / "closed"
     closed.mkdir(0o700)

@@ -67,7 +67,6 @@ spec:
 """
 OFF = "control groups are turned off (CLOUDLESS_CGROUP_PARENT)"
 USER = 65_534
-as_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 
 @dataclass
@@ -294,7 +293,7 @@ _MOUNTS = Path("/proc/self/mountinfo").read_text().splitlines()
 UNIFIED = next((Path(line.split()[4]) for line in _MOUNTS if " - cgroup2 " in line), None)
 
 
-@as_root
+@pytest.mark.root
 @pytest.mark.skipif(UNIFIED is None, reason="no hierarchy of version 2")
 async def test_groups_of_version_2_pass_controllers_down_and_kill_what_is_in_them(directory: Path) -> None:
     assert UNIFIED
@@ -370,7 +369,7 @@ def test_no_limit_is_written_as_such_because_a_group_may_have_had_one() -> None:
 # --- security context ---------------------------------------------------------------------------
 
 
-@as_root
+@pytest.mark.root
 async def test_a_task_runs_as_its_user_without_the_agents_groups_and_owns_its_directories(rig: Rig) -> None:
     security = SecurityContext(run_as_user=USER, run_as_group=4711)
     script = (
@@ -382,13 +381,13 @@ async def test_a_task_runs_as_its_user_without_the_agents_groups_and_owns_its_di
     assert (rig.root / "t1" / "1").stat().st_mode & 0o777 == 0o700, "logs are nobody else's business"
 
 
-@as_root
+@pytest.mark.root
 async def test_a_user_without_a_group_has_that_of_the_nodes_database(rig: Rig) -> None:
     assert await rig.run("id -g", security_context=SecurityContext(run_as_user=1)) == ["1"]
     assert await rig.run("id -g", 2, security_context=SecurityContext(run_as_user=54321)) == ["54321"]
 
 
-@as_root
+@pytest.mark.root
 async def test_a_user_is_found_by_its_name_on_the_node(rig: Rig) -> None:
     assert (
         await rig.run("id -un; id -gn", security_context=SecurityContext(run_as_user_name="daemon")) == ["daemon"] * 2
@@ -397,7 +396,7 @@ async def test_a_user_is_found_by_its_name_on_the_node(rig: Rig) -> None:
         await rig.start("true", 2, security_context=SecurityContext(run_as_user_name="nobody-here"))
 
 
-@as_root
+@pytest.mark.root
 async def test_a_task_of_another_user_dies_with_its_supervisor_all_the_same(rig: Rig) -> None:
     started = await rig.start("exec sleep 600", security_context=SecurityContext(run_as_user=USER))
     os.kill(rig.shim(), signal.SIGKILL)
@@ -405,7 +404,7 @@ async def test_a_task_of_another_user_dies_with_its_supervisor_all_the_same(rig:
     await until(lambda: not psutil.pid_exists(started.pid))
 
 
-@as_root
+@pytest.mark.root
 async def test_a_user_who_cannot_get_to_its_directory_is_refused_by_an_agent_that_may_not_mount(
     rig: Rig, directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -428,7 +427,7 @@ async def test_a_limit_too_low_to_begin_with_ends_the_attempt(rig: Rig) -> None:
     assert (await rig.wait()).signal in (signal.SIGKILL, signal.SIGSEGV)
 
 
-@as_root
+@pytest.mark.root
 async def test_a_private_tmp_is_seen_by_nobody_else_and_stays_over_attempts(rig: Rig) -> None:
     name = f"private-{os.getpid()}"
     security = SecurityContext(private_tmp=True)
@@ -440,7 +439,7 @@ async def test_a_private_tmp_is_seen_by_nobody_else_and_stays_over_attempts(rig:
     assert name in await rig.run("ls /tmp", 2, security_context=security)
 
 
-@as_root
+@pytest.mark.root
 async def test_a_read_only_root_leaves_home_and_tmp_to_write_to(rig: Rig, directory: Path) -> None:
     script = f"touch {directory}/x 2>&1; touch $HOME/a $TMPDIR/b here && echo > /dev/null && ls $HOME"
     lines = await rig.run(script, security_context=SecurityContext(read_only_root=True))
@@ -449,7 +448,7 @@ async def test_a_read_only_root_leaves_home_and_tmp_to_write_to(rig: Rig, direct
     (directory / "y").touch()  # nothing has changed outside
 
 
-@as_root
+@pytest.mark.root
 async def test_capabilities_are_taken_and_given(rig: Rig) -> None:
     script = "grep -E 'Cap(Prm|Eff|Bnd)' /proc/self/status"
     none, bind = "0000000000000000", "0000000000000400"
@@ -463,7 +462,7 @@ async def test_capabilities_are_taken_and_given(rig: Rig) -> None:
     assert await rig.run(script, 3, security_context=other) == [f"Cap{name}:\t{bind}" for name in ("Prm", "Eff", "Bnd")]
 
 
-@as_root
+@pytest.mark.root
 async def test_volumes_are_where_the_task_wants_them(rig: Rig, directory: Path) -> None:
     for name in ("source", "data", "own"):
         (directory / name).mkdir()
@@ -483,7 +482,7 @@ async def test_volumes_are_where_the_task_wants_them(rig: Rig, directory: Path) 
         await rig.start("true", 3, volumes=missing)
 
 
-@as_root
+@pytest.mark.root
 async def test_a_bounded_task_runs_as_its_manifest_says(limiting: Rig, stack: ExitStack) -> None:
     # Not below /tmp, where its own directory would be one more file.
     directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="confined-", dir="/var/tmp")))
@@ -534,7 +533,7 @@ asyncio.run(main())
 """
 
 
-@as_root
+@pytest.mark.root
 @pytest.mark.skipif(shutil.which("setpriv") is None, reason="needs setpriv")
 def test_what_an_agent_without_privileges_cannot_do_is_refused_by_name(directory: Path) -> None:
     without = ("setpriv", "--bounding-set=-all", "--inh-caps=-all")
@@ -562,7 +561,7 @@ def keeping(directory, **security):
     return {"volumes": (volume,), "security_context": SecurityContext(**security), "kept": {"data": kept}}
 
 
-@as_root
+@pytest.mark.root
 async def test_a_volume_keeps_its_data_and_its_user_over_tasks(rig: Rig, directory: Path) -> None:
     given = keeping(directory, run_as_non_root=True)
     await rig.start("id -u > /mnt/who; chmod 600 /mnt/who", **given)
@@ -572,7 +571,7 @@ async def test_a_volume_keeps_its_data_and_its_user_over_tasks(rig: Rig, directo
     assert await rig.run('[ "$(cat /mnt/who)" = "$(id -u)" ] && echo same', **given) == ["same"]
 
 
-@as_root
+@pytest.mark.root
 async def test_a_volume_goes_to_the_user_that_a_manifest_names_later(rig: Rig, directory: Path) -> None:
     await rig.run(
         "mkdir /mnt/a; echo 1 > /mnt/a/b; ln -s /etc/passwd /mnt/out; chmod -R go= /mnt", **keeping(directory)
@@ -582,7 +581,7 @@ async def test_a_volume_goes_to_the_user_that_a_manifest_names_later(rig: Rig, d
     assert Path("/etc/passwd").stat().st_uid == 0
 
 
-@as_root
+@pytest.mark.root
 async def test_who_still_runs_keeps_its_volume_whatever_the_agent_remembers(rig: Rig, directory: Path) -> None:
     await rig.start("exec sleep 600", **keeping(directory))
     rig.restart()
@@ -593,7 +592,7 @@ async def test_who_still_runs_keeps_its_volume_whatever_the_agent_remembers(rig:
     await rig.start("exec sleep 600", task_id="t2", **keeping(directory))
 
 
-@as_root
+@pytest.mark.root
 async def test_a_task_that_is_not_root_may_open_its_gpus(rig: Rig) -> None:
     gpu = Gpu("GPU-1", GpuVendor.AMD, ("/dev/kfd", "/dev/dri/renderD128"), (44, 105))
     user = SecurityContext(run_as_user=USER, run_as_group=USER)

@@ -15,7 +15,7 @@ from cloudless.core.model import SecurityContext
 from tests.contracts.test_volume_privacy import CLAIM, node  # noqa: F401
 from tests.unit.agent.test_volumes import build
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = pytest.mark.root
 
 UNPRIVILEGED = SecurityContext(run_as_non_root=True)
 

@@ -18,7 +18,7 @@ from tests.contracts.test_process_confinement import until
 from tests.unit.agent.test_volumes import build
 from tests.waiting import DEADLINE_S
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = pytest.mark.root
 
 SLOT = Volume(name="data", mount_path="/mnt", persistent=True)
 CLAIM = replace(SLOT, claim="rows")

@@ -1,7 +1,5 @@
 """A claim from its import on: workloads share it, it follows a folder, and it moves with all of them."""
 
-import os
-
 import pytest
 
 from cloudless.cli.client.methods import DELETE_VOLUME, DELETE_WORKLOAD, LIST_VOLUMES, MOVE_VOLUME
@@ -13,7 +11,7 @@ from cloudless.rpc.v1.volume_pb2 import DeleteVolumeRequest, ListVolumesRequest,
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest
 from tests.integration.cluster import manifest_of
 
-pytestmark = [pytest.mark.integration, pytest.mark.skipif(os.geteuid() != 0, reason="needs root for mounts")]
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 SHOW = 'echo $CLOUDLESS_NODE_ID $(cat /mnt/*) > "$SEEN.new"; mv "$SEEN.new" "$SEEN"; exec sleep 1000000'
 

@@ -157,7 +157,7 @@ def test_a_second_up_says_that_one_runs(cluster: Cli) -> None:
     assert cluster.run("dev", "status").returncode == 0
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root has other users")
+@pytest.mark.root
 def test_tasks_have_users_of_their_own_to_whom_all_files_of_the_cluster_are_closed(cluster: Cli) -> None:
     pids = [task["observed"]["pid"] for task in cluster.json("task", "list", "--workload", "hello")]
     users = {os.stat(f"/proc/{pid}").st_uid for pid in pids}

@@ -1,6 +1,5 @@
 """Delete and undelete volumes on a real cluster, and check that other users cannot access them."""
 
-import os
 import subprocess
 
 import pytest
@@ -13,7 +12,7 @@ from cloudless.rpc.v1.event_pb2 import ListEventsRequest
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest
 from tests.integration.cluster import manifest_of
 
-pytestmark = [pytest.mark.integration, pytest.mark.skipif(os.geteuid() != 0, reason="needs root for mounts")]
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 NAME = "ledger.data.0"
 DATA = {"name": "data", "mountPath": "/mnt", "persistent": True}

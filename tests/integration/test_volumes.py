@@ -1,6 +1,5 @@
 """Data in a persistent volume stay whatever becomes of tasks, agents and leaders, until a person deletes them."""
 
-import os
 import subprocess
 from pathlib import Path
 
@@ -16,7 +15,7 @@ from cloudless.rpc.v1.volume_pb2 import (
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest
 from tests.integration.cluster import manifest_of
 
-pytestmark = [pytest.mark.integration, pytest.mark.skipif(os.geteuid() != 0, reason="needs root for mounts")]
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 # One that finds another's lock would write to the same data: it says so and ends.
 SERVER = """

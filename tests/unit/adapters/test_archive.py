@@ -9,7 +9,7 @@ import pytest
 from cloudless.adapters.host.archive import find_fault, pack, unpack
 from cloudless.errors import Temporary
 
-pytestmark = pytest.mark.skipif(bool(find_fault()), reason=find_fault())
+pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(find_fault()), reason=find_fault())]
 
 
 def fill(directory):

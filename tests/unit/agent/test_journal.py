@@ -235,7 +235,7 @@ def test_a_data_directory_has_one_owner(tmp_path: Path) -> None:
     assert (tmp_path / "data").stat().st_mode & 0o777 == 0o711
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root runs tasks as others")
+@pytest.mark.root
 def test_the_way_through_a_directory_made_for_its_owner_alone_is_opened(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
     os.close(lock_data_dir(tmp_path))

@@ -18,7 +18,7 @@ from tests.harness.fake_executor import FakeMachine
 from tests.harness.virtual_time import VirtualClock
 from tests.unit.agent.test_volumes import build, build_runner
 
-pytestmark = pytest.mark.skipif(bool(find_fault()), reason=find_fault())
+pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(find_fault()), reason=find_fault())]
 BEGIN = pb.VolumePart(begin={"id": "copy", "namespace": "default", "name": "web.data.0", "created_at_ms": 7})
 
 

@@ -157,13 +157,12 @@ def test_every_volume_is_declared_and_used(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", FILES)
+@pytest.mark.system
 def test_docker_reads_them_without_a_word(name: str) -> None:
-    if shutil.which("docker") is None:
-        pytest.skip("needs docker's command line")
-    if subprocess.run(["docker", "compose", "version"], capture_output=True, check=False).returncode:
-        pytest.skip("needs docker's compose plugin")
+    if shutil.which("docker-compose") is None:
+        pytest.skip("needs docker-compose (scripts/install-test-packages)")
     done = subprocess.run(
-        ["docker", "compose", "-f", str(COMPOSE / name), "--profile", "*", "config", "--quiet"],
+        ["docker-compose", "-f", str(COMPOSE / name), "--profile", "*", "config", "--quiet"],
         capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert (done.returncode, done.stderr) == (0, "")

@@ -305,6 +305,7 @@ def write_cases(directory: Path, alert: str) -> Path:
     return cases
 
 
+@pytest.mark.system
 def test_each_alert_fires_when_it_should_and_only_then(tmp_path: Path) -> None:
     done = promtool("test", "rules", *(write_cases(tmp_path, alert) for alert in alerts()))
     assert done.returncode == 0, done.stdout + done.stderr
@@ -315,6 +316,7 @@ def test_each_alert_has_a_case_that_fires_and_one_that_does_not(alert: str) -> N
     assert {case.firing > 0 for case in CASES if case.alert == alert} == {True, False}
 
 
+@pytest.mark.system
 def test_the_rules_are_clean() -> None:
     done = promtool("check", "rules", "--lint=all", "--lint-fatal", RULES)
     assert done.returncode == 0, done.stdout + done.stderr

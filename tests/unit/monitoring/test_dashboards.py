@@ -126,6 +126,7 @@ def test_logs_are_asked_for_as_loki_takes_it_by_labels_that_the_shipper_sets() -
         assert any(re.fullmatch(value, "") is None for value in matchers.values()), expression
 
 
+@pytest.mark.system
 def test_prometheus_takes_its_configuration() -> None:
     done = promtool("check", "config", "--syntax-only", COMPOSE / "prometheus" / "prometheus.yml")
     assert done.returncode == 0, done.stdout + done.stderr
@@ -144,6 +145,7 @@ def test_prometheus_knows_everybody_by_the_name_of_its_certificate() -> None:
         assert {"target_label": "job", "replacement": "cloudless-agent"} in job["relabel_configs"]
 
 
+@pytest.mark.system
 def test_alertmanager_takes_its_configuration() -> None:
     file = COMPOSE / "alertmanager" / "alertmanager.yml"
     done = subprocess.run([require("amtool"), "check-config", str(file)], capture_output=True, text=True, timeout=30)

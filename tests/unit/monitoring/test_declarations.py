@@ -54,6 +54,7 @@ def test_all_that_is_declared_is_served_from_the_first_scrape_on(prefix: str, de
 
 
 @pytest.mark.parametrize(("prefix", "declared"), BOTH)
+@pytest.mark.system
 def test_promtool_finds_nothing_to_say(prefix: str, declared: tuple[Declared, ...]) -> None:
     values: dict[str, Value] = {
         one.name: {("x",) * len(one.labels): 1.0} for one in declared if one.labels and not one.values

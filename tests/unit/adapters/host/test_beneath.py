@@ -30,7 +30,7 @@ def test_a_link_that_leads_out_is_refused(top, target):
     assert os.listdir(top.parent) == ["top"]
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root for mounts")
+@pytest.mark.root
 def test_a_link_that_comes_after_the_check_changes_nothing(top):
     place = top.parent / "pin"
     with open_beneath(top, "releases/1") as found:

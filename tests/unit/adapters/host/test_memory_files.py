@@ -43,7 +43,7 @@ def test_what_a_container_may_read_nobody_else_can_reach(base):
     assert (mode(directory.parent), mode(directory), mode(directory / "db")) == (0o700, 0o555, 0o444)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files away")
+@pytest.mark.root
 def test_a_task_with_a_user_of_its_own_owns_them(base):
     directory = base / "process-secrets" / "t1"
     write_files(directory, {"db": b"1"}, 4711, 4712, 0o400)
@@ -51,7 +51,7 @@ def test_a_task_with_a_user_of_its_own_owns_them(base):
         assert (path.stat().st_uid, path.stat().st_gid) == (4711, 4712)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can pretend to be somebody else")
+@pytest.mark.root
 def test_a_directory_that_somebody_else_has_made_is_not_used(base):
     base.mkdir(parents=True)
     os.chown(base, 4711, 4711)

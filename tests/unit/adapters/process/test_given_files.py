@@ -1,7 +1,6 @@
 """The owner and mode of the secrets and files of a process."""
 
 import grp
-import os
 import pwd
 import stat
 from pathlib import Path
@@ -16,8 +15,6 @@ from cloudless.core.model import ConfigFile
 from cloudless.errors import Permanent
 from cloudless.ports import StartRequest
 from tests.unit.agent.test_probes import build_task
-
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can change the owner of a file")
 
 
 @pytest.fixture
@@ -45,7 +42,7 @@ def test_a_mode_alone_does_not_open_the_directory_to_other_accounts(write):
     assert [describe(path)[0] for path in (directory, directory / "key", directory / "plain")] == [0o500, 0o444, 0o400]
 
 
-@needs_root
+@pytest.mark.root
 def test_names_are_resolved_on_the_node_and_the_owner_can_reach_the_file(write):
     user, group = pwd.getpwnam("daemon"), grp.getgrnam("daemon")
     directory = write(4711, uid="daemon", gid="daemon")
@@ -55,7 +52,7 @@ def test_names_are_resolved_on_the_node_and_the_owner_can_reach_the_file(write):
     assert describe(write(4711, uid="0") / "key") == (0o400, 0, 4711)
 
 
-@needs_root
+@pytest.mark.root
 @pytest.mark.parametrize(("field", "kind"), [("uid", "user"), ("gid", "group")])
 def test_an_unknown_name_fails_the_task(write, field, kind):
     with pytest.raises(Permanent, match=f"this node has no {kind} no-such-name"):

@@ -6,6 +6,8 @@ from cloudless.core.compose.convert.ledger import Fate
 from tests.compose_samples import NAMES, lay_out, require_samples
 from tests.unit.core.compose.converting import convert_folder
 
+pytestmark = pytest.mark.system  # The samples are not part of the repository.
+
 NOT_SIMPLY_HONOURED = {
     "elasticsearch-logstash-kibana": {25: "differs", 26: "differs"},  # files that may be written stay on one node
     "nginx-flask-mongo": {5: "differs"},
