@@ -1,4 +1,9 @@
-"""Wait until something holds, and tell how long something took, on a machine that has other things to do, too."""
+"""Poll for a condition in real time, and the timeouts that tests share.
+
+Tests put no upper bound on real elapsed time, because a busy machine exceeds any tight bound. To check a duration, use
+`tests.harness.virtual_time`. To check that code does not wait for something, make that wait last `NEVER_S`. To check
+speed, use `scripts/bench`.
+"""
 
 from __future__ import annotations
 
@@ -10,17 +15,29 @@ from collections.abc import Callable
 from pathlib import Path
 
 DEADLINE_S = 120.0
-"""Tells a hang from a slow machine, and nothing else: the tests share its processors with clusters."""
+"""The timeout for anything that is expected to happen. It only detects a hang, and it is below pytest's timeout."""
+NEVER_S = 3600.0
+"""A timeout or delay that outlasts the test. If the test finishes, the code under test did not wait for it."""
+_POLL_S = 0.005
 _LOOK_S = 0.02
 
 
 async def until(condition: Callable[[], object], deadline_s: float = DEADLINE_S) -> None:
-    """Wait until the condition holds. Raises TimeoutError after `deadline_s` of a `Stopwatch`."""
-    watch = Stopwatch()
+    """Poll until the condition is true. Raises TimeoutError after `deadline_s`."""
+    expires_s = time.monotonic() + deadline_s
     while not condition():
-        if watch.look() > deadline_s:
-            raise TimeoutError(f"not within {deadline_s:g} s")
-        await asyncio.sleep(0.005)
+        if time.monotonic() > expires_s:
+            raise TimeoutError(f"the condition was still false after {deadline_s:g} s")
+        await asyncio.sleep(_POLL_S)
+
+
+def wait_until(condition: Callable[[], object], period_s: float = _POLL_S) -> None:
+    """Block until the condition is true. Raises TimeoutError after `DEADLINE_S`."""
+    expires_s = time.monotonic() + DEADLINE_S
+    while not condition():
+        if time.monotonic() > expires_s:
+            raise TimeoutError(f"the condition was still false after {DEADLINE_S:g} s")
+        time.sleep(period_s)
 
 
 def stands_still(pid: int) -> bool:

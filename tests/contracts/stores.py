@@ -6,7 +6,6 @@ import asyncio
 import itertools
 import socket
 import subprocess
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -21,6 +20,7 @@ from etcd.find import Search, find
 from etcd.flags import build_argv
 from tests.harness.memory_store import MemoryStore
 from tests.integration.etcd_fixture import build_config, until
+from tests.waiting import DEADLINE_S, wait_until
 
 _prefixes = itertools.count(1)
 
@@ -57,12 +57,13 @@ def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 def await_port(address: str) -> None:
     host, _, port = address.rpartition(":")
-    deadline = time.monotonic() + 20
-    while time.monotonic() < deadline:
-        with suppress(OSError), socket.create_connection((host, int(port)), timeout=0.2):
-            return
-        time.sleep(0.02)
-    pytest.fail(f"nothing listens on {address}")
+
+    def is_listening() -> bool:
+        with suppress(OSError), socket.create_connection((host, int(port)), timeout=DEADLINE_S):
+            return True
+        return False
+
+    wait_until(is_listening)
 
 
 @pytest.fixture(params=["memory", pytest.param("etcd", marks=pytest.mark.integration)])
@@ -99,7 +100,7 @@ async def _answers(store: Store) -> bool:
 
 
 async def collect(
-    watch: WatchStream, done: Callable[[list[WatchBatch]], bool], *, timeout_s: float = 10.0
+    watch: WatchStream, done: Callable[[list[WatchBatch]], bool], *, timeout_s: float = DEADLINE_S
 ) -> list[WatchBatch]:
     """Return the watch's batches up to the first with which `done` holds; close it."""
     batches: list[WatchBatch] = []

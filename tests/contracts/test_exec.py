@@ -15,7 +15,6 @@ from cloudless.core.model import TaskSpec
 from cloudless.errors import NotFound, Temporary
 from cloudless.ports import ExecRequest, StartRequest, TerminalSize
 from tests.contracts.test_executor import DEADLINE_S, Harness, docker, fake, harness, real, root_of, until
-from tests.waiting import Stopwatch
 
 __all__ = ["docker", "fake", "harness", "real"]
 
@@ -91,9 +90,9 @@ async def test_a_command_that_hangs_is_ended_when_it_is_left(harness: Harness) -
             async for _ in execution.output():
                 pass
 
-    with Stopwatch() as watch, pytest.raises(TimeoutError):
-        await run()
-    assert watch.passed_s < 5
+    async with asyncio.timeout(DEADLINE_S):  # the command ignores SIGTERM and would run for ten minutes
+        with pytest.raises(TimeoutError):
+            await run()
     assert (await harness.executor.adopt())[0].running
 
 

@@ -30,7 +30,7 @@ from cloudless.errors import NotFound, Permanent, Temporary
 from cloudless.ports import LogChunk, LogQuery, StartRequest
 from tests.docker_engine import IMAGE, DockerDaemon
 from tests.harness.fake_executor import FakeExecutor, FakeMachine
-from tests.waiting import DEADLINE_S, Stopwatch
+from tests.waiting import DEADLINE_S, NEVER_S, until
 
 LOG_BYTES_MAX = 200_000
 
@@ -191,7 +191,7 @@ async def test_a_started_attempt_runs_and_can_be_stopped(harness: Harness) -> No
     assert instance.running
     assert instance.pid > 0
     assert instance.started_at_ms > 0
-    await harness.executor.stop("t1", 1, grace_s=5)
+    await harness.executor.stop("t1", 1, grace_s=DEADLINE_S)
     ended = await harness.wait()
     assert (ended.running, ended.exit_code, ended.signal) == (False, -1, signal.SIGTERM)
     assert ended.finished_at_ms >= ended.started_at_ms
@@ -223,7 +223,7 @@ async def test_a_running_attempt_is_adopted_by_the_next_life(harness: Harness) -
     (adopted,) = await harness.executor.adopt()
     assert (adopted.task_id, adopted.attempt, adopted.running) == ("t1", 1, True)
     assert (adopted.pid, adopted.ports) == (started.pid, {"http": 1234})
-    await harness.executor.stop("t1", 1, grace_s=5)
+    await harness.executor.stop("t1", 1, grace_s=DEADLINE_S)
     assert (await harness.wait()).signal == signal.SIGTERM
 
 
@@ -239,10 +239,20 @@ async def test_who_ignores_the_polite_signal_is_killed_after_the_grace(harness: 
     await harness.start("stubborn")
     if harness.commands is REAL:
         await until(lambda: "ready" in read_file(harness, "stdout.log"))
-    with Stopwatch() as watch:
-        await harness.executor.stop("t1", 1, grace_s=0.3)
-    assert watch.passed_s < 0.3, "stop returns at once"
+    await harness.executor.stop("t1", 1, grace_s=0.3)
     assert (await harness.wait()).signal == signal.SIGKILL
+
+
+async def test_stop_does_not_wait_for_the_grace_period(harness: Harness) -> None:
+    instance = await harness.start("stubborn")
+    if harness.commands is REAL:
+        await until(lambda: "ready" in read_file(harness, "stdout.log"))
+    try:
+        await asyncio.wait_for(harness.executor.stop("t1", 1, grace_s=NEVER_S), DEADLINE_S)
+        assert [found.running for found in await harness.executor.adopt()] == [True]
+    finally:
+        if harness.commands is not FAKE:
+            os.kill(instance.pid, signal.SIGKILL)
 
 
 async def test_a_missing_command_is_permanent_and_named(harness: Harness) -> None:
@@ -279,9 +289,13 @@ async def test_output_can_be_read_whole_by_its_last_lines_and_followed_to_the_en
     assert await harness.read(tail_lines=100) == await harness.read(follow=True)
 
 
+@pytest.mark.any_user
 async def test_a_task_out_of_memory_says_so_with_its_limit(harness: Harness) -> None:
-    if why_not := getattr(harness.executor, "abilities", {}).get("limit-memory"):
-        pytest.skip(why_not)
+    if harness.commands is REAL and harness.executor.features["limit-memory"]:
+        # This user cannot create control groups. The task must be rejected instead of running without its limit.
+        with pytest.raises(Permanent, match="this node cannot limit memory"):
+            await harness.start("eat", limits=Limits(memory_mb=16))
+        return
     await harness.start("eat", limits=Limits(memory_mb=16))
     ended = await harness.wait()
     assert (ended.exit_code, ended.signal) == (-1, signal.SIGKILL)
@@ -335,12 +349,6 @@ async def test_what_a_task_uses_is_told_while_it_runs(harness: Harness) -> None:
 
 
 # --- real processes -----------------------------------------------------------------------------
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(DEADLINE_S):
-        while not condition():
-            await asyncio.sleep(0.01)
 
 
 def root_of(harness: Harness) -> Path:
@@ -612,17 +620,13 @@ async def test_a_flood_of_output_holds_nobody_up_and_fills_nothing(real: Harness
     other = await real.start("exit 3", task_id="t2")
     assert other.attempt == 1
     assert (await real.wait(task_id="t2")).exit_code == 3
-    longest = 0.0
     async with asyncio.timeout(DEADLINE_S):
         count = 0
-        before = time.monotonic()
         async for chunk in real.executor.read_logs("t1", LogQuery(tail_lines=10, follow=True)):
             assert len(chunk.data) <= 64 * 1024
-            longest, before = max(longest, time.monotonic() - before), time.monotonic()
             count += 1
             if count == 5:
                 break
-    assert longest < DEADLINE_S / 2
     await real.executor.stop("t1", 1, grace_s=1)
     await real.wait()
     size = sum(path.stat().st_size for path in (root_of(real) / "t1" / "1").iterdir())

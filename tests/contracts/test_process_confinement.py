@@ -10,7 +10,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -37,7 +37,7 @@ from cloudless.core.tasks.gpus import Gpu, GpuVendor
 from cloudless.core.tasks.template import build_task_spec
 from cloudless.errors import Permanent, Temporary
 from cloudless.ports import LogQuery, StartRequest
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, until
 
 BOUNDED = """
 apiVersion: cloudless/v1
@@ -119,12 +119,6 @@ class Rig:
         state = Attempt(self.root / "t1" / "1", "t1", 1).read_state()
         assert state
         return state.shim_pid
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(DEADLINE_S):
-        while not condition():
-            await asyncio.sleep(0.01)
 
 
 @pytest.fixture
@@ -539,7 +533,7 @@ def test_what_an_agent_without_privileges_cannot_do_is_refused_by_name(directory
     without = ("setpriv", "--bounding-set=-all", "--inh-caps=-all")
     done = subprocess.run(
         [*without, sys.executable, "-c", _UNPRIVILEGED, str(directory / "tasks")], cwd=Path(__file__).parents[2],
-        capture_output=True, text=True, timeout=30, check=False,
+        capture_output=True, text=True, timeout=DEADLINE_S, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr
     assert dict(line.split(" ", 1) for line in done.stdout.splitlines()) == {

@@ -23,14 +23,13 @@ from cloudless.ports import (
 )
 from tests.contracts.stores import Held, collect, held, member
 from tests.integration.etcd_fixture import until
+from tests.waiting import DEADLINE_S
 
 __all__ = ["held", "member"]
 
-TIMEOUT_S = 5.0
-
 
 async def run(held: Held, *then: Put | Delete | Get | Txn, compares: tuple[Compare, ...] = ()) -> TxnResult:
-    return await held.store.txn(Txn(compares=compares, then=then), timeout_s=TIMEOUT_S)
+    return await held.store.txn(Txn(compares=compares, then=then), timeout_s=DEADLINE_S)
 
 
 async def put(held: Held, name: str, value: bytes = b"v") -> int:
@@ -52,7 +51,7 @@ async def names(held: Held, revision: int = 0) -> list[str]:
 
 
 async def test_a_transaction_with_several_writes_takes_one_revision(held: Held) -> None:
-    before = await held.store.current_revision(timeout_s=TIMEOUT_S)
+    before = await held.store.current_revision(timeout_s=DEADLINE_S)
     result = await run(held, Put(held.key("a"), b"1"), Put(held.key("b"), b"2"))
     assert result == TxnResult(True, before + 1, (Done(), Done()))
     assert {(await get(held, name)).mod_revision for name in "ab"} == {before + 1}
@@ -62,7 +61,7 @@ async def test_what_writes_nothing_takes_no_revision(held: Held) -> None:
     before = await put(held, "a")
     for op in (Get(held.key("a")), Delete(held.key("missing"))):
         assert (await run(held, op)).revision == before
-    assert await held.store.current_revision(timeout_s=TIMEOUT_S) == before
+    assert await held.store.current_revision(timeout_s=DEADLINE_S) == before
 
 
 async def test_create_revision_lasts_for_a_keys_life_and_mod_revision_for_a_write(held: Held) -> None:
@@ -134,7 +133,7 @@ async def test_one_compare_that_does_not_hold_sends_the_whole_to_orelse(held: He
     revision = await put(held, "a", b"old")
     right, wrong = (Compare(a, Target.MOD, Relation.EQUAL, revision + n) for n in (0, 1))
     txn = Txn((right, wrong), (Put(a, b"then"),), (Put(held.key("b"), b"else"), Get(a)))
-    result = await held.store.txn(txn, timeout_s=TIMEOUT_S)
+    result = await held.store.txn(txn, timeout_s=DEADLINE_S)
     assert not result.succeeded
     assert result.revision == revision + 1
     assert isinstance(result.results[1], Got)
@@ -251,8 +250,8 @@ async def test_old_revisions_are_read_until_they_are_compacted(held: Held) -> No
     second = (await run(held, Delete(held.key("a")), Put(held.key("b"), b""))).revision
     third = await put(held, "c")
     assert await names(held, first) == ["a"]
-    await held.store.compact(second, timeout_s=TIMEOUT_S)
-    await held.store.compact(second, timeout_s=TIMEOUT_S)
+    await held.store.compact(second, timeout_s=DEADLINE_S)
+    await held.store.compact(second, timeout_s=DEADLINE_S)
     with pytest.raises(Compacted):
         await names(held, first)
     assert await names(held, second) == ["b"]
@@ -261,7 +260,7 @@ async def test_old_revisions_are_read_until_they_are_compacted(held: Held) -> No
 
 async def test_a_revision_that_is_yet_to_come_cannot_be_read(held: Held) -> None:
     with pytest.raises(Unavailable):
-        await names(held, await held.store.current_revision(timeout_s=TIMEOUT_S) + 100)
+        await names(held, await held.store.current_revision(timeout_s=DEADLINE_S) + 100)
 
 
 # --- watches ---
@@ -304,10 +303,10 @@ async def test_a_deletion_tells_its_key_and_revision_only(held: Held) -> None:
 
 
 async def test_a_large_backlog_arrives_whole(held: Held) -> None:
-    start = await held.store.current_revision(timeout_s=TIMEOUT_S) + 1
+    start = await held.store.current_revision(timeout_s=DEADLINE_S) + 1
     for round_number in range(5):
         await run(held, *(Put(held.key(f"{round_number}-{index:02d}"), bytes(20_000)) for index in range(40)))
-    last = await held.store.current_revision(timeout_s=TIMEOUT_S)
+    last = await held.store.current_revision(timeout_s=DEADLINE_S)
     batches = await collect(held.store.watch(held.prefix, start_revision=start), lambda got: got[-1].revision >= last)
     events = [event for batch in batches for event in batch.events]
     assert len(events) == 200
@@ -322,7 +321,7 @@ async def test_a_watch_on_compacted_history_says_so(held: Held) -> None:
     first = await put(held, "a")
     await put(held, "a")
     last = await put(held, "a")
-    await held.store.compact(last, timeout_s=TIMEOUT_S)
+    await held.store.compact(last, timeout_s=DEADLINE_S)
     with pytest.raises(Compacted) as refusal:
         await collect(held.store.watch(held.prefix, start_revision=first), lambda got: True)
     assert refusal.value.compact_revision == last
@@ -359,9 +358,9 @@ async def test_closing_a_watch_ends_whoever_iterates_it_without_harm(held: Held)
         return "ended"
 
     following = asyncio.create_task(follow())
-    await asyncio.wait_for(begun.wait(), TIMEOUT_S)
+    await asyncio.wait_for(begun.wait(), DEADLINE_S)
     await watch.close()
-    assert await asyncio.wait_for(following, TIMEOUT_S) == "ended"
+    assert await asyncio.wait_for(following, DEADLINE_S) == "ended"
 
 
 async def test_whoever_iterates_a_watch_can_be_cancelled(held: Held) -> None:
@@ -381,56 +380,56 @@ async def test_a_watch_never_starts_at_no_revision(held: Held) -> None:
 
 
 async def test_revoking_a_lease_deletes_its_keys_in_one_revision(held: Held) -> None:
-    lease = await held.store.grant(60, timeout_s=TIMEOUT_S)
+    lease = await held.store.grant(60, timeout_s=DEADLINE_S)
     assert lease.ttl_s >= 60
     await run(held, *(Put(held.key(name), b"", lease.id) for name in "ab"), Put(held.key("kept"), b""))
     assert (await get(held, "a")).lease_id == lease.id
-    start = await held.store.current_revision(timeout_s=TIMEOUT_S) + 1
-    await held.store.revoke(lease.id, timeout_s=TIMEOUT_S)
-    await held.store.revoke(lease.id, timeout_s=TIMEOUT_S)
+    start = await held.store.current_revision(timeout_s=DEADLINE_S) + 1
+    await held.store.revoke(lease.id, timeout_s=DEADLINE_S)
+    await held.store.revoke(lease.id, timeout_s=DEADLINE_S)
     batches = await collect(held.store.watch(held.prefix, start_revision=start), lambda got: bool(got[-1].events))
     assert sorted(seen(held, batches)) == [("a", start, True), ("b", start, True)]
     assert await names(held) == ["kept"]
 
 
 async def test_a_key_belongs_to_the_lease_of_its_last_write(held: Held) -> None:
-    old, new = [await held.store.grant(60, timeout_s=TIMEOUT_S) for _ in range(2)]
+    old, new = [await held.store.grant(60, timeout_s=DEADLINE_S) for _ in range(2)]
     for lease_id in (old.id, new.id):
         await run(held, Put(held.key("a"), b"", lease_id))
-    await held.store.revoke(old.id, timeout_s=TIMEOUT_S)
+    await held.store.revoke(old.id, timeout_s=DEADLINE_S)
     assert await names(held) == ["a"]
     await run(held, Put(held.key("a"), b""))
-    await held.store.revoke(new.id, timeout_s=TIMEOUT_S)
+    await held.store.revoke(new.id, timeout_s=DEADLINE_S)
     assert await names(held) == ["a"]
 
 
 async def test_a_lease_that_is_not_renewed_runs_out_with_its_keys(held: Held) -> None:
-    lease = await held.store.grant(1, timeout_s=TIMEOUT_S)
+    lease = await held.store.grant(3, timeout_s=DEADLINE_S)
     await run(held, Put(held.key("a"), b"", lease.id))
-    assert await held.store.keep_alive(lease.id, timeout_s=TIMEOUT_S) == lease.ttl_s
+    assert await held.store.keep_alive(lease.id, timeout_s=DEADLINE_S) == lease.ttl_s
     await held.pass_time(lease.ttl_s + 1)
 
     async def gone() -> bool:
         return await names(held) == []
 
-    await until(gone, 15)
+    await until(gone)
     with pytest.raises(LeaseLost):
-        await held.store.keep_alive(lease.id, timeout_s=TIMEOUT_S)
+        await held.store.keep_alive(lease.id, timeout_s=DEADLINE_S)
 
 
 async def test_a_put_under_a_lost_lease_fails_with_all_that_stands_beside_it(held: Held) -> None:
-    lease = await held.store.grant(60, timeout_s=TIMEOUT_S)
-    lost = await held.store.grant(60, timeout_s=TIMEOUT_S)
+    lease = await held.store.grant(60, timeout_s=DEADLINE_S)
+    lost = await held.store.grant(60, timeout_s=DEADLINE_S)
     await run(held, Put(held.key("a"), b"before", lease.id))
-    await held.store.revoke(lost.id, timeout_s=TIMEOUT_S)
-    before = await held.store.current_revision(timeout_s=TIMEOUT_S)
+    await held.store.revoke(lost.id, timeout_s=DEADLINE_S)
+    before = await held.store.current_revision(timeout_s=DEADLINE_S)
     for doomed in (Put(held.key("b"), b"", lost.id), Txn(then=(Put(held.key("b"), b"", lost.id),))):
         with pytest.raises(LeaseLost):
             await run(held, Put(held.key("a"), b"after"), doomed)
-    assert await held.store.current_revision(timeout_s=TIMEOUT_S) == before
+    assert await held.store.current_revision(timeout_s=DEADLINE_S) == before
     not_taken = Txn((absent(held.key("a")),), (Put(held.key("b"), b"", lost.id),))
     assert (await run(held, not_taken)).succeeded, "the branch not taken does not matter"
-    await held.store.revoke(lease.id, timeout_s=TIMEOUT_S)
+    await held.store.revoke(lease.id, timeout_s=DEADLINE_S)
     assert await names(held) == [], "the refused write has not taken the key from its lease"
 
 
@@ -451,4 +450,4 @@ async def test_what_is_too_large_is_refused_and_nothing_is_done(held: Held) -> N
 
 async def test_history_cannot_be_compacted_ahead(held: Held) -> None:
     with pytest.raises(CloudlessError):
-        await held.store.compact(await held.store.current_revision(timeout_s=TIMEOUT_S) + 100, timeout_s=TIMEOUT_S)
+        await held.store.compact(await held.store.current_revision(timeout_s=DEADLINE_S) + 100, timeout_s=DEADLINE_S)

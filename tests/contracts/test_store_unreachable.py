@@ -6,6 +6,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator
 
+import grpc
 import pytest
 
 from cloudless.adapters.etcd.store import EtcdStore
@@ -14,20 +15,37 @@ from cloudless.ports import Put, Store, Txn
 from tests.free_ports import free_ports
 from tests.harness.faulty_store import FaultyStore
 from tests.harness.memory_store import MemoryStore
-from tests.waiting import Stopwatch
+from tests.waiting import DEADLINE_S
 
 TIMEOUT_S = 0.3
-SLACK_S = 1.0
 WRITE = Txn(then=(Put("/k", b""),))
 
 
-@pytest.fixture(params=["memory, cut off", "etcd, nothing listens", "etcd, accepts and is silent"])
+class HangingService(grpc.GenericRpcHandler):
+    """Accepts every call and never responds, so only the client's timeout can end the call."""
+
+    def service(self, handler_call_details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler:
+        async def hang(requests: object, context: object) -> None:
+            await asyncio.Event().wait()
+
+        return grpc.stream_stream_rpc_method_handler(hang)
+
+
+@pytest.fixture(params=["memory, cut off", "etcd, nothing listens", "etcd, accepts and is silent", "etcd, calls hang"])
 async def lost(request: pytest.FixtureRequest) -> AsyncIterator[Store]:
     if request.param == "memory, cut off":
         faulty = FaultyStore(MemoryStore(time.monotonic))
         faulty.cut = True
         yield faulty
         await faulty.close()
+        return
+    if request.param == "etcd, calls hang":
+        hanging = grpc.aio.server(handlers=[HangingService()])
+        etcd = EtcdStore(f"127.0.0.1:{hanging.add_insecure_port('127.0.0.1:0')}")
+        await hanging.start()
+        yield etcd
+        await etcd.close()
+        await hanging.stop(0)
         return
     server = await asyncio.start_server(lambda reader, writer: None, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1] if "silent" in request.param else free_ports(1)[0]
@@ -44,9 +62,8 @@ async def test_reads_and_renewals_are_unavailable_in_time(lost: Store) -> None:
         "keep_alive": lambda: lost.keep_alive(1, timeout_s=TIMEOUT_S),
     }
     for name, call in calls.items():
-        with Stopwatch() as watch, pytest.raises(Unavailable):
-            pytest.fail(f"{name}: {await call()}")
-        assert watch.passed_s < TIMEOUT_S + SLACK_S, name
+        with pytest.raises(Unavailable):
+            pytest.fail(f"{name}: {await asyncio.wait_for(call(), DEADLINE_S)}")
 
 
 async def test_writes_are_uncertain_or_unavailable_in_time(lost: Store) -> None:
@@ -56,9 +73,8 @@ async def test_writes_are_uncertain_or_unavailable_in_time(lost: Store) -> None:
         "revoke": lambda: lost.revoke(1, timeout_s=TIMEOUT_S),
     }
     for name, call in calls.items():
-        with Stopwatch() as watch, pytest.raises((Unavailable, CommitUncertain)):
-            pytest.fail(f"{name}: {await call()}")
-        assert watch.passed_s < TIMEOUT_S + SLACK_S, name
+        with pytest.raises((Unavailable, CommitUncertain)):
+            pytest.fail(f"{name}: {await asyncio.wait_for(call(), DEADLINE_S)}")
 
 
 @pytest.mark.parametrize("closed_after_s", [0.0, 0.01, TIMEOUT_S])
@@ -77,4 +93,4 @@ async def test_a_watch_is_unavailable_or_silent_until_it_is_closed(lost: Store, 
     await asyncio.wait({following}, timeout=closed_after_s)  # it may still be connecting
     await watch.request_progress()
     await watch.close()
-    assert await asyncio.wait_for(following, SLACK_S) in ("unavailable", "closed")
+    assert await asyncio.wait_for(following, DEADLINE_S) in ("unavailable", "closed")

@@ -1,12 +1,12 @@
 """What strangers send costs time in proportion to its size, whatever is in it and wherever it was cut off.
 
-Sizes are compared within one run: eight times the text may take three times eight times as long, and a moment.
+`tests.cpu_time` compares two sizes in one run. `scripts/bench inputs` reports the absolute times.
 """
 
 import json
-import time
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 
 import pytest
 from hypothesis import example, given, settings
@@ -17,10 +17,9 @@ from cloudless.core.manifest import parse_manifests
 from cloudless.core.redaction import redact
 from cloudless.errors import CloudlessError
 from cloudless.rpc.json_request import load_object
+from tests.cpu_time import assert_linear
 
-SMALL, TIMES = 4_096, 8
-SLACK = 3
-MOMENT_S = 0.1
+SIZE = 32_768
 
 PIECES = [
     *(
@@ -62,21 +61,14 @@ def read_manifest(text: str) -> object:
 READERS: list[Callable[[str], object]] = [read_manifest, lambda text: load_object(text.encode()), redact]
 
 
-def measure(read: Callable[[str], object], text: str) -> float:
-    """Return the processor's seconds for one reading, whatever it comes to: the least of three."""
-    took = []
-    for _ in range(3):
-        began = time.process_time()
-        with suppress(CloudlessError):
-            read(text)
-        took.append(time.process_time() - began)
-    return min(took)
+def read_or_reject(read: Callable[[str], object], text: str) -> None:
+    with suppress(CloudlessError):
+        read(text)
 
 
 def require_flat(text: Callable[[int], str]) -> None:
     for read in READERS:
-        small, large = (measure(read, text(size)) for size in (SMALL, TIMES * SMALL))
-        assert large <= SLACK * TIMES * small + MOMENT_S, f"{small:.4f} s, then {large:.4f} s: {text(60)!r}"
+        assert_linear(partial(read_or_reject, read), text, SIZE)
 
 
 @settings(max_examples=150, deadline=None)
@@ -98,6 +90,5 @@ def test_keys_chosen_to_collide_cost_no_more() -> None:
 @pytest.mark.parametrize(
     "unit", ["x: 1\n", '{"a": 1}\n', "{a: 1, b: }\n---\n", '{"spec": {"commnd": 1, "argz": 1, "imge": 1}}\n---\n']
 )
-def test_the_largest_text_is_read_or_refused_within_seconds(unit: str) -> None:
-    text = (unit * TEXT_BYTES_MAX)[:TEXT_BYTES_MAX]
-    assert measure(read_manifest, text) < 3.0
+def test_the_largest_text_is_read_or_rejected_in_linear_time(unit: str) -> None:
+    assert_linear(partial(read_or_reject, read_manifest), lambda size: (unit * size)[:size], TEXT_BYTES_MAX)

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.architecture.tree import ROOT
+from tests.waiting import DEADLINE_S
 
 PYTHON = """#!/bin/sh
 case "$*" in
@@ -33,7 +34,7 @@ def checkout(tmp_path: Path) -> Path:
 def ask(checkout: Path, *arguments: str) -> list[str]:
     """Run the script and return what pip has been asked for since the beginning."""
     environment = {**os.environ, "PYTHON": str(checkout / "python")}
-    subprocess.run([checkout / "scripts/setup", *arguments], env=environment, check=True, timeout=30)
+    subprocess.run([checkout / "scripts/setup", *arguments], env=environment, check=True, timeout=DEADLINE_S)
     return (checkout / "asked").read_text().split()
 
 

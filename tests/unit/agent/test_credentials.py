@@ -24,7 +24,7 @@ from cloudless.agent.metrics import AgentMetrics
 from cloudless.core.identity.names import Identity, IdentityKind
 from cloudless.core.model import AuthorityPurpose
 from cloudless.settings import read_agent_settings
-from tests.waiting import DEADLINE_S, Stopwatch
+from tests.waiting import DEADLINE_S, NEVER_S
 
 NOW_MS = time.time_ns() // 1_000_000
 NOBODY = "127.0.0.1:1"
@@ -46,7 +46,10 @@ def free_port() -> int:
         return int(probe.getsockname()[1])
 
 
-async def test_who_connects_to_the_metrics_and_says_nothing_holds_up_nobody(tmp_path: Path) -> None:
+async def test_who_connects_to_the_metrics_and_says_nothing_holds_up_nobody(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(metrics, "HANDSHAKE_MAX_S", NEVER_S)
     directory, port = enrolled(tmp_path), free_port()
     end = AgentMetrics().serve(f"127.0.0.1:{port}", directory)
     own = ssl.create_default_context(cafile=str(directory.roots_file))
@@ -54,7 +57,7 @@ async def test_who_connects_to_the_metrics_and_says_nothing_holds_up_nobody(tmp_
     own.load_cert_chain(directory.identity_file)
 
     def scrape() -> str:
-        with urllib.request.urlopen(f"https://127.0.0.1:{port}/metrics", timeout=3, context=own) as answer:
+        with urllib.request.urlopen(f"https://127.0.0.1:{port}/metrics", timeout=DEADLINE_S, context=own) as answer:
             return str(answer.read().decode())
 
     try:
@@ -70,13 +73,13 @@ async def test_a_crowd_at_the_metrics_is_answered_by_few_threads(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(metrics, "CALLERS_MAX", 3)
+    monkeypatch.setattr(metrics, "HANDSHAKE_MAX_S", NEVER_S)
     port = free_port()
     end = AgentMetrics().serve(f"127.0.0.1:{port}", enrolled(tmp_path))
     try:
         crowd = [await asyncio.open_connection("127.0.0.1", port) for _ in range(20)]
-        with Stopwatch() as watch:
+        async with asyncio.timeout(DEADLINE_S):
             assert [await reader.read() for reader, _ in crowd[3:]] == [b""] * 17
-        assert watch.passed_s < 3, "shorter than a handshake may take"
         for _, writer in crowd[:3]:
             writer.close()
         async with asyncio.timeout(DEADLINE_S):

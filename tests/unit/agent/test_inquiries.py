@@ -2,12 +2,11 @@
 
 import asyncio
 
-from cloudless.adapters.docker import EngineLimits
 from cloudless.adapters.nftables.footprint import Footprint
 from cloudless.agent.network.kernel import inquiries
 from cloudless.errors import Temporary
 from tests.unit.adapters.docker.scripted_engine import serving
-from tests.waiting import Stopwatch, until
+from tests.waiting import DEADLINE_S, until
 
 
 def build(monkeypatch, find_bridges):
@@ -54,7 +53,7 @@ async def test_a_request_that_hangs_holds_up_the_next_no_longer_than_its_callers
     async with serving() as scripted:
         scripted.stuck = {"networks"}
         asking = inquiries.Inquiries(scripted.host, "agent", Footprint())
-        with Stopwatch() as watch:
+        assert asking._engine.limits.call_timeout_s == inquiries.DOCKER_S
+        async with asyncio.timeout(DEADLINE_S):
             while sum("/networks" in path for path in scripted.asked) < 2:
                 await asking.ask_docker()
-                assert watch.passed_s < EngineLimits().call_timeout_s / 2

@@ -33,13 +33,13 @@ from cloudless.errors import ExecutorAway
 from cloudless.ports import ExecRequest
 from cloudless.settings import AgentSettings
 from tests.harness.fake_executor import FakeExecution, FakeExecutor, FakeMachine
-from tests.waiting import until
+from tests.waiting import DEADLINE_S, NEVER_S, until
 
 RUNNING = TaskState.RUNNING
 
 
 def exec_probe(*command: str, **fields: Any) -> Probe:
-    return replace(Probe(kind=ProbeKind.EXEC, command=command, period_s=0.1, timeout_s=0.1), **fields)
+    return replace(Probe(kind=ProbeKind.EXEC, command=command, period_s=0.1, timeout_s=DEADLINE_S), **fields)
 
 
 def tcp_probe(**fields: Any) -> Probe:
@@ -150,23 +150,21 @@ async def test_a_probe_that_hangs_fails_at_its_timeout_and_leaves_nothing(tmp_pa
 async def test_two_hundred_tasks_are_probed_while_one_of_each_kind_hangs(tmp_path: Path) -> None:
     async with living(tmp_path, FakeMachine()) as world:
         for number in range(10):
-            world.runner.assign(build_task(f"slow{number}", readiness_probe=exec_probe("hang", timeout_s=600.0)))
+            world.runner.assign(build_task(f"slow{number}", readiness_probe=exec_probe("hang", timeout_s=NEVER_S)))
         await until(lambda: world.machine.executions == 10)
         for number in range(200):
             world.runner.assign(build_task(f"t{number}", readiness_probe=exec_probe("exit", "0")))
         await until(lambda: sum(world.task(f"t{n}").state is RUNNING for n in range(200)) == 200)
-        began = time.process_time()  # the machine is shared, and who waits for the hanging ones waits for ever
         await until(lambda: all(world.task(f"t{n}").ready for n in range(200)))
-        assert time.process_time() - began < 5
         assert not any(world.task(f"slow{n}").ready for n in range(10))
     await until(lambda: world.machine.executions == 0)
 
 
 async def test_a_command_that_ends_in_time_passes_though_its_exit_code_comes_late(tmp_path: Path, monkeypatch) -> None:
-    probe = exec_probe("exit", "0", failure_threshold=1)
+    probe = exec_probe("exit", "0", timeout_s=1.0, failure_threshold=1)
 
     async def wait(self: FakeExecution) -> int:
-        await asyncio.sleep(2 * probe.timeout_s)
+        await asyncio.sleep(probe.timeout_s + 0.2)
         return 0
 
     monkeypatch.setattr(FakeExecution, "wait", wait)
@@ -213,7 +211,7 @@ async def test_a_task_found_again_keeps_its_readiness_until_its_probe_has_settle
 
 async def test_what_is_stopped_is_asked_no_more(tmp_path: Path) -> None:
     async with living(tmp_path, FakeMachine()) as world:
-        world.runner.assign(build_task(command=("stubborn",), readiness_probe=exec_probe("hang", timeout_s=60.0)))
+        world.runner.assign(build_task(command=("stubborn",), readiness_probe=exec_probe("hang", timeout_s=NEVER_S)))
         await until(lambda: world.machine.executions == 1)
         world.runner.unlist("t1")
         await until(lambda: world.machine.executions == 0)

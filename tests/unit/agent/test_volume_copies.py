@@ -17,6 +17,7 @@ from cloudless.rpc.v1 import agent_pb2 as pb
 from tests.harness.fake_executor import FakeMachine
 from tests.harness.virtual_time import VirtualClock
 from tests.unit.agent.test_volumes import build, build_runner
+from tests.waiting import DEADLINE_S
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(find_fault()), reason=find_fault())]
 BEGIN = pb.VolumePart(begin={"id": "copy", "namespace": "default", "name": "web.data.0", "created_at_ms": 7})
@@ -93,6 +94,7 @@ async def test_a_volume_that_takes_long_to_measure_is_measured_once(tmp_path, mo
         with pytest.raises(Unavailable, match="still being measured"):
             await source.service.MeasureVolumes(request, None)
     known.set()
+    monkeypatch.setattr(api, "MEASURE_WAIT_S", DEADLINE_S)
     assert (await source.service.MeasureVolumes(request, None)).size_bytes == {"v1": 7}
     assert len(asked) == 1
 

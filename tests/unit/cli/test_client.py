@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import itertools
-import time
-from collections.abc import Iterator
+import threading
+from collections.abc import Callable, Iterator
 
 import pytest
 
@@ -30,7 +30,7 @@ from cloudless.rpc.v1.event_pb2 import WatchRequest, WatchResponse
 from cloudless.rpc.v1.node_pb2 import GetNodeRequest, ListNodesRequest, ListNodesResponse, Node
 from cloudless.rpc.v1.workload_pb2 import ScaleWorkloadRequest, ScaleWorkloadResponse
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.waiting import Stopwatch
+from tests.waiting import DEADLINE_S, NEVER_S, wait_until
 
 CLOSED = "127.0.0.1:1"
 
@@ -41,6 +41,14 @@ def coordinators() -> Iterator[list[FakeCoordinator]]:
     yield made
     for coordinator in made:
         coordinator.stop()
+
+
+@pytest.fixture
+def hang() -> Iterator[Callable[[object], object]]:
+    """Return a request handler that blocks until the test has ended."""
+    ended = threading.Event()
+    yield lambda request: ended.wait()
+    ended.set()
 
 
 def test_the_next_coordinator_is_asked_when_one_is_away(coordinators: list[FakeCoordinator]) -> None:
@@ -70,52 +78,39 @@ def test_a_request_id_given_is_kept(coordinators: list[FakeCoordinator]) -> None
 
 
 def test_the_coordinator_that_answered_is_asked_first_next_time(coordinators: list[FakeCoordinator]) -> None:
+    coordinators[0].answer(LIST_NODES, NotLeader("there is no leader"))
     coordinators[1].answer(LIST_NODES, ListNodesResponse())
-    with Client((CLOSED, coordinators[1].address, coordinators[2].address)) as client:
+    with Client((CLOSED, *(c.address for c in coordinators))) as client:
         client.call(LIST_NODES, ListNodesRequest())
-        with Stopwatch() as watch:
-            client.call(LIST_NODES, ListNodesRequest())
-    assert watch.passed_s < 0.5
-    assert len(coordinators[1].requests) == 2
-    assert coordinators[2].requests == []
+        client.call(LIST_NODES, ListNodesRequest())
+    assert [len(c.requests) for c in coordinators] == [1, 2, 0]
 
 
-def test_a_coordinator_that_hangs_is_left_after_one_attempt(coordinators: list[FakeCoordinator]) -> None:
-    def hang(_: ListNodesRequest) -> ListNodesResponse:
-        time.sleep(4)
-        return ListNodesResponse()
-
+def test_a_coordinator_that_hangs_is_left_after_one_attempt(coordinators: list[FakeCoordinator], hang) -> None:
     coordinators[0].answer(LIST_NODES, hang)
     coordinators[1].answer(LIST_NODES, ListNodesResponse(nodes=[Node(id="n1")]))
-    with Client([c.address for c in coordinators[:2]]) as client:
+    with Client([c.address for c in coordinators[:2]], timeout_s=DEADLINE_S) as client:
         assert client.call(LIST_NODES, ListNodesRequest()).nodes
 
 
-def test_nobody_there_is_said_within_two_seconds_or_so() -> None:
-    with Stopwatch() as watch, Client((CLOSED,)) as client, pytest.raises(Unavailable, match="no coordinator answers"):
+def test_an_unreachable_cluster_is_reported_before_the_timeout() -> None:
+    with Client((CLOSED,), timeout_s=NEVER_S) as client, pytest.raises(Unavailable, match="no coordinator answers"):
         client.call(LIST_NODES, ListNodesRequest())
-    assert watch.passed_s < 5
 
 
-def test_a_write_without_an_answer_is_uncertain(coordinators: list[FakeCoordinator]) -> None:
-    def hang(_: ScaleWorkloadRequest) -> ScaleWorkloadResponse:
-        time.sleep(1)
-        return ScaleWorkloadResponse()
-
+def test_a_write_without_an_answer_is_uncertain(coordinators: list[FakeCoordinator], hang) -> None:
     coordinators[0].answer(SCALE_WORKLOAD, hang)
     with Client((coordinators[0].address,), timeout_s=0.5) as client, pytest.raises(CommitUncertain):
         client.call(SCALE_WORKLOAD, ScaleWorkloadRequest(name="hello"))
 
 
-def test_a_transfer_without_an_answer_is_not_repeated(coordinators: list[FakeCoordinator]) -> None:
-    def hang(_: TransferLeaderRequest) -> None:
-        time.sleep(1)
-
+def test_a_transfer_without_an_answer_is_not_repeated(coordinators: list[FakeCoordinator], hang) -> None:
     for coordinator in coordinators:
         coordinator.answer(TRANSFER_LEADER, hang)
-    client = Client([c.address for c in coordinators], timeout_s=0.5)
+    client = Client([c.address for c in coordinators], timeout_s=2.0)
     with client, pytest.raises(CommitUncertain):
         client.call(TRANSFER_LEADER, TransferLeaderRequest())
+    wait_until(lambda: coordinators[0].requests)
     assert sum(len(c.requests) for c in coordinators) == 1
 
 

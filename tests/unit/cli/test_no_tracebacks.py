@@ -17,9 +17,9 @@ from cloudless.errors import NotFound
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, names_pb2, workload_pb2
 from tests.architecture.tree import ROOT
 from tests.unit.cli.command_tree import NOT_RUN, RUNNABLE, build_arguments, prepare_directory, start_coordinator
+from tests.waiting import DEADLINE_S
 
 ASCII = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0", "PYTHONIOENCODING": "ascii"}
-TIMEOUT_S = 120
 QUICK = {"cluster status", "compose convert", "config get", "node describe", "workload apply", "workload plan"}
 """Each process takes a moment to start, so the other commands run only with `-m slow`."""
 ENDLESS = ["events --follow", "workload endpoints web --watch", "workload logs web --follow"]
@@ -68,7 +68,7 @@ def endless_streams(coordinator):
     def stream(response):
         def answer(_):
             yield response
-            finished.wait(TIMEOUT_S)
+            finished.wait(DEADLINE_S)
 
         return answer
 
@@ -82,7 +82,7 @@ def endless_streams(coordinator):
 
 def finish(process):
     """Return the exit code, stdout and stderr, which must not contain a report from the interpreter."""
-    stdout, stderr = ((data or b"").decode() for data in process.communicate(timeout=TIMEOUT_S))
+    stdout, stderr = ((data or b"").decode() for data in process.communicate(timeout=DEADLINE_S))
     assert not any(word in stderr for word in ("Traceback", "Exception ignored", "Fatal Python error")), stderr
     return process.returncode, stdout, stderr
 
@@ -90,7 +90,7 @@ def finish(process):
 def read_until(descriptor, text):
     received = b""
     while text not in received:
-        assert select.select([descriptor], [], [], TIMEOUT_S)[0]
+        assert select.select([descriptor], [], [], DEADLINE_S)[0]
         received += (data := os.read(descriptor, 4096))
         assert data, received
 
@@ -169,7 +169,7 @@ sys.meta_path.insert(0, Finder())
 @pytest.mark.parametrize("action", ["interrupt", "wrap", "swallow"])
 @pytest.mark.parametrize("module", ["click", "grpc"])
 def test_ctrl_c_during_an_import_exits_with_130(start, tmp_path, module, action):
-    script = INTERRUPTING_IMPORT.format(module=module, action=action, timeout=TIMEOUT_S)
+    script = INTERRUPTING_IMPORT.format(module=module, action=action, timeout=DEADLINE_S)
     (tmp_path / "sitecustomize.py").write_text(script)
     assert finish(start("workload list"))[0] == 130
 
@@ -195,11 +195,11 @@ def test_ctrl_c_ends_a_prompt(coordinator, start, words, prompt):
     controller, terminal = pty.openpty()
     process = start(words, stdin=terminal, stdout=terminal, stderr=terminal)
     read_until(controller, prompt)
-    deadline_s = time.monotonic() + TIMEOUT_S
+    deadline_s = time.monotonic() + DEADLINE_S
     while psutil.Process(process.pid).status() != psutil.STATUS_SLEEPING:  # Python misses a signal just before read()
         assert time.monotonic() < deadline_s
     process.send_signal(signal.SIGINT)
-    assert (process.wait(TIMEOUT_S), coordinator.requests) == (130, [])
+    assert (process.wait(DEADLINE_S), coordinator.requests) == (130, [])
     os.close(controller)
     os.close(terminal)
 

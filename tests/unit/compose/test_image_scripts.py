@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.architecture.tree import ROOT
+from tests.waiting import DEADLINE_S
 
 IMAGE = ROOT / "compose/image"
 CLOUDLESS = """\
@@ -33,7 +34,7 @@ def bin_dir(tmp_path: Path) -> Path:
 def found(bin_dir: Path, volume: Path, **more: str) -> subprocess.CompletedProcess[str]:
     environ = {**os.environ, **more, "PATH": f"{bin_dir}:{os.environ['PATH']}"}
     command = [str(IMAGE / "cloudless-found"), str(volume)]
-    return subprocess.run(command, env=environ, capture_output=True, text=True, check=False, timeout=10)
+    return subprocess.run(command, env=environ, capture_output=True, text=True, check=False, timeout=DEADLINE_S)
 
 
 def test_the_founding_file_is_made_once(bin_dir: Path, tmp_path: Path) -> None:
@@ -59,7 +60,9 @@ def test_a_founding_cut_short_leaves_nothing_that_a_founder_could_read(bin_dir: 
 
 
 def test_a_container_that_runs_no_server_is_well() -> None:
-    done = subprocess.run([str(IMAGE / "cloudless-probe")], capture_output=True, text=True, check=False, timeout=10)
+    done = subprocess.run(
+        [str(IMAGE / "cloudless-probe")], capture_output=True, text=True, check=False, timeout=DEADLINE_S
+    )
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 

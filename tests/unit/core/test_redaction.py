@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import string
-import time
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from cloudless.core.redaction import MARK, redact, redact_mapping, redact_words
+from tests.cpu_time import assert_linear
 
 BLOCK = "PRIVATE " + "KEY"
 S = "Zx9" + "q" * 20 + "7Kw"  # shaped like a secret; built so that no scanner takes it for one
@@ -117,9 +117,7 @@ def test_what_explains_stays(text: str) -> None:
     ],
 )
 def test_a_long_word_of_strangers_does_not_hold_the_process_up(word: str) -> None:
-    began_s = time.process_time()
-    redact(word * (100_000 // len(word)))
-    assert time.process_time() - began_s < 1.0
+    assert_linear(redact, lambda size: word * (size // len(word)), 100_000)
 
 
 def test_the_words_of_a_command_are_known_by_those_before() -> None:

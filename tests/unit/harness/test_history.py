@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import random
-import time
 from dataclasses import replace
 
 import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
+from tests.cpu_time import assert_linear
 from tests.harness.history import (
     Action,
     CallOutcome,
@@ -207,9 +207,13 @@ def test_objects_nobody_operated_on_are_not_judged() -> None:
 
 
 @pytest.mark.parametrize("count", [5_000, pytest.param(100_000, marks=pytest.mark.slow)])
-def test_a_hundred_thousand_operations_take_seconds(count: int) -> None:
-    history = SimulatedStore(1).run(2 * count, clients=20)
-    assert len(history.operations) >= count - 20
-    started_s = time.process_time()
-    assert check_history(history) == ()
-    assert time.process_time() - started_s < 1.0 + count / 10_000
+def test_a_history_is_checked_in_linear_time(count: int) -> None:
+    def build_history(size: int) -> History:
+        history = SimulatedStore(1).run(2 * size, clients=20)
+        assert len(history.operations) >= size - 20
+        return history
+
+    def check(history: History) -> None:
+        assert check_history(history) == ()
+
+    assert_linear(check, build_history, count)

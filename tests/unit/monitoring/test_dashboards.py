@@ -14,6 +14,7 @@ import yaml
 from cloudless.core.identity.names import ANY_COORDINATOR, IdentityKind, server_name
 from tests.prometheus_expressions import dashboard_expressions, named_in, served
 from tests.prometheus_tools import COMPOSE, DASHBOARDS, RULES, promtool, require
+from tests.waiting import DEADLINE_S
 
 TITLES = {"RAFT Consensus Health", "Coordinator Metrics", "Agent Metrics"}
 GRAFANA = COMPOSE / "grafana" / "provisioning"
@@ -148,7 +149,9 @@ def test_prometheus_knows_everybody_by_the_name_of_its_certificate() -> None:
 @pytest.mark.system
 def test_alertmanager_takes_its_configuration() -> None:
     file = COMPOSE / "alertmanager" / "alertmanager.yml"
-    done = subprocess.run([require("amtool"), "check-config", str(file)], capture_output=True, text=True, timeout=30)
+    done = subprocess.run(
+        [require("amtool"), "check-config", str(file)], capture_output=True, text=True, timeout=DEADLINE_S
+    )
     assert done.returncode == 0, done.stdout + done.stderr
 
 

@@ -28,6 +28,7 @@ from tests.unit.coordinator.httpapi.serving import serving
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading
 from tests.unit.observability.recorded import Recorded
 from tests.unit.observability.test_tracing import NOT_RECORDED
+from tests.waiting import DEADLINE_S
 
 Serve = Callable[[], pb.GetStatusResponse]
 SERVICE = pb.DESCRIPTOR.services_by_name["ClusterService"]
@@ -49,7 +50,7 @@ async def served() -> AsyncIterator[Served]:
 
     server = GrpcServer("127.0.0.1:0", "c1")
     server.add(SERVICE, lambda method: get_status)
-    async with AsyncClient([f"127.0.0.1:{await server.start()}"], timeout_s=2.0) as made.client:
+    async with AsyncClient([f"127.0.0.1:{await server.start()}"], timeout_s=DEADLINE_S) as made.client:
         yield made
     await server.stop(0)
 
@@ -102,7 +103,7 @@ async def test_lines_of_a_call_say_which_and_a_bug_has_its_stack(
 
     served.serve = fail  # type: ignore[method-assign]
     with pytest.raises(Exception, match="a bug"):
-        await served.client.call(GET_STATUS, pb.GetStatusRequest(), timeout_s=0.5)
+        await served.client.call(GET_STATUS, pb.GetStatusRequest())
     lines = [json.loads(line) for line in capsys.readouterr().err.splitlines()]
     assert {line["method"] for line in lines} == {"cloudless.rpc.v1.ClusterService/GetStatus"}
     assert lines[0]["message"] == "almost there"

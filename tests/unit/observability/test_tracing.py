@@ -17,7 +17,7 @@ from cloudless.observability.otlp import QUEUE_LENGTH_MAX, OtlpTracer, TraceSett
 from cloudless.observability.secrets import keep_secret
 from cloudless.settings import read_agent_settings, read_coordinator_settings, read_trace_settings
 from tests.unit.observability.recorded import Recorded
-from tests.waiting import Stopwatch
+from tests.waiting import DEADLINE_S
 
 ELSEWHERE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 NOT_RECORDED = ELSEWHERE[:-1] + "0"
@@ -115,7 +115,7 @@ class Stuck(SpanExporter):
         self.free = threading.Event()
 
     def export(self, spans: Sequence[ReadableSpan]) -> SpanExportResult:
-        self.free.wait(30)
+        self.free.wait(DEADLINE_S)
         return SpanExportResult.FAILURE
 
 
@@ -127,9 +127,8 @@ def test_a_stuck_collector_holds_nobody_up_and_what_is_lost_is_counted() -> None
     for _ in range(count):
         tracing.span("work").end()
     assert tracer.dropped_total >= count - QUEUE_LENGTH_MAX - 512
-    with Stopwatch() as watch:
-        tracing.stop_tracing(0.2)
-    assert watch.passed_s < 2
+    tracing.stop_tracing(0.2)
+    assert "tracing-shutdown" in {thread.name for thread in threading.enumerate()}, "it did not wait for the export"
     assert not tracing.is_on()
     stuck.free.set()
 

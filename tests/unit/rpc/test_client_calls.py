@@ -9,8 +9,7 @@ import grpc.aio
 import pytest
 
 from cloudless.rpc.client_calls import CallEnded, TwoWayCall, wait_on_call
-
-SOON_S = 10.0
+from tests.waiting import DEADLINE_S
 
 
 @pytest.fixture
@@ -42,21 +41,21 @@ async def test_who_waits_to_write_the_first_message_is_let_go(silent: grpc.aio.C
     else:
         await silent.close()
     with pytest.raises(CallEnded):
-        await asyncio.wait_for(writing, SOON_S)
+        await asyncio.wait_for(writing, DEADLINE_S)
 
 
 async def test_a_call_that_is_cancelled_before_it_begins_lets_go_too(silent: grpc.aio.Channel) -> None:
     call = TwoWayCall(silent.stream_stream("/any/Thing")())
     call.cancel()
     with pytest.raises(CallEnded):
-        await asyncio.wait_for(call.write(b"first"), SOON_S)
+        await asyncio.wait_for(call.write(b"first"), DEADLINE_S)
 
 
 async def test_a_group_hears_of_a_call_that_somebody_else_cancelled(silent: grpc.aio.Channel) -> None:
     asking = await begin(wait_on_call(silent.unary_unary("/any/Thing")(b"")))
     await silent.close()
     with pytest.raises(CallEnded):
-        await asyncio.wait_for(asking, SOON_S)
+        await asyncio.wait_for(asking, DEADLINE_S)
 
 
 async def test_who_is_cancelled_while_it_waits_ends_as_cancelled(silent: grpc.aio.Channel) -> None:
@@ -64,5 +63,5 @@ async def test_who_is_cancelled_while_it_waits_ends_as_cancelled(silent: grpc.ai
     for work in (wait_on_call(silent.unary_unary("/any/Thing")(b"")), call.write(b"first")):
         waiting = await begin(work)
         waiting.cancel()
-        await asyncio.wait({waiting}, timeout=SOON_S)
+        await asyncio.wait({waiting}, timeout=DEADLINE_S)
         assert waiting.cancelled()

@@ -22,6 +22,7 @@ from cloudless.adapters.discovery.resolver import (
 from cloudless.core.discovery.endpoints import Endpoint
 from cloudless.core.discovery.seeds import parse_seeds
 from tests.harness.virtual_time import VirtualClock, virtually
+from tests.waiting import DEADLINE_S
 
 NAME = "c.example.org"
 SERVICE = "_c._tcp.example.org"
@@ -243,7 +244,7 @@ async def test_a_resolver_of_the_machine_that_hangs_holds_up_nobody_and_is_asked
 
     def hang(name: str, *_: object, **__: object) -> list[Any]:
         calls.append(name)
-        release.wait(30)
+        release.wait(DEADLINE_S)
         return [(0, 0, 0, "", ("10.0.0.1", 0)), (0, 0, 0, "", ("10.0.0.1", 0))]
 
     machine = MachineResolver(hang)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import signal
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
 import docker  # noqa: F401 - so that no call's time goes into loading it
 import pytest
@@ -20,15 +21,18 @@ from cloudless.ports import StartRequest
 from tests.unit.adapters.docker.scripted_engine import BEGAN_S, ScriptedEngine, serving
 from tests.waiting import DEADLINE_S, until
 
-LIMITS = EngineLimits(call_timeout_s=3.0, calls_max=2, patience_s=0.5, retry_s=0.05, list_period_s=0.2)
+LIMITS = EngineLimits(
+    call_timeout_s=DEADLINE_S, probe_timeout_s=DEADLINE_S, calls_max=2, patience_s=0.5, retry_s=0.05, list_period_s=0.2
+)
+calls_time_out = pytest.mark.parametrize("engine_limits", [replace(LIMITS, call_timeout_s=3.0)], ids=["short timeout"])
 
 
 class Agent:
     """An agent's executor on the engine, and the last it told of each task."""
 
-    def __init__(self, scripted: ScriptedEngine) -> None:
+    def __init__(self, scripted: ScriptedEngine, limits: EngineLimits) -> None:
         self.told: dict[str, str] = {}
-        self.executor = DockerExecutor(Engine(scripted.host, LIMITS), "a1", tell=self._hear)
+        self.executor = DockerExecutor(Engine(scripted.host, limits), "a1", tell=self._hear)
 
     def _hear(self, task_id: str, attempt: int, words: str) -> None:
         self.told[task_id] = words
@@ -41,14 +45,20 @@ async def scripted() -> AsyncIterator[ScriptedEngine]:
 
 
 @pytest.fixture
-async def agent(scripted: ScriptedEngine) -> AsyncIterator[Agent]:
-    agent = Agent(scripted)
+def engine_limits() -> EngineLimits:
+    return LIMITS
+
+
+@pytest.fixture
+async def agent(scripted: ScriptedEngine, engine_limits: EngineLimits) -> AsyncIterator[Agent]:
+    agent = Agent(scripted, engine_limits)
     running = asyncio.create_task(agent.executor.run())
     yield agent
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
 
 
+@calls_time_out
 async def test_a_task_whose_container_hangs_is_unknown_until_the_engine_answers_about_it(
     agent: Agent, scripted: ScriptedEngine
 ) -> None:
@@ -66,6 +76,7 @@ async def test_a_task_whose_container_hangs_is_unknown_until_the_engine_answers_
         wait.cancel()
 
 
+@calls_time_out
 async def test_a_task_is_looked_at_again_when_anything_asked_about_its_container_hangs(
     agent: Agent, scripted: ScriptedEngine
 ) -> None:
@@ -78,6 +89,7 @@ async def test_a_task_is_looked_at_again_when_anything_asked_about_its_container
     waiting.cancel()
 
 
+@calls_time_out
 async def test_a_container_that_hangs_keeps_no_other_from_being_adopted_or_measured(
     agent: Agent, scripted: ScriptedEngine
 ) -> None:

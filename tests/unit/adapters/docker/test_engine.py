@@ -23,17 +23,19 @@ from cloudless.adapters.docker.engine import Engine, EngineLimits
 from cloudless.adapters.docker.faults import Refused, Unanswered
 from cloudless.adapters.docker.stream import ask_stream, json_lines
 from tests.unit.adapters.docker.scripted_engine import ScriptedEngine, serving
-from tests.waiting import DEADLINE_S, Stopwatch, until
+from tests.waiting import DEADLINE_S, NEVER_S, until
 
 LIMITS = EngineLimits(
-    call_timeout_s=2.0,
+    call_timeout_s=NEVER_S,
     calls_max=3,
     patience_s=0.2,
     slow_calls_max=6,
     probe_period_s=0.1,
-    probe_timeout_s=1.0,
+    probe_timeout_s=NEVER_S,
     retry_s=0.05,
 )
+SHORT_S = 0.2
+"""For a timeout that is meant to expire. Tests set it only while the engine hangs."""
 
 
 @pytest.fixture
@@ -70,11 +72,10 @@ async def test_what_is_no_fault_of_the_engine_is_not_called_one(engine: Engine) 
 async def test_an_engine_that_is_not_there_is_said_so_at_once(tmp_path: Path) -> None:
     engine = Engine(f"unix://{tmp_path}/none.sock", LIMITS)
     assert not await engine.is_listening()
-    with Stopwatch() as watch:
+    async with asyncio.timeout(DEADLINE_S):
         with pytest.raises(Unanswered, match="cannot be reached: No such file"):
             await engine.call(info)
         assert not await engine.probe()
-    assert watch.passed_s < 5.0
     assert "cannot be reached" in engine.fault
 
 
@@ -86,19 +87,21 @@ async def test_a_hanging_engine_costs_bounded_time_and_threads_and_is_taken_up_a
     engine.on_change.append(lambda: changes.append(engine.fault))
     running = asyncio.create_task(engine.run())
     scripted.mute = True
-    with Stopwatch() as watch:
+    engine.limits = replace(LIMITS, probe_timeout_s=SHORT_S)
+    async with asyncio.timeout(DEADLINE_S):
         calls = [asyncio.create_task(engine.call(info)) for _ in range(20)]
         await asyncio.sleep(0)
         outcomes = await asyncio.gather(*calls, return_exceptions=True)
     assert all(isinstance(outcome, Unanswered) for outcome in outcomes)
-    assert watch.passed_s < LIMITS.call_timeout_s + 2
     assert threads() <= LIMITS.calls_max + 1
+    assert {thread.daemon for thread in threading.enumerate() if thread.name == "docker"} == {True}, "it can exit"
     await until(lambda: engine.fault)
     asked = len(scripted.asked)
     for _ in range(5):
         with pytest.raises(Unanswered):
             await engine.call(info)
     assert not [path for path in scripted.asked[asked:] if path.endswith("/info")], "it is not asked while it hangs"
+    engine.limits = LIMITS
     scripted.mute = False
     await until(lambda: not engine.fault)
     assert (await engine.call(info))["Name"] == "scripted"
@@ -109,13 +112,12 @@ async def test_a_hanging_engine_costs_bounded_time_and_threads_and_is_taken_up_a
 
 
 async def test_calls_under_way_fail_as_soon_as_the_engine_is_known_to_hang(scripted: ScriptedEngine) -> None:
-    engine = Engine(scripted.host, EngineLimits(call_timeout_s=30.0, probe_period_s=0.05, probe_timeout_s=1.0))
+    engine = Engine(scripted.host, EngineLimits(call_timeout_s=NEVER_S, probe_period_s=0.05, probe_timeout_s=SHORT_S))
     await engine.call(info)
     scripted.mute = True
     running = asyncio.create_task(engine.run())
-    with Stopwatch() as watch, pytest.raises(Unanswered):
-        await engine.call(info)
-    assert watch.passed_s < 30.0, "not when its own time is over"
+    with pytest.raises(Unanswered):
+        await asyncio.wait_for(engine.call(info), DEADLINE_S)
     running.cancel()
 
 
@@ -131,8 +133,8 @@ async def test_an_engine_that_comes_back_on_another_socket_is_connected_anew(
 
 
 async def test_a_slow_engine_is_not_called_away_because_many_starts_ask_for_it(scripted: ScriptedEngine) -> None:
-    engine = Engine(scripted.host, EngineLimits(probe_timeout_s=10.0))
-    scripted.delay_s = 0.1  # one after the other, the probes would take twice their time-out
+    engine = Engine(scripted.host, EngineLimits(probe_timeout_s=DEADLINE_S))
+    scripted.delay_s = 0.1
     assert all(await asyncio.gather(*(engine.probe() for _ in range(200))))
     assert scripted.asked == ["/_ping"], "nor does asking for its version take any of the time"
 
@@ -175,7 +177,7 @@ async def test_an_engine_is_back_when_it_has_told_its_version_however_slowly(
     engine: Engine, scripted: ScriptedEngine
 ) -> None:
     await scripted.stop()
-    engine.limits = replace(LIMITS, call_timeout_s=DEADLINE_S)
+    engine.limits = replace(LIMITS, probe_timeout_s=SHORT_S)
     assert not await engine.probe()
     scripted.stuck = {"version"}
     await scripted.start()
@@ -183,7 +185,7 @@ async def test_an_engine_is_back_when_it_has_told_its_version_however_slowly(
         assert not await engine.probe()
     assert not await engine.probe()
     scripted.stuck.clear()
-    engine.limits = replace(engine.limits, probe_timeout_s=DEADLINE_S)
+    engine.limits = LIMITS
     assert await engine.probe()
     assert scripted.asked.count("/version") == 1
 
@@ -222,6 +224,7 @@ async def test_a_stream_is_read_item_by_item_and_its_thread_ends_with_its_reader
 async def test_a_stream_that_never_opens_is_given_up(engine: Engine, scripted: ScriptedEngine) -> None:
     await engine.call(info)
     scripted.mute = True
+    engine.limits = replace(LIMITS, call_timeout_s=SHORT_S)
     with pytest.raises(Unanswered):
         async with engine.stream(lambda client: ask_stream(client, "GET", "/events", params={}), json_lines):
             pytest.fail("it was never answered")
@@ -268,8 +271,12 @@ async def test_containers_that_the_engine_does_not_answer_about_hold_up_no_other
     await until(lambda: slow == scripted.stuck)
     assert threads() == len(scripted.stuck), "one for each, however much is asked about it"
     assert (await inspect(well))["Id"] == well
-    assert not any(one.done() for one in asked), "long before their time was up"
-    outcomes = await asyncio.gather(*asked, return_exceptions=True)
+    assert not any(call.done() for call in asked)
+    for call in asked:
+        call.cancel()
+    engine.limits = replace(LIMITS, call_timeout_s=SHORT_S)
+    outcomes = await asyncio.gather(*map(inspect, sorted(scripted.stuck) * 3), return_exceptions=True)
+    engine.limits = LIMITS
     assert all(isinstance(outcome, Unanswered) for outcome in outcomes)
     name = scripted.stuck.pop()
     assert f"does not answer about {name}" in "".join(str(outcome) for outcome in outcomes)

@@ -29,7 +29,9 @@ def test_nvidias_are_known_by_uuid_once_they_have_one(tmp_path):
         text = NVIDIA.format(uuid=uuid, bus=bus, minor=minor)
         write(tmp_path, f"proc/driver/nvidia/gpus/0000:{bus}:00.0/information", text)
         write(tmp_path, f"dev/nvidia{minor}")
-    assert find_gpus(tmp_path) == (Gpu(UUID, GpuVendor.NVIDIA, ("/dev/nvidia1",)),)
+    group = (tmp_path / "dev/nvidia1").stat().st_gid
+    groups = (group,) if group else ()  # a task joins the group of the device file, unless that is root's group
+    assert find_gpus(tmp_path) == (Gpu(UUID, GpuVendor.NVIDIA, ("/dev/nvidia1",), groups),)
 
 
 def test_amds_are_known_by_unique_id_or_by_place_with_the_devices_that_a_container_needs(tmp_path):

@@ -7,8 +7,7 @@ import socket
 import pytest
 
 from cloudless.adapters.host.listening import bind_udp, listen_tcp, receive, reply
-
-WAIT_S = 30.0
+from tests.waiting import DEADLINE_S
 
 
 @pytest.mark.parametrize(
@@ -16,7 +15,7 @@ WAIT_S = 30.0
 )
 def test_a_datagram_is_answered_from_the_address_that_it_was_sent_to(bound: str, asked: str) -> None:
     with bind_udp(bound, 0, family_of(bound)) as serving, socket.socket(family_of(asked), socket.SOCK_DGRAM) as asking:
-        asking.settimeout(WAIT_S)
+        asking.settimeout(DEADLINE_S)
         asking.connect((asked, serving.getsockname()[1]))  # from now on it hears this address alone
         asking.send(b"question")
         serving.setblocking(True)
@@ -28,7 +27,7 @@ def test_a_datagram_is_answered_from_the_address_that_it_was_sent_to(bound: str,
 @pytest.mark.parametrize(("bound", "asked"), [("::", "127.0.0.1"), ("::", "::1"), ("0.0.0.0", "127.0.0.1")])
 def test_connections_come_to_every_address_of_the_host(bound: str, asked: str) -> None:
     with listen_tcp(bound, 0, family_of(bound)) as listening:
-        socket.create_connection((asked, listening.getsockname()[1]), WAIT_S).close()
+        socket.create_connection((asked, listening.getsockname()[1]), DEADLINE_S).close()
 
 
 def family_of(host: str) -> socket.AddressFamily:

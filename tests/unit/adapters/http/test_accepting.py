@@ -20,7 +20,7 @@ from cloudless.adapters.pki.self_signing import sign_own
 from cloudless.adapters.pki.server_context import ServerContext
 from cloudless.adapters.pki.vault import found
 from cloudless.errors import PortInUse
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, NEVER_S
 
 NOW_MS = time.time_ns() // 1_000_000
 
@@ -70,9 +70,9 @@ async def is_closed(reader: asyncio.StreamReader) -> bool:
 async def test_who_asks_is_answered_and_a_handshake_that_does_not_end_is_broken_off(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(accepting, "HANDSHAKE_MAX_S", 0.3)
     async with serving(tmp_path) as (port, tls):
         assert await ask(port, tls) == 200
+        monkeypatch.setattr(accepting, "HANDSHAKE_MAX_S", 0.3)
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         assert await is_closed(reader)
         writer.close()
@@ -81,7 +81,8 @@ async def test_who_asks_is_answered_and_a_handshake_that_does_not_end_is_broken_
 async def test_beyond_the_limit_of_one_address_newcomers_are_closed_at_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(accepting, "HURRIED_S", 60.0)  # or, on a slow machine, the first would make way for the last
+    monkeypatch.setattr(accepting, "HANDSHAKE_MAX_S", NEVER_S)
+    monkeypatch.setattr(accepting, "HURRIED_S", NEVER_S)  # or, on a slow machine, the first would make way for the last
     async with serving(tmp_path) as (port, _):
         standing = await stand(port, accepting.FROM_ONE_ADDRESS_MAX)
         reader, writer = await asyncio.open_connection("127.0.0.1", port)

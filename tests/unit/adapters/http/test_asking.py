@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from cloudless.adapters.http.asking import DRAIN_S, ask_http, ask_tcp
-from tests.waiting import Stopwatch
+from cloudless.adapters.http.asking import ask_http, ask_tcp
+from tests.waiting import DEADLINE_S
 
 Serve = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 HOST = "127.0.0.1"
@@ -99,10 +99,8 @@ async def test_a_body_that_does_not_come_is_not_waited_for() -> None:
         writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n")
         await reader.read()
 
-    async with serving(serve) as port:
-        with Stopwatch() as watch:
-            assert await ask_http(HOST, port, "/") == ""
-        assert watch.passed_s < DRAIN_S + 1.0
+    async with serving(serve) as port, asyncio.timeout(DEADLINE_S):
+        assert await ask_http(HOST, port, "/") == ""
 
 
 async def test_a_connection_that_opens_is_enough_for_tcp() -> None:

@@ -14,6 +14,7 @@ from cloudless.adapters.http.exchange import HttpAnswer, HttpCaller, HttpRequest
 from cloudless.errors import Denied
 from tests.architecture.tree import ROOT
 from tests.unit.coordinator.httpapi.serving import Served, serving
+from tests.waiting import DEADLINE_S
 
 LINES_MAX = 300
 CONTRAST_MIN = 4.5
@@ -100,7 +101,7 @@ async def test_no_page_of_elsewhere_changes_anything(verb_and_path: str, origin:
 
 def raw(served: Served, line: str, *headers: str) -> int:
     """Return the status of a request that is sent as it is: clients tidy paths up."""
-    with socket.create_connection(("127.0.0.1", served.port), timeout=5.0) as connection:
+    with socket.create_connection(("127.0.0.1", served.port), timeout=DEADLINE_S) as connection:
         lines = [line, f"Host: 127.0.0.1:{served.port}", "Content-Length: 0", "Connection: close", *headers, "", ""]
         connection.sendall("\r\n".join(lines).encode())
         return int(connection.recv(4096).split()[1])

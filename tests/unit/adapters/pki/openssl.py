@@ -8,12 +8,14 @@ from pathlib import Path
 
 import pytest
 
+from tests.waiting import DEADLINE_S
+
 needs_openssl = pytest.mark.skipif(shutil.which("openssl") is None, reason="needs the openssl program")
 
 
 def run(*arguments: str | Path, stdin: str = "") -> subprocess.CompletedProcess[str]:
     command = ["openssl", *map(str, arguments)]
-    return subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=20, check=False)
+    return subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
 
 
 def show(pem: str) -> str:

@@ -33,7 +33,7 @@ from cloudless.errors import DataDirLocked, NotFound, PortInUse, StartupError
 from cloudless.settings import DETECT, read_agent_settings, read_coordinator_settings
 from etcd.find import Found, Search
 from etcd.gate import Version, judge
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, wait_until
 
 SLEEPER = [sys.executable, "-c", "import time; print('up', flush=True); time.sleep(600)"]
 STUBBORN = [
@@ -138,10 +138,7 @@ def test_a_started_process_is_recorded_and_found_by_another_command(table: Proce
     other = ProcessTable.open(table.layout.state_dir)
     assert other.living() == {"agent-1": who}
     assert other.layout.port_offset == table.layout.port_offset
-    deadline_s = time.monotonic() + 10
-    while rss_mb(who.pid) <= 1:  # it is known from its first moment, before it has loaded anything
-        assert time.monotonic() < deadline_s
-        time.sleep(0.01)
+    wait_until(lambda: rss_mb(who.pid) > 1)  # it is known from its first moment, before it has loaded anything
     assert not table.layout.state_dir.stat().st_mode & 0o066, "nobody else may list it"
 
 
@@ -313,7 +310,7 @@ def test_commands_go_where_they_went_before_once_the_cluster_ends(table, tmp_pat
 
 def identified(pid: int) -> ProcessIdentity:
     """Return who `pid` is; a process just forked shows no command line until its exec is done."""
-    deadline_s = time.monotonic() + 5
+    deadline_s = time.monotonic() + DEADLINE_S
     while time.monotonic() < deadline_s:
         if who := identify(pid):
             return who
@@ -361,7 +358,7 @@ def test_a_start_that_fails_shows_the_log_and_leaves_nothing(tmp_path: Path, off
     )
     words = ["dev", "up", "--state-dir", str(state_dir), "--port-offset", str(offset)]
     done = subprocess.run(
-        [sys.executable, "-c", program, *words], capture_output=True, text=True, check=False, timeout=60
+        [sys.executable, "-c", program, *words], capture_output=True, text=True, check=False, timeout=DEADLINE_S
     )
     assert done.returncode == 8, done.stderr
     assert "stopped while starting" in done.stderr

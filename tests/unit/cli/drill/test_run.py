@@ -26,6 +26,7 @@ from cloudless.errors import HistoryGone, NotFound, StoreTimeout
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, node_pb2, objects_pb2, workload_pb2
 from cloudless.rpc.v1.common_pb2 import ResponseHeader
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
+from tests.waiting import DEADLINE_S
 
 NAMES = ("coordinator-1", "coordinator-2", "coordinator-3")
 
@@ -160,7 +161,7 @@ class Cluster:
 
     def _watch(self, request: event_pb2.WatchRequest) -> Iterator[Any]:
         revision = request.from_revision - 1 if request.from_revision else self.revision
-        ends_s = time.monotonic() + 30
+        ends_s = time.monotonic() + DEADLINE_S
         while time.monotonic() < ends_s:
             with self.lock:
                 self.lock.wait_for(lambda seen=revision: self.revision > seen, timeout=0.2)  # type: ignore[misc]

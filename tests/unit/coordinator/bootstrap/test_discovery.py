@@ -12,10 +12,11 @@ from cloudless.adapters.etcd_process.learned import Learned
 from cloudless.adapters.etcd_process.marker import Marker, MarkerState
 from cloudless.adapters.etcd_process.progress import LogProgress
 from cloudless.adapters.system import SystemClock
-from cloudless.coordinator.bootstrap.discovery import SEEDS_WAIT_S, OtherCoordinators, describe_failures
+from cloudless.coordinator.bootstrap.discovery import OtherCoordinators, describe_failures
 from cloudless.core.discovery.learned import AGE_MAX_MS, Known
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.settings import CoordinatorSettings
+from tests.waiting import DEADLINE_S
 
 NOW_MS = SystemClock().wall_ms()
 
@@ -76,7 +77,7 @@ async def test_who_knows_others_is_not_held_up_by_dns_and_a_seed_not_looked_up_y
     world.at = {"b:1": answer("c2")}
     world.hangs = True
     one = world.neighbours(tmp_path, "dns+all.example.org:1", "b:1")
-    async with asyncio.timeout(2 * SEEDS_WAIT_S):
+    async with asyncio.timeout(DEADLINE_S):
         assert (await one.ask()).members == ["b:1"]
     assert one.unresolved() == ["dns+all.example.org:1 (cannot be looked up: not asked yet)"]
 

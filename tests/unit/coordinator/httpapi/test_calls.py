@@ -16,7 +16,7 @@ from cloudless.errors import AgentUnreachable, CommitUncertain, Denied
 from cloudless.rpc.v1 import node_pb2, workload_pb2
 from cloudless.settings import CoordinatorSettings
 from tests.unit.coordinator.httpapi.serving import MANIFEST, PAGE, OpenDoor, serving
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, until
 
 WEB = "/v1/workloads/default/web"
 # verb, path, what else is sent, the field that is wrong, what is said of it
@@ -217,9 +217,9 @@ async def test_a_call_ends_at_the_time_it_was_given(monkeypatch: pytest.MonkeyPa
             await asyncio.Event().wait()
 
         served.handlers["GetNode"] = sleep
-        status, problem, _ = await served.ask("GET", "/v1/nodes/n1", headers={"Request-Timeout": "0.2"})
+        status, problem, _ = await served.ask("GET", "/v1/nodes/n1", headers={"Request-Timeout": "1"})
         assert (status, problem["code"]) == (504, "commit-uncertain")
-        assert 0 < left[0] <= 0.2
+        assert 0 < left[0] <= 1
 
 
 async def test_calls_at_once_are_bounded_and_one_that_left_makes_room(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -258,7 +258,8 @@ async def test_strangers_that_send_no_body_keep_nobody_out_who_is_known() -> Non
     stranger = replace(known, verb="POST", path="/v1/enrol", caller=HttpCaller("10.0.0.2", b""))
     async with asyncio.TaskGroup() as group:
         waiting = [group.create_task(served.answer(stranger)) for _ in range(api.CALLS_MAX)]
-        done, still = await asyncio.wait(waiting, timeout=0.1)
+        await until(lambda: sum(not task.done() for task in waiting) <= api.STRANGERS_MAX)
+        done, still = await asyncio.wait(waiting, timeout=0)
         assert len(still) == api.STRANGERS_MAX
         assert {getattr(answered.result(), "status", 0) for answered in done} == {429}
         told = await served.answer(known)

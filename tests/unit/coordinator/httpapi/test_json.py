@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import time
 from typing import Any
 
 import pytest
@@ -19,18 +18,23 @@ from cloudless.rpc.json_answer import to_values, write_answer
 from cloudless.rpc.json_request import DEPTH_MAX, PROBLEMS_MAX, fill, load_object, read_texts
 from cloudless.rpc.packed import Packed
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, identity_pb2, node_pb2, objects_pb2, workload_pb2
+from tests.cpu_time import assert_linear
 from tests.harness.builders import build_node, build_workload
 
 NODE = build_node("n1")
 WORKLOAD = build_workload("web")
 
 
-def test_a_name_given_twice_is_found_at_once_among_many() -> None:
-    names = [f'"{number}":0' for number in range(100_000)]
-    began_s = time.process_time()
-    with pytest.raises(InvalidSpec, match="'99999' is given twice"):
-        load_object(f"{{{','.join([*names, names[-1]])}}}".encode())
-    assert time.process_time() - began_s < 2.0
+def test_a_duplicate_name_is_found_in_linear_time() -> None:
+    def build_body(count: int) -> bytes:
+        names = [f'"{number}":0' for number in range(count)]
+        return ("{" + ",".join([*names, '"last":0', '"last":0']) + "}").encode()
+
+    def load(body: bytes) -> None:
+        with pytest.raises(InvalidSpec, match="'last' is given twice"):
+            load_object(body)
+
+    assert_linear(load, build_body, 100_000)
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import gzip
-import time
 import zlib
 from collections.abc import AsyncIterator, Callable
 from typing import Any
@@ -34,16 +33,39 @@ def pack(megabytes: int) -> bytes:
     return first + again * (megabytes - 1)
 
 
+@pytest.fixture
+def decompressed_sizes(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """Record the size of every chunk that zlib decompresses in this process."""
+    sizes: list[int] = []
+    create_decompressor = zlib.decompressobj
+
+    class RecordingDecompressor:
+        def __init__(self, *args: Any, **kwargs: Any) -> None:
+            self._decompressor = create_decompressor(*args, **kwargs)
+
+        def __getattr__(self, name: str) -> Any:
+            return getattr(self._decompressor, name)
+
+        def decompress(self, *args: Any, **kwargs: Any) -> bytes:
+            chunk = self._decompressor.decompress(*args, **kwargs)
+            sizes.append(len(chunk))
+            return chunk
+
+    monkeypatch.setattr(zlib, "decompressobj", RecordingDecompressor)
+    return sizes
+
+
 @pytest.mark.parametrize("path", ["/nowhere", "/v1/workloads"])
-async def test_the_rest_of_a_refused_body_is_not_unpacked_in_the_event_loop(path: str) -> None:
+async def test_the_rest_of_a_refused_body_is_not_unpacked_in_the_event_loop(
+    path: str, decompressed_sizes: list[int]
+) -> None:
     async with serving() as served:
         packed = pack(megabytes=600)
         assert len(packed) < 1 << 20
-        began_s = time.thread_time()
         status, _, _ = await served.ask("PUT", path, data=packed, headers={"Content-Encoding": "gzip"})
         assert status in (404, 413)
         assert (await served.ask("GET", "/v1/nodes"))[0] == 200
-        assert time.thread_time() - began_s < 0.25
+    assert sum(decompressed_sizes) < 8 << 20
 
 
 @pytest.mark.parametrize(

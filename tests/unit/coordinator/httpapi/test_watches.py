@@ -17,7 +17,7 @@ from cloudless.core.model import NodeSpec
 from cloudless.errors import Denied
 from cloudless.rpc.v1 import workload_pb2
 from tests.unit.coordinator.httpapi.serving import OpenDoor, Served, serving
-from tests.waiting import DEADLINE_S, Stopwatch, until
+from tests.waiting import DEADLINE_S, NEVER_S, until
 
 WATCH = "cloudless.rpc.v1.EventService/Watch"
 Event = dict[str, str]
@@ -56,13 +56,13 @@ async def put_spec(served: Served, labels: dict[str, str]) -> int:
     return await served.put(keys.node_spec("n1"), NodeSpec(labels=labels))
 
 
-async def test_a_sign_of_life_comes_as_often_as_asked() -> None:
+async def test_a_sign_of_life_comes_as_often_as_asked(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cloudless.coordinator.api.events.SIGN_OF_LIFE_S", NEVER_S)
     async with serving() as served:
         async with served.session.get(f"{served.base}/v1/watch?signOfLifeS=0.2") as answer:
             events = events_of(answer)
-            with Stopwatch() as watch:
+            async with asyncio.timeout(DEADLINE_S):
                 told = [json.loads((await next_with(events, "data"))["data"]) for _ in range(4)]
-            assert watch.passed_s < 2.0
             assert [one["changes"] for one in told] == [[], [], [], []]
         for wrong in ("0.1", "61", "-1", "nan"):
             status, problem, _ = await served.ask("GET", f"/v1/watch?signOfLifeS={wrong}")

@@ -41,8 +41,8 @@ from tests.harness.builders import TestCluster
 from tests.unit.agent.test_door import FROM_CORE
 from tests.unit.coordinator.httpapi.serving import free_port
 from tests.unit.coordinator.identity.test_guard import NOW_MS, OURS, THEIRS, build, enrol
+from tests.waiting import DEADLINE_S
 
-DEADLINE_S = 120.0
 OWN, OTHER = "team-a", "team-b"
 ROW = re.compile(r"\| `([^`]+)` \| (\w+) \| (\w+) \| (\w+) \| (\w+) \|")
 ROLES = ["viewer", "operator", "admin"]
@@ -232,7 +232,7 @@ async def is_let_in(channel, service, method, request):
     async def say():
         yield request
 
-    started = call(say() if method.client_streaming else request, timeout=20)
+    started = call(say() if method.client_streaming else request, timeout=DEADLINE_S)
     try:
         if method.server_streaming:
             await started.read()
@@ -278,7 +278,7 @@ async def test_another_clusters_certificate_gets_no_connection(tmp_path):
         for to_agent in (False, True):
             async with open_channel(served, caller, to_agent=to_agent) as channel:
                 with pytest.raises(grpc.aio.AioRpcError) as refused:
-                    await channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=10)
+                    await channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=DEADLINE_S)
                 assert refused.value.code() is grpc.StatusCode.UNAVAILABLE
 
 

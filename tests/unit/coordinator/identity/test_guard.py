@@ -35,6 +35,7 @@ from cloudless.core.model import AuthorityPurpose, IdentityRecord, Role
 from cloudless.errors import CloudlessError, Denied, Unauthenticated, Unavailable
 from cloudless.rpc.v1 import agent_pb2, cluster_pb2, exec_pb2, objects_pb2, peer_pb2, workload_pb2
 from tests.harness.builders import TestCluster
+from tests.waiting import DEADLINE_S
 
 CLUSTER = AuthorityPurpose.CLUSTER
 NOW_MS = int(time.time() * 1000)
@@ -93,7 +94,7 @@ class Door:
         credentials = grpc.ssl_channel_credentials(caller.roots_pem, caller.key_pem, caller.chain_pem)
         options = [("grpc.ssl_target_name_override", name or ANY_COORDINATOR), ("grpc.use_local_subchannel_pool", 1)]
         async with grpc.aio.secure_channel(self.address, credentials, options=options) as channel:
-            answer: bytes = await channel.unary_unary(f"/{method}")(request, timeout=10)
+            answer: bytes = await channel.unary_unary(f"/{method}")(request, timeout=DEADLINE_S)
             return answer.decode()
 
 
@@ -218,12 +219,12 @@ async def test_new_credentials_count_for_the_next_connection_and_old_connections
         options = [("grpc.ssl_target_name_override", ANY_COORDINATOR), ("grpc.use_local_subchannel_pool", 1)]
         async with grpc.aio.secure_channel(door.address, credentials, options=options) as old:
             call = old.unary_unary(f"/{GET_STATUS}")
-            assert await call(b"", timeout=10) == b"coordinator/c2"
+            assert await call(b"", timeout=DEADLINE_S) == b"coordinator/c2"
             before = door.credentials
             door.credentials = build(IdentityKind.COORDINATOR, "c1")
             shown = await shown_to_strangers(door.address)
             assert shown == door.credentials.key_hash != before.key_hash
-            assert await call(b"", timeout=10) == b"coordinator/c2"
+            assert await call(b"", timeout=DEADLINE_S) == b"coordinator/c2"
 
 
 async def shown_to_strangers(address: str) -> str:

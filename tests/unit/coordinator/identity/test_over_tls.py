@@ -40,10 +40,9 @@ from cloudless.rpc.v1 import identity_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
 from tests.harness.memory_store import MemoryStore
 from tests.harness.virtual_time import running
-from tests.waiting import until
+from tests.waiting import DEADLINE_S, until
 
 CLUSTER_ID = "feedbeef"
-LIFETIME_S = 4
 METHODS = pb.DESCRIPTOR.services_by_name["IdentityService"].methods_by_name
 
 
@@ -76,9 +75,9 @@ class Service(grpc.GenericRpcHandler):
 class Coordinator:
     """One coordinator with two doors: `address` wants certificates, `join_address` does not."""
 
-    def __init__(self, folder: Path, store: MemoryStore) -> None:
+    def __init__(self, folder: Path, store: MemoryStore, lifetime_s: int) -> None:
         now_ms = int(time.time() * 1000)
-        self.holdings: Holdings = found(CLUSTER_ID, now_ms, leaf_lifetime_s=LIFETIME_S)
+        self.holdings: Holdings = found(CLUSTER_ID, now_ms, leaf_lifetime_s=lifetime_s)
         self._folder = folder
         self._store = store
         self._clock = SystemClock()
@@ -135,8 +134,14 @@ class Coordinator:
 
 
 @pytest.fixture
-async def coordinator(tmp_path: Path) -> AsyncIterator[Coordinator]:
-    made = Coordinator(tmp_path, MemoryStore(time.monotonic))
+def lifetime_s() -> int:
+    """The lifetime of certificates. Tests that wait for one to expire override it."""
+    return 3600
+
+
+@pytest.fixture
+async def coordinator(tmp_path: Path, lifetime_s: int) -> AsyncIterator[Coordinator]:
+    made = Coordinator(tmp_path, MemoryStore(time.monotonic), lifetime_s)
     async with made.serving():
         yield made
 
@@ -154,9 +159,9 @@ async def who_am_i(coordinator: Coordinator, own: Credentials | None, roots: byt
     return answer
 
 
-async def until_refused(coordinator: Coordinator, own: Credentials, timeout_s: float = 15.0) -> None:
+async def until_refused(coordinator: Coordinator, own: Credentials) -> None:
     """TLS libraries judge by whole seconds of a coarse clock, which lags some milliseconds behind ours."""
-    async with asyncio.timeout(timeout_s):
+    async with asyncio.timeout(DEADLINE_S):
         while True:
             try:
                 await who_am_i(coordinator, own)
@@ -190,6 +195,7 @@ async def test_a_token_of_another_cluster_is_never_sent(coordinator: Coordinator
     assert asked == []
 
 
+@pytest.mark.parametrize("lifetime_s", [8])
 async def test_certificates_are_renewed_on_both_sides_while_they_are_used(
     coordinator: Coordinator, tmp_path: Path
 ) -> None:
@@ -199,7 +205,7 @@ async def test_certificates_are_renewed_on_both_sides_while_they_are_used(
     changes: list[Credentials] = []
     keeper = IdentityKeeper(directory, held, lambda: [""], coordinator.ask, SystemClock(), changes.append)
     calls = 0
-    async with running(keeper.run()), asyncio.timeout(30):
+    async with running(keeper.run()), asyncio.timeout(DEADLINE_S):
         while held.days_left(int(time.time() * 1000)) > 0 or not changes:
             assert (await who_am_i(coordinator, keeper.credentials)).name == "a1"
             calls += 1
@@ -208,6 +214,7 @@ async def test_certificates_are_renewed_on_both_sides_while_they_are_used(
     await until_refused(coordinator, held)
 
 
+@pytest.mark.parametrize("lifetime_s", [4])
 async def test_who_was_away_too_long_comes_back_by_its_old_certificate(
     coordinator: Coordinator, tmp_path: Path
 ) -> None:

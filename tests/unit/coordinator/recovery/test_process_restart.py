@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.coordinator.recovery.process_restart import VARIABLE, Restarts, read_restarts
+from tests.waiting import DEADLINE_S
 
 AGAIN = """
 import os, sys
@@ -24,8 +25,8 @@ BLOCKED = """
     from cloudless.coordinator.recovery.stuck_loop import StuckLoop
     async def main():
         loop = asyncio.get_running_loop()
-        StuckLoop(loop, lambda reason: start_anew(Restarts().plus_one("stood still")), look_period_s=0.02).start()
-        await asyncio.sleep(0.5)
+        StuckLoop(loop, lambda reason: start_anew(Restarts().plus_one("stood still")), look_period_s=0.05).start()
+        await asyncio.sleep(1.0)
         print("ticks", flush=True)
         threading.Lock().acquire() and threading.Event().wait()
     asyncio.run(main())
@@ -38,8 +39,8 @@ def test_the_next_process_has_the_same_pid_and_arguments_and_knows_why(how: str,
     program = tmp_path / "program.py"
     program.write_text(AGAIN % how)
     ran = subprocess.run(
-        [sys.executable, program, "run", "a b"], capture_output=True, text=True, timeout=60, check=True, cwd=Path.cwd(),
-        env={"PYTHONPATH": str(Path.cwd())},
+        [sys.executable, program, "run", "a b"], capture_output=True, text=True, timeout=DEADLINE_S, check=True,
+        cwd=Path.cwd(), env={"PYTHONPATH": str(Path.cwd())},
     )  # fmt: skip
     first, *_, last, files = ran.stdout.splitlines()
     assert first.split()[0] == last.split()[0]
@@ -52,7 +53,7 @@ def test_one_that_cannot_start_anew_ends_for_whoever_looks_after_it(tmp_path: Pa
     program = tmp_path / "program.py"
     program.write_text(AGAIN % f"sys.executable = '/nowhere/python'; {LATER}")
     ran = subprocess.run(
-        [sys.executable, program], capture_output=True, text=True, timeout=20, check=False, cwd=Path.cwd(),
+        [sys.executable, program], capture_output=True, text=True, timeout=DEADLINE_S, check=False, cwd=Path.cwd(),
         env={"PYTHONPATH": str(Path.cwd())},
     )  # fmt: skip
     assert ran.returncode == 1

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import threading
-import time
 
 import pytest
 
@@ -17,7 +16,7 @@ from cloudless.core.state import View
 from cloudless.core.state.snapshot import take_snapshot
 from cloudless.errors import NotFound, TooLarge
 from tests.harness.builders import TestCluster
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, until
 
 LARGE = AT_ONCE_MAX + 1
 
@@ -29,19 +28,21 @@ def spin(view: View) -> int:
 
 
 async def test_the_loop_goes_on_while_a_large_plan_is_made() -> None:
+    started, may_finish = threading.Event(), threading.Event()
+
     def plan(view: View) -> str:
-        ends = time.monotonic() + 0.5
-        while time.monotonic() < ends:
+        started.set()
+        while not may_finish.is_set():  # busy, so that it competes with the event loop for the GIL
             pass
         return threading.current_thread().name
 
     planning = asyncio.create_task(plan_beside(TestCluster().machine, LARGE, "", plan))
-    turns = 0
-    while not planning.done():
+    await until(started.is_set)
+    for _ in range(10):
         await asyncio.sleep(0.001)
-        turns += 1
+    assert not planning.done()
+    may_finish.set()
     assert await planning == "plan"
-    assert turns >= 10
     assert await plan_beside(TestCluster().machine, AT_ONCE_MAX, "", plan) == threading.current_thread().name
 
 
@@ -57,7 +58,7 @@ async def test_a_large_plan_sees_the_state_of_one_moment() -> None:
 
     before = cluster.machine.revision
     planning = asyncio.create_task(plan_beside(cluster.machine, LARGE, "", plan))
-    await asyncio.to_thread(seen.wait, 5)
+    await asyncio.to_thread(seen.wait, DEADLINE_S)
     cluster.add_node("n2")
     changed.set()
     assert await planning == (["n1"], before)
@@ -87,6 +88,7 @@ async def test_a_plan_that_takes_too_long_is_ended_and_refused(monkeypatch: pyte
     with pytest.raises(TooLarge, match="fewer documents"):
         await requested.make(cluster.machine, TASKS_MAX, "a", spin)
     assert "plan" not in {thread.name for thread in threading.enumerate()}
+    monkeypatch.setattr(plans, "PLANNING_S", DEADLINE_S)
     assert await requested.make(cluster.machine, TASKS_MAX, "a", lambda view: "the next") == "the next"
 
 

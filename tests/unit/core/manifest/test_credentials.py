@@ -4,7 +4,7 @@ import pytest
 
 from cloudless.core.manifest.credentials import redact_command, redact_file, redact_variable
 from cloudless.core.redaction import MARK
-from tests.waiting import Stopwatch
+from tests.cpu_time import assert_linear
 
 BY_FORMAT = {
     "smtp://me@example.com:tiger@mail.example.com:587": f"smtp://me@example.com:{MARK}@mail.example.com:587",
@@ -84,9 +84,9 @@ def test_a_file_that_is_not_utf_8_is_redacted_too():
 
 @pytest.mark.parametrize("unit", ["a:", "=a:", "a://b:", ",a:b", "key=", "key=/a", "-u a", "a", "A1", "$1$", "SG."])
 def test_redaction_takes_linear_time(unit):
-    with Stopwatch() as watch:
-        redact_variable("SETTING", "(@ " + unit * (200_000 // len(unit)))
-    assert watch.passed_s < 5
+    assert_linear(
+        lambda value: redact_variable("SETTING", value), lambda size: "(@ " + unit * (size // len(unit)), 200_000
+    )
 
 
 def test_the_password_of_a_mongodb_client_is_hidden():

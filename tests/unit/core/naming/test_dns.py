@@ -66,7 +66,7 @@ class Responder:
     def _respond(self, raw: bytes, client: str, datagram: bool) -> bytes | None:
         return answer_of(raw, datagram=datagram, cluster=self.cluster)
 
-    async def udp(self, query: dns.message.Message, timeout_s: float = 5.0) -> dns.message.Message:
+    async def udp(self, query: dns.message.Message, timeout_s: float = DEADLINE_S) -> dns.message.Message:
         return await dns.asyncquery.udp(query, "127.0.0.1", timeout_s, self.port, ignore_unexpected=True)
 
     async def tcp(self, query: dns.message.Message) -> dns.message.Message:
@@ -267,7 +267,7 @@ async def test_all_together_get_no_more_than_the_bound_and_it_goes_on_afterwards
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as flood:
             for _ in range(100):
                 flood.sendto(query.to_wire(), ("127.0.0.1", made.port))
-            response = await made.udp(query, timeout_s=20.0)
+            response = await made.udp(query)
             assert response.rcode() == dns.rcode.NOERROR
     finally:
         await made.server.stop()
