@@ -6,6 +6,8 @@ values (ids are ints; JSON sends them as strings and omits zeros); etcd's refusa
 messages of its public API (api/v3rpc/rpctypes), the only thing its gateway tells them apart by.
 
 A change whose answer was lost raises CommitUncertain; one that was never sent raises Unavailable.
+etcd does not answer a membership change that it drops, for example during a leadership transfer. Such a change times
+out with CommitUncertain, so callers must be able to repeat it.
 """
 
 from __future__ import annotations
@@ -44,6 +46,8 @@ T = TypeVar("T")
 
 _CONNECT_TIMEOUT_S = 1.0
 _READ_TIMEOUT_S = 5.0
+# Short, so that a membership change that etcd has dropped can be retried within the caller's deadline.
+_MEMBER_CHANGE_TIMEOUT_S = 2.0
 _METRICS_TIMEOUT_S = 2.0
 _THREADS_MAX = 2
 # Defragmenting and hashing walk the whole database.
@@ -116,7 +120,7 @@ _REFUSALS: tuple[tuple[str, type[CloudlessError], str], ...] = (
     ("no leader", NoQuorum, "wait for an election; a majority of the members must run"),
     ("leader changed", Unavailable, ""),
     ("too many requests", Unavailable, ""),
-    ("server stopped", Unavailable, ""),
+    ("raft proposal dropped", Unavailable, "etcd is changing its leader; try again"),
     ("bad leader transferee", Conflict, "the transferee must be a healthy voter"),
     ("database space exceeded", NoSpace, "`cloudless cluster doctor` names the cure"),
     ("corrupt cluster", CorruptStore, "`cloudless cluster doctor` names the cure"),
@@ -180,9 +184,17 @@ class Alarm:
 class EtcdAdmin:
     """A client of one member. `endpoint` is the URL of its HTTP gateway; `tls` holds this client's own files."""
 
-    def __init__(self, endpoint: str, tls: TlsFiles | None = None, *, read_timeout_s: float = _READ_TIMEOUT_S) -> None:
+    def __init__(
+        self,
+        endpoint: str,
+        tls: TlsFiles | None = None,
+        *,
+        read_timeout_s: float = _READ_TIMEOUT_S,
+        member_change_timeout_s: float = _MEMBER_CHANGE_TIMEOUT_S,
+    ) -> None:
         self.endpoint = endpoint
         self._read_timeout_s = read_timeout_s
+        self._member_change_timeout_s = member_change_timeout_s
         self._tls = tls
         # Threads of its own: those that all share may all wait for a disk, and who asks etcd here stands for election.
         self._threads = ThreadPoolExecutor(_THREADS_MAX, thread_name_prefix="etcd-admin")
@@ -201,21 +213,21 @@ class EtcdAdmin:
     async def add_learner(self, peer_urls: Iterable[str]) -> Member:
         """Add a member that does not vote yet. Raises PeerUrlTaken, TooManyLearners, ReconfigurationUnsafe."""
         body = {"peerURLs": list(peer_urls), "isLearner": True}
-        return _member((await self._call("cluster/member/add", body, changes=True))["member"])
+        return _member((await self._change_members("add", body))["member"])
 
     async def promote(self, member_id: int) -> None:
         """Make a learner a voter. Raises LearnerNotReady, MemberNotLearner, MemberNotFound."""
-        await self._call("cluster/member/promote", {"ID": str(member_id)}, changes=True)
+        await self._change_members("promote", {"ID": str(member_id)})
 
     async def remove(self, member_id: int) -> None:
         """Remove a member. Raises MemberNotFound, ReconfigurationUnsafe (the rest would have no quorum, or
         ConnectedTooShortly)."""
-        await self._call("cluster/member/remove", {"ID": str(member_id)}, changes=True)
+        await self._change_members("remove", {"ID": str(member_id)})
 
     async def update_peer_urls(self, member_id: int, peer_urls: Iterable[str]) -> None:
         """Tell the cluster a member's new peer URLs, before that member is restarted with them."""
         body = {"ID": str(member_id), "peerURLs": list(peer_urls)}
-        await self._call("cluster/member/update", body, changes=True)
+        await self._change_members("update", body)
 
     async def status(self) -> MemberStatus:
         """Return this member's own view; learners and members without a quorum answer too."""
@@ -273,6 +285,10 @@ class EtcdAdmin:
         if session is None:
             session = self._own.session = _build_session(self._tls)
         return session
+
+    async def _change_members(self, action: str, body: dict[str, Any]) -> dict[str, Any]:
+        timeout_s = self._member_change_timeout_s
+        return await self._call(f"cluster/member/{action}", body, changes=True, read_timeout_s=timeout_s)
 
     async def _call(
         self, path: str, body: dict[str, Any], *, changes: bool = False, read_timeout_s: float | None = None
@@ -368,6 +384,7 @@ def _translated(error: Etcd3Exception, path: str, endpoint: str, changes: bool) 
     """Return the typed error for what etcd3gw raised.
 
     A refusal by name was decided before anything was changed; any other failure of a change leaves it open.
+    That includes "server stopped", which etcd also returns for a change that it has already proposed.
     """
     said = _server_message(error)
     for message, refusal, hint in _REFUSALS:

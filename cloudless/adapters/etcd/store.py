@@ -331,8 +331,17 @@ def _from_event(event: Any) -> Event:
 
 # --- errors -------------------------------------------------------------------------------------
 
-# "server stopped" is not among them: etcd says so of writes that it has proposed already.
-_NOT_DONE = ("too many requests", "no leader", "not supported for learner", "not capable", "future revision")
+# Errors that etcd returns before a request enters the Raft log. "server stopped" and the timeouts are not listed,
+# because etcd also returns them for writes that it has already proposed.
+_NOT_DONE = (
+    "too many requests",
+    "no leader",
+    "raft proposal dropped",  # during a leadership transfer or an election, or on a removed member
+    "leader changed",  # only for reads, including read-only transactions
+    "not supported for learner",
+    "not capable",
+    "future revision",
+)
 
 
 def _text(error: BaseException) -> str:

@@ -129,6 +129,7 @@ Next steps (docs/guides/security.md):
 def _replace_secrets(client: Client, names: tuple[str, ...], force: bool) -> None:
     """Remove the members first: one that still has a member sees what is written, and writes what it likes."""
     from cloudless.cli.client.methods import REMOVE_MEMBER, ROTATE_CA
+    from cloudless.cli.commands.cluster.members import REMOVE_TIMEOUT_S
     from cloudless.cli.operations.cluster_key import describe, rotate_cluster_key
     from cloudless.errors import Conflict, NotFound
     from cloudless.rpc.v1.cluster_pb2 import RemoveMemberRequest
@@ -137,7 +138,8 @@ def _replace_secrets(client: Client, names: tuple[str, ...], force: bool) -> Non
     report = partial(click.echo, err=current().output not in ("table", "wide"))
     for name in names:
         try:
-            client.call(REMOVE_MEMBER, RemoveMemberRequest(coordinator_id=name, force=force))
+            request = RemoveMemberRequest(coordinator_id=name, force=force)
+            client.call(REMOVE_MEMBER, request, timeout_s=max(REMOVE_TIMEOUT_S, client.timeout_s))
             report(f"coordinator/{name} removed")
         except NotFound:
             report(f"coordinator/{name} has no member")

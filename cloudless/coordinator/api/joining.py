@@ -7,6 +7,7 @@ again. Asking again changes nothing.
 
 from __future__ import annotations
 
+import contextlib
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -22,7 +23,7 @@ from cloudless.core.membership.records import autopilot_status_of, joins_of
 from cloudless.core.model import JoinRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
-from cloudless.errors import Conflict, FormationRefused, InvalidSpec, Problem, Unavailable
+from cloudless.errors import Conflict, FormationRefused, InvalidSpec, NotFound, Problem, Unavailable
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.rpc.v1 import common_pb2
 from etcd.gate import Version
@@ -144,7 +145,8 @@ class Admission:
         if not joiner.empty:
             raise Conflict(f"{joiner.node_id} is already a member and has its data: start it without joining")
         if member.is_learner:
-            await self._members.remove(f"{member.id:x}")
+            with contextlib.suppress(NotFound):  # the autopilot or an earlier request was faster
+                await self._members.remove(f"{member.id:x}")
             await self._members.refresh()
 
     async def _queue(self, joiner: Joiner, context: Any) -> None:

@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 
 from loguru import logger
 
@@ -18,6 +19,7 @@ from cloudless.coordinator.election.failover_trace import FailoverTrace
 from cloudless.coordinator.state.commit import Committer, Fence
 from cloudless.coordinator.state.counters import CommitCounters
 from cloudless.coordinator.state.replica import Replica
+from cloudless.coordinator.state.retry import retry_change
 from cloudless.core import keys
 from cloudless.core.election import Decision, ElectionRole, ElectionStep, ElectionView, HeldLease, decide, role_of
 from cloudless.core.model import LeaderRecord
@@ -31,6 +33,8 @@ Lead = Callable[[int, Committer], Awaitable[None]]
 
 RESIGN_TIMEOUT_S = 1.5
 """How long a coordinator that stops or pauses waits for another to take the leadership."""
+TRANSFER_ATTEMPT_S = 0.5
+"""How long a transfer waits for the store before it sends its transaction again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +128,8 @@ class Leadership:
         """Make `to_coordinator_id` ("": whoever is next) first in the queue; any coordinator may do it.
 
         Deletes the keys before the chosen one in one transaction; their owners queue again, and the fence ends
-        the old term at once. Raises Unavailable if the chosen one does not stand for election.
+        the old term at once. The transaction is retried for up to `timeout_s`; its comparisons prevent a second effect.
+        Raises Unavailable if the chosen one does not stand for election, and CommitUncertain if the outcome is unknown.
         """
         queue = self._replica.machine.candidates()
         others = [candidate.record.coordinator_id for candidate in queue]
@@ -133,11 +138,24 @@ class Leadership:
             raise Unavailable(f"{to_coordinator_id or 'no other coordinator'} does not stand for election")
         leaving = queue[:target]
         compares = tuple(Compare(c.key, Target.CREATE, Relation.EQUAL, c.term) for c in queue[: target + 1])
-        result = await self._store.txn(
-            Txn(compares=compares, then=tuple(Delete(candidate.key) for candidate in leaving)), timeout_s=timeout_s
-        )
-        if not result.succeeded:
+        txn = Txn(compares=compares, then=tuple(Delete(candidate.key) for candidate in leaving))
+        attempt = partial(self._attempt_transfer, txn, queue[target].term)
+        if not await retry_change(self._clock, attempt, timeout_s=timeout_s):
             raise Unavailable("the election moved on meanwhile", hint="look at the leader and try again")
+
+    async def _attempt_transfer(self, txn: Txn, term: int, remaining_s: float) -> bool:
+        """Return whether the candidate with `term` now leads, through this attempt or an earlier one."""
+        if self._is_current_term(term):
+            return True
+        timeout_s = min(remaining_s, TRANSFER_ATTEMPT_S)
+        result = await self._store.txn(txn, timeout_s=timeout_s)
+        if not result.succeeded:
+            await self._replica.wait_for(result.revision, timeout_s=timeout_s)
+        return result.succeeded or self._is_current_term(term)
+
+    def _is_current_term(self, term: int) -> bool:
+        leader = self.leader()
+        return leader is not None and leader.term == term
 
     async def hand_over(self, answers: Callable[[str], bool]) -> None:
         """Let another coordinator lead, if this one does and another of them `answers`. Raises CloudlessError."""

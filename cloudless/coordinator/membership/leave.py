@@ -4,6 +4,9 @@ The order is what makes it safe: while it still votes, leadership and etcd's lea
 coordinator removes the member, so that its word does not depend on an etcd that is ending. From then on everything
 follows from etcd's saying that the member is removed: the process puts its data aside and ends (`runtime`). Until the
 removal is done nothing is lost: asked again, it begins anew.
+
+etcd drops proposals while it transfers its leadership, and leaving causes such transfers. A failed handover therefore
+raises Unavailable, which clients retry, and the removal is retried here until its outcome is known.
 """
 
 from __future__ import annotations
@@ -12,7 +15,8 @@ from cloudless.coordinator.election.leadership import Leadership
 from cloudless.coordinator.membership.members import SETTLING_S, Members
 from cloudless.coordinator.peers.calls import call_once
 from cloudless.coordinator.state.replica import Replica
-from cloudless.errors import CloudlessError, Conflict, NotFound, Unavailable
+from cloudless.coordinator.state.retry import retry_change
+from cloudless.errors import CloudlessError, CommitUncertain, Conflict, NotFound, Unavailable
 from cloudless.ports import Clock
 from cloudless.rpc.v1 import cluster_pb2 as pb
 
@@ -37,7 +41,11 @@ class Departure:
         self.under_way = False
 
     async def leave(self, *, force: bool = False) -> None:
-        """Return once this coordinator's member is removed. Raises Conflict if that would endanger the quorum."""
+        """Return once this coordinator's member is removed.
+
+        Raises Conflict if that would endanger the quorum, Unavailable if the member was not removed and the request can
+        be repeated, and CommitUncertain if the removal may still take effect.
+        """
         await self._members.refresh()
         own = self._members.find(self._own_id)
         self._members.check_removal(own, force=force)
@@ -46,13 +54,13 @@ class Departure:
             raise Conflict(
                 "no other coordinator answers that could let this one go", hint="the last one is simply stopped"
             )
-        self.under_way = True
         try:
             await self._hand_over(sorted(others))
-            await self._be_removed(f"{own.id:x}", others, force)
-        except CloudlessError:
-            self.under_way = False
-            raise
+        except CommitUncertain as error:  # only the handover is uncertain: the removal has not been requested yet
+            raise Unavailable(
+                f"{self._own_id} could not hand over its leadership: {error.message}", hint="try again in a moment"
+            ) from error
+        await self._be_removed(pb.RemoveMemberRequest(coordinator_id=f"{own.id:x}", force=force), others)
 
     def _others(self) -> dict[str, str]:
         """Return the API addresses of the voters that answer, by id."""
@@ -65,17 +73,30 @@ class Departure:
         ends_s = self._clock.monotonic_s() + HAND_OVER_S
         while (leader := self._leadership.leader()) is not None and leader.record.coordinator_id == self._own_id:
             standing = [c.record.coordinator_id for c in self._replica.machine.candidates()]
-            target = next((id for id in standing if id in others), "")
-            if target:
+            targets = [id for id in standing if id in others]
+            if targets:
+                # A new leader whose member leads etcd would start a leadership transfer during the removal.
+                target = min(targets, key=lambda id: id == self._members.raft_leader_name())
                 await self._leadership.transfer(target, timeout_s=HAND_OVER_S)
             if self._clock.monotonic_s() > ends_s:
                 raise Unavailable("no other coordinator took the leadership", hint="try again in a moment")
             await self._clock.sleep(LOOK_PERIOD_S)
         await self._members.hand_raft_leadership_over()
 
-    async def _be_removed(self, member_id: str, others: dict[str, str], force: bool) -> None:
-        request = pb.RemoveMemberRequest(coordinator_id=member_id, force=force)
-        refusals = []
+    async def _be_removed(self, request: pb.RemoveMemberRequest, others: dict[str, str]) -> None:
+        was_under_way, self.under_way = self.under_way, True
+        try:
+            await retry_change(
+                self._clock, lambda _: self._request_removal(request, others), timeout_s=REMOVE_TIMEOUT_S
+            )
+        except CloudlessError as error:
+            # If the removal takes effect later, the process must still end as a coordinator that has left.
+            self.under_way = was_under_way or isinstance(error, CommitUncertain)
+            raise
+
+    async def _request_removal(self, request: pb.RemoveMemberRequest, others: dict[str, str]) -> None:
+        """Ask the other coordinators in turn. If all fail, raise an uncertain error in preference to the last error."""
+        errors = []
         for address in others.values():
             try:
                 await call_once(
@@ -84,8 +105,8 @@ class Departure:
                     lambda stub: stub.RemoveMember(request, timeout=REMOVE_TIMEOUT_S),
                 )
                 return
-            except NotFound:
+            except NotFound:  # an earlier attempt has removed the member
                 return
             except CloudlessError as error:
-                refusals.append(error)
-        raise refusals[-1]
+                errors.append(error)
+        raise next((error for error in errors if isinstance(error, CommitUncertain)), errors[-1])

@@ -7,6 +7,7 @@ members by itself is `autopilot`'s; how a coordinator gets into the queue of tho
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 from collections.abc import Callable, Mapping
 
@@ -18,7 +19,9 @@ from cloudless.adapters.etcd.admin import (
     EtcdAdmin,
     Member,
     MemberNotFound,
+    MemberNotLearner,
     MemberStatus,
+    NotRaftLeader,
 )
 from cloudless.coordinator.identity.credentials import OwnCredentials
 from cloudless.coordinator.state.replica import Replica
@@ -131,16 +134,29 @@ class Members:
             raise NotFound(f"no member belongs to {coordinator_id}", hint="see cloudless cluster members")
         return member
 
+    def raft_leader_name(self) -> str:
+        """Return the id of the coordinator whose member leads etcd, or "" if it is unknown."""
+        leader_id = self.status.leader_id if self.status else 0
+        return next((member.name for member in self.list if member.id == leader_id), "")
+
     async def hand_raft_leadership_over(self) -> None:
-        """Give etcd's leadership to a healthy voter, if our own member has it."""
+        """Give etcd's leadership to a healthy voter, if our own member has it.
+
+        The leading coordinator's member is the last choice, because its autopilot would start a second transfer.
+        """
         await self.refresh()
         status = self.status
         if status is None or status.leader_id != status.member_id:
             return
-        others = [view.id for view in self.views() if view.linked and view.started and not view.learner]
-        others = [member_id for member_id in others if member_id != status.member_id]
-        if others:
-            await self._admin.move_leader(min(others))
+        voters = [view for view in self.views() if view.linked and view.started and not view.learner]
+        others = [view for view in voters if view.id != status.member_id]
+        if not others:
+            return
+        queue = self._replica.machine.candidates()
+        leader_name = queue[0].record.coordinator_id if queue else ""
+        target = min(others, key=lambda view: (view.name == leader_name, view.id))
+        with contextlib.suppress(NotRaftLeader):  # the leadership has moved since the refresh
+            await self._admin.move_leader(target.id)
 
     # --- changes on request ---
 
@@ -191,8 +207,9 @@ class Members:
             await self.refresh()
             member = self.find(coordinator_id)
             if member.is_learner:
-                await self._admin.promote(member.id)
-                logger.warning("learner {:x} of {member} promoted by hand", member.id, member=coordinator_id)
+                with contextlib.suppress(MemberNotLearner):  # the autopilot or an earlier attempt was faster
+                    await self._admin.promote(member.id)
+                    logger.warning("learner {:x} of {member} promoted by hand", member.id, member=coordinator_id)
                 await self.refresh()
             return sum(not member.is_learner for member in self.list)
 

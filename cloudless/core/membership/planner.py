@@ -5,6 +5,7 @@ so; it returns at most one step, and for everything that is not done now the rea
 their steps go first:
 
 1. etcd's own leader is moved off the coordinator leader's host, so that one host's death does not cost both elections.
+   This needs at least three voters: with two, the death of either host loses the quorum anyway.
 2. Requests that are fulfilled, or whose author no longer answers, are forgotten.
 3. A learner is promoted when it has kept up for a while and the number of voters becomes odd by it, or will by the
    next one that waits; one that makes no headway gives way. Never more voters than allowed.
@@ -112,7 +113,7 @@ def _wait(about: str, reason: str) -> MembershipDecision:
 
 def _move_leader(case: _Case) -> list[MembershipDecision]:
     seen = case.seen
-    if not seen.own_member_id or seen.raft_leader_id != seen.own_member_id:
+    if not seen.own_member_id or seen.raft_leader_id != seen.own_member_id or len(seen.voters) < 3:
         return []
     others = [m for m in seen.voters if m.id != seen.own_member_id and m.started and m.linked]
     target = next((m for m in others if m.id not in seen.resting), None)

@@ -23,7 +23,17 @@ from cloudless.cli.operations.logs import LINE_BYTES_MAX, LineBuffer
 from cloudless.cli.output.views import count_pending, format_taint
 from cloudless.cli.program import _COMMANDS, cli
 from cloudless.core.diagnosis.facts import HostFacts, PortFacts
-from cloudless.errors import AlreadyExists, CloudlessError, Denied, InvalidSpec, NoSpace, NotFound, Problem, Unavailable
+from cloudless.errors import (
+    AlreadyExists,
+    CloudlessError,
+    CommitUncertain,
+    Denied,
+    InvalidSpec,
+    NoSpace,
+    NotFound,
+    Problem,
+    Unavailable,
+)
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, node_pb2, objects_pb2, workload_pb2
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_BOUNDED, CONSISTENCY_STALE, ResponseHeader
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
@@ -633,10 +643,34 @@ def test_join_waits_until_the_member_is_a_voter(coordinator: FakeCoordinator) ->
 
 
 def test_remove_asks_first(coordinator: FakeCoordinator) -> None:
+    coordinator.answer(methods.LIST_MEMBERS, cluster_pb2.ListMembersResponse())
     coordinator.answer(methods.REMOVE_MEMBER, cluster_pb2.RemoveMemberResponse())
     assert run(coordinator, "cluster", "remove", "coordinator-3", stdin="n\n").exit_code == 130
     assert coordinator.requests == []
     assert run(coordinator, "cluster", "remove", "coordinator-3", "--yes").exit_code == 0
+
+
+@pytest.mark.parametrize(("member", "exit_code"), [("coordinator-3", 0), ("2a", 0), ("coordinator-9", 4)])
+def test_remove_succeeds_when_an_unanswered_attempt_removed_the_member(
+    coordinator: FakeCoordinator, member: str, exit_code: int
+) -> None:
+    members = [cluster_pb2.Member(id=0x2A, name="coordinator-3")]
+    coordinator.answer(methods.LIST_MEMBERS, cluster_pb2.ListMembersResponse(members=members))
+    answers = iter([CommitUncertain("no answer"), NotFound("no such member")])
+    coordinator.answer(methods.REMOVE_MEMBER, lambda _: next(answers))
+    assert run(coordinator, "cluster", "remove", member, "--yes").exit_code == exit_code
+
+
+@pytest.mark.parametrize(("remaining", "exit_code"), [(["c1"], 0), (["c1", "c2"], 3)])
+def test_leave_checks_the_member_list_when_the_outcome_is_unknown(
+    coordinator: FakeCoordinator, remaining: list[str], exit_code: int
+) -> None:
+    statuses = [{"record": {"id": name, "api_address": coordinator.address}} for name in ("c1", "c2")]
+    members = [cluster_pb2.Member(name=name) for name in remaining]
+    coordinator.answer(methods.GET_STATUS, cluster_pb2.GetStatusResponse(coordinators=statuses))
+    coordinator.answer(methods.LIST_MEMBERS, cluster_pb2.ListMembersResponse(members=members))
+    coordinator.answer(methods.LEAVE_CLUSTER, lambda _: CommitUncertain("no answer"))
+    assert run(coordinator, "cluster", "leave", "c2", "--yes").exit_code == exit_code
 
 
 def test_members_show_their_health_and_who_waits(coordinator: FakeCoordinator) -> None:

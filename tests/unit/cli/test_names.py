@@ -70,9 +70,11 @@ def test_what_a_list_prints_as_names_is_taken_back(coordinator):
     assert run("workload", "delete", *names).exit_code == 0
     deleted = [(r.namespace, r.name) for r in coordinator.requests if "DeleteWorkload" in type(r).__name__]
     assert deleted == [("default", "web"), ("default", "worker"), ("shop", "web")]
+    coordinator.answer(methods.LIST_MEMBERS, cluster_pb2.ListMembersResponse())
     coordinator.answer(methods.REMOVE_MEMBER, cluster_pb2.RemoveMemberResponse())
     assert run("cluster", "remove", "member/coordinator-3", "--yes").exit_code == 0
-    assert coordinator.requests[-1].coordinator_id == "coordinator-3"
+    removed = [r.coordinator_id for r in coordinator.requests if isinstance(r, cluster_pb2.RemoveMemberRequest)]
+    assert removed == ["coordinator-3"]
 
 
 def test_a_kind_without_a_name_does_not_mean_all(coordinator):

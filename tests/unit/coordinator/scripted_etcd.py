@@ -13,11 +13,12 @@ from cloudless.adapters.etcd.admin import (
     LearnerNotReady,
     Member,
     MemberNotFound,
+    MemberNotLearner,
     MemberStatus,
     ReconfigurationUnsafe,
     TooManyLearners,
 )
-from cloudless.errors import CommitUncertain
+from cloudless.errors import CloudlessError, CommitUncertain
 
 
 class ScriptedEtcd:
@@ -30,6 +31,8 @@ class ScriptedEtcd:
         self.leader_id = 2 if len(names) > 1 else 1
         self.changes: list[str] = []
         self.lose_next = False
+        self.failures: list[CloudlessError] = []
+        """The errors that the next removals and leadership transfers raise without taking effect."""
         self.unsettled = 0
         """How many changes are still refused because a member has just connected."""
         for id, name in enumerate(names, start=1):
@@ -59,12 +62,15 @@ class ScriptedEtcd:
 
     async def promote(self, member_id: int) -> None:
         member = self._get(member_id)
+        if not member.is_learner:
+            raise MemberNotLearner("can only promote a learner member")
         if not member.name:
             raise LearnerNotReady("can only promote a learner member which is in sync with leader")
         self.members_now[member_id] = replace(member, is_learner=False)
         self._note(f"promote {member.name}")
 
     async def remove(self, member_id: int) -> None:
+        self._raise_next_failure()
         member = self._get(member_id)
         if self.unsettled:
             self.unsettled -= 1
@@ -73,6 +79,7 @@ class ScriptedEtcd:
         self._note(f"remove {member.name or member.peer_urls[0]}")
 
     async def move_leader(self, target_id: int) -> None:
+        self._raise_next_failure()
         self.leader_id = target_id
         self._note(f"move {self._get(target_id).name}")
 
@@ -80,6 +87,10 @@ class ScriptedEtcd:
         """Let a learner start and publish its name."""
         found = next(m for m in self.members_now.values() if peer_url in m.peer_urls)
         self.members_now[found.id] = replace(found, name=name, client_urls=("http://127.0.0.1:1",))
+
+    def _raise_next_failure(self) -> None:
+        if self.failures:
+            raise self.failures.pop(0)
 
     def _get(self, member_id: int) -> Member:
         if member_id not in self.members_now:

@@ -120,7 +120,7 @@ def leave(coordinator_id: str, yes: bool, force: bool) -> None:
     from cloudless.cli.client.methods import LEAVE_CLUSTER
     from cloudless.cli.client.sync_client import Client
     from cloudless.cli.output.formats import show_done
-    from cloudless.errors import NotFound, Unavailable
+    from cloudless.errors import CommitUncertain, NotFound, Unavailable
     from cloudless.rpc.v1.cluster_pb2 import LeaveClusterRequest
 
     options = current()
@@ -139,9 +139,9 @@ def leave(coordinator_id: str, yes: bool, force: bool) -> None:
             with Client((addresses[coordinator_id],), options.timeout_s, options.credentials()) as leaver:
                 request = LeaveClusterRequest(coordinator_id=coordinator_id, force=force)
                 leaver.call(LEAVE_CLUSTER, request, timeout_s=max(LEAVE_TIMEOUT_S, options.timeout_s))
-        except Unavailable:  # it may have gone before its answer came
+        except (Unavailable, CommitUncertain):  # the member may have been removed although no answer came
             with Client(others or options.addresses(), options.timeout_s, options.credentials()) as asked:
-                if coordinator_id in _member_names(asked):
+                if _is_member(asked, coordinator_id):
                     raise
     show_done(options, "coordinator", coordinator_id, "has left")
     with Client(others or options.addresses(), options.timeout_s, options.credentials()) as asked:
@@ -168,6 +168,7 @@ def remove(coordinator_id: str, yes: bool, force: bool, request_id: str) -> None
     """
     from cloudless.cli.client.methods import REMOVE_MEMBER
     from cloudless.cli.output.formats import show_done
+    from cloudless.errors import NotFound
     from cloudless.rpc.v1.cluster_pb2 import RemoveMemberRequest
     from cloudless.rpc.v1.common_pb2 import WriteOptions
 
@@ -176,7 +177,12 @@ def remove(coordinator_id: str, yes: bool, force: bool, request_id: str) -> None
     write = WriteOptions(request_id=request_id)
     with current().client() as client:
         request = RemoveMemberRequest(options=write, coordinator_id=coordinator_id, force=force)
-        client.call(REMOVE_MEMBER, request, timeout_s=max(REMOVE_TIMEOUT_S, client.timeout_s))
+        was_member = _is_member(client, coordinator_id)
+        try:
+            client.call(REMOVE_MEMBER, request, timeout_s=max(REMOVE_TIMEOUT_S, client.timeout_s))
+        except NotFound:  # also the answer to a retry after an attempt that succeeded without an answer
+            if not was_member:
+                raise
         show_done(current(), "coordinator", coordinator_id, "removed")
         _tell_voters(client, coordinator_id)
 
@@ -309,8 +315,10 @@ def _tell_voters(client: Client, gone: str) -> None:
         click.echo(describe_voters(left), err=True)
 
 
-def _member_names(client: Client) -> set[str]:
+def _is_member(client: Client, name_or_id: str) -> bool:
+    """Return whether a member has this name or this hexadecimal id."""
     from cloudless.cli.client.methods import LIST_MEMBERS
     from cloudless.rpc.v1.cluster_pb2 import ListMembersRequest
 
-    return {member.name for member in client.call(LIST_MEMBERS, ListMembersRequest()).members}
+    members = client.call(LIST_MEMBERS, ListMembersRequest()).members
+    return any(name_or_id in (member.name, f"{member.id:x}") for member in members)

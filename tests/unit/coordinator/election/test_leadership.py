@@ -20,7 +20,7 @@ from cloudless.core import keys
 from cloudless.core.election import CONFIDENCE, ElectionRole
 from cloudless.errors import CloudlessError, LeaseLost, Unavailable
 from cloudless.ports import Delete, Txn
-from tests.harness.faulty_store import REFUSED, REQUEST_LOST, Fault, FaultyStore, always, script
+from tests.harness.faulty_store import ANSWER_LOST, REFUSED, REQUEST_LOST, Fault, FaultyStore, always, script
 from tests.harness.memory_store import MemoryStore
 from tests.harness.virtual_time import eventually, freeze, run_virtually, running, virtually
 from tests.unit.coordinator.coordinators import CLOCK, LEASE_SWEEP_S, Coordinator, Election, electing
@@ -140,6 +140,25 @@ async def test_office_can_be_given_to_one_by_name_and_by_anybody() -> None:
         for nobody in ("nobody", (await election.leader()).id):
             with pytest.raises(Unavailable):
                 await chosen.leadership.transfer(nobody, timeout_s=1)
+
+
+@pytest.mark.parametrize("fault", [REFUSED, REQUEST_LOST, ANSWER_LOST], ids=["dropped", "request-lost", "answer-lost"])
+@pytest.mark.parametrize("watch_delay_s", [0.0, 0.8])
+@virtually
+async def test_a_transfer_is_retried_and_moves_the_leadership_once(fault: Fault, watch_delay_s: float) -> None:
+    async with electing() as election:
+        leader = await election.leader()
+        await asyncio.sleep(1)
+        _, second, third = (candidate.record.coordinator_id for candidate in leader.replica.machine.candidates())
+        caller = next(coordinator for coordinator in election.all if coordinator.id == third)
+        caller.store.choose = script(fault)
+        for watch in caller.store.watches:
+            watch.hang(True)
+            asyncio.get_running_loop().call_later(watch_delay_s, watch.hang, False)
+        await caller.leadership.transfer("", timeout_s=2)
+        await asyncio.sleep(2)
+        assert [coordinator.id for coordinator in election.leaders()] == [second]
+        assert caller.leadership.leader_changes_total == 2
 
 
 @virtually

@@ -94,11 +94,12 @@ FIVE = (*THREE, member(4), member(5))
     ("members", "raft_leader_id", "expected"),
     [
         ([member(1)], 1, (WAIT, 0)),
+        ([member(1), member(2)], 1, (WAIT, 0)),
         ([member(1), member(2), member(3)], 2, (WAIT, 0)),
         ([member(1), member(3), member(2)], 1, (MOVE, 2)),
         ([member(1), member(2, linked=False), member(3)], 1, (MOVE, 3)),
         ([member(1), member(2, linked=False), member(3, started=False)], 1, (WAIT, 0)),
-        ([member(1), unstarted(2), member(3)], 1, (MOVE, 3)),
+        ([member(1), unstarted(2), member(3), member(4)], 1, (MOVE, 3)),
     ],
 )
 def test_etcds_leader_is_moved_off_the_leaders_host(
