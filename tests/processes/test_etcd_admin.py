@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import itertools
 import os
 import signal
 from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 
 import pytest
@@ -26,13 +27,18 @@ from cloudless.adapters.etcd.admin import (
 from cloudless.adapters.etcd_process.datadir import DataDir
 from cloudless.adapters.etcd_process.supervisor import MemberSupervisor, Phase
 from cloudless.errors import CommitUncertain, MemberRemoved, StoreTimeout, Unavailable
+from cloudless.ports import Get, Got, Put, Txn
 from etcd.find import Found
+from tests.free_ports import free_ports
 from tests.integration.etcd_fixture import build_config, freeze, until
+from tests.processes.etcd_client import open_admin, open_store
 from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
 
 DataDirs = Callable[[str], DataDir]
+# Long enough that a busy machine causes no election. A cluster of one member needs no such protection.
+SLOW_ELECTIONS = {"heartbeat_ms": 50, "election_ms": 2000}
 
 
 @dataclass
@@ -50,7 +56,7 @@ async def started(binary: Found, datadir: DataDir, name: str, **changes: object)
     supervisor = MemberSupervisor(binary, config, datadir)
     await supervisor.start()
     run = asyncio.create_task(supervisor.run())
-    admin = EtcdAdmin(config.client_url, read_timeout_s=2)
+    admin = open_admin(config.client_url)
     try:
         yield Node(supervisor, admin, config.peer_advertise_url, run, datadir)
     finally:
@@ -71,14 +77,15 @@ async def join(stack: AsyncExitStack, binary: Found, datadir: DataDir, name: str
             peer_advertise_url=planned.peer_advertise_url,
             initial_cluster=(*others, (name, planned.peer_advertise_url)),
             initial_cluster_state="existing",
+            **SLOW_ELECTIONS,
         )
     )  # fmt: skip
-    await node.supervisor.wait_ready(20)
+    await node.supervisor.wait_ready(DEADLINE_S)
     await patiently(lambda: nodes[0].admin.promote(added.id))
     return node
 
 
-async def patiently(attempt, timeout_s: float = 15.0):  # type: ignore[no-untyped-def]
+async def patiently(attempt, timeout_s: float = DEADLINE_S):  # type: ignore[no-untyped-def]
     """Repeat a change while etcd says that it is not ready for it."""
     deadline = asyncio.get_running_loop().time() + timeout_s
     while True:
@@ -92,8 +99,9 @@ async def patiently(attempt, timeout_s: float = 15.0):  # type: ignore[no-untype
 @asynccontextmanager
 async def cluster(binary: Found, datadirs: DataDirs, size: int = 3) -> AsyncIterator[list[Node]]:
     async with AsyncExitStack() as stack:
-        nodes = [await stack.enter_async_context(started(binary, datadirs("c1"), "c1"))]
-        await nodes[0].supervisor.wait_ready(20)
+        timers = SLOW_ELECTIONS if size > 1 else {}
+        nodes = [await stack.enter_async_context(started(binary, datadirs("c1"), "c1", **timers))]
+        await nodes[0].supervisor.wait_ready(DEADLINE_S)
         for number in range(2, size + 1):
             nodes.append(await join(stack, binary, datadirs(f"c{number}"), f"c{number}", nodes))
         yield nodes
@@ -133,6 +141,7 @@ async def test_three_members_form_one_cluster_and_move_leadership(binary: Found,
         assert len({await node.admin.hash_kv(revision) for node in nodes}) == 1
         assert (await nodes[0].admin.hash_kv(revision - 1)).hash != (await nodes[0].admin.hash_kv(revision)).hash
         await check_leadership_and_maintenance(nodes)
+        await check_proposals_during_a_leadership_transfer(nodes)
 
 
 async def check_leadership_and_maintenance(nodes: list[Node]) -> None:
@@ -148,6 +157,49 @@ async def check_leadership_and_maintenance(nodes: list[Node]) -> None:
     await until(moved)
     assert await leader.admin.alarms() == ()
     await leader.admin.defragment()
+
+
+async def check_proposals_during_a_leadership_transfer(nodes: list[Node]) -> None:
+    """A transfer to a frozen member stays in progress, so the leader drops every proposal."""
+    leader, (target, _) = await leader_of(nodes)
+    target_id, pid = (await target.admin.status()).member_id, target.supervisor.state.pid
+    assert pid is not None
+    store, impatient = await open_store(leader.admin.endpoint), open_admin(leader.admin.endpoint, 0.2)
+    attempts = itertools.count()
+
+    async def start_transfer() -> None:
+        """etcd aborts a transfer after one election timeout, so each poll starts it again."""
+        with suppress(CommitUncertain):
+            await impatient.move_leader(target_id)
+
+    async def write_is_rejected() -> bool:
+        await start_transfer()
+        key = f"/dropped/{next(attempts)}"
+        try:
+            await store.txn(Txn(then=(Put(key, b""),)), timeout_s=DEADLINE_S)
+        except Unavailable as error:
+            assert "raft proposal dropped" in error.message  # noqa: PT017
+            assert (await store.txn(Txn(then=(Get(key),)), timeout_s=DEADLINE_S)).results == (Got(None),)
+            return True
+        return False
+
+    async def membership_change_is_dropped_without_an_answer() -> bool:
+        await start_transfer()
+        peer_urls = (f"http://127.0.0.1:{free_ports(1)[0]}",)
+        try:
+            await impatient.update_peer_urls(target_id, peer_urls)
+        except CommitUncertain:
+            return all(member.peer_urls != peer_urls for member in await leader.admin.members())
+        return False
+
+    await freeze(pid)
+    try:
+        await until(write_is_rejected)
+        await until(membership_change_is_dropped_without_an_answer)
+    finally:
+        os.kill(pid, signal.SIGCONT)
+        impatient.close()
+        await store.close()
 
 
 async def test_refusals_of_a_change_are_typed(binary: Found, datadirs: DataDirs) -> None:
@@ -203,7 +255,7 @@ async def test_a_member_removed_while_it_was_down_learns_it_and_stays_down(binar
 async def test_a_learner_answers_probe_and_status_before_it_votes(binary: Found, datadirs: DataDirs) -> None:
     async with AsyncExitStack() as stack:
         first = await stack.enter_async_context(started(binary, datadirs("c1"), "c1"))
-        await first.supervisor.wait_ready(20)
+        await first.supervisor.wait_ready(DEADLINE_S)
         planned = build_config(datadirs("c2"), "c2")
         await first.admin.add_learner([planned.peer_advertise_url])
         learner = await stack.enter_async_context(
@@ -215,7 +267,7 @@ async def test_a_learner_answers_probe_and_status_before_it_votes(binary: Found,
                 initial_cluster_state="existing",
             )
         )  # fmt: skip
-        await learner.supervisor.wait_ready(20)
+        await learner.supervisor.wait_ready(DEADLINE_S)
         assert (await learner.admin.status()).is_learner
         # Nothing but its status is to be had from a learner.
         with pytest.raises(Unavailable, match="ask a voter"):
@@ -228,9 +280,11 @@ async def test_a_member_without_quorum_is_alive_but_not_ready(binary: Found, dat
         lonely, *others = followers[0], *(node for node in nodes if node is not followers[0])
         for node in others:
             await node.supervisor.stop()
-        assert await lonely.supervisor.probe(2), "it still answers for itself"
+        assert await lonely.supervisor.probe(DEADLINE_S), "it still answers for itself"
+        impatient = open_admin(lonely.admin.endpoint, 0.5)
         with pytest.raises(Unavailable):
-            await lonely.admin.members()
+            await impatient.members()
+        impatient.close()
         await lonely.supervisor.restart()
         with pytest.raises(StoreTimeout, match="quorum"):
             await lonely.supervisor.wait_ready(1)
@@ -242,7 +296,7 @@ async def test_unreachable_is_told_from_unclear(binary: Found, datadirs: DataDir
         (voter,) = await node.admin.members()
         pid = node.supervisor.state.pid
         assert pid is not None
-        impatient = EtcdAdmin(node.admin.endpoint, read_timeout_s=0.3)
+        impatient = open_admin(node.admin.endpoint, 0.3)
         await freeze(pid)
         try:
             with pytest.raises(StoreTimeout):

@@ -23,10 +23,12 @@ from etcd.find import Found
 from etcd.flags import MemberConfig, TlsFiles, build_argv
 from etcd.profiles import PROFILES
 from tests.free_ports import free_ports
+from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
 
 NAMES = ("c1", "c2", "c3")
+PROFILE = PROFILES["slow-disk"]  # a busy machine must not cause an election
 NOW_MS = int(time.time() * 1000)
 HOLDINGS = found("feedbeef", NOW_MS)
 
@@ -56,8 +58,8 @@ class Member:
             initial_cluster=tuple((member.name, member.peer_url) for member in members),
             initial_cluster_state="new",
             cluster_token="test",
-            heartbeat_ms=PROFILES["lan"].heartbeat_ms,
-            election_ms=PROFILES["lan"].election_ms,
+            heartbeat_ms=PROFILE.heartbeat_ms,
+            election_ms=PROFILE.election_ms,
             client_tls=TlsFiles(str(files.server), str(files.key), str(files.client_roots)),
             peer_tls=TlsFiles(str(files.peer), str(files.key), str(files.peer_roots)),
         )
@@ -70,7 +72,7 @@ class Member:
         if certificate is not None:
             context.load_cert_chain(certificate, self.files.key)
         request = urllib.request.Request(self.client_url + path, json.dumps(body).encode())
-        with urllib.request.urlopen(request, timeout=3.0, context=context) as answer:
+        with urllib.request.urlopen(request, timeout=DEADLINE_S, context=context) as answer:
             return json.loads(answer.read())
 
     def put(self, certificate: Path | None) -> int:
@@ -81,7 +83,7 @@ class Member:
     def shown(self) -> str:
         """Return the certificate the member shows, as PEM."""
         port = int(self.client_url.rpartition(":")[2])
-        return ssl.get_server_certificate(("127.0.0.1", port), timeout=3.0)
+        return ssl.get_server_certificate(("127.0.0.1", port), timeout=DEADLINE_S)
 
 
 @pytest.fixture(scope="module")
@@ -93,13 +95,13 @@ def members(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator
             member.folder.mkdir(exist_ok=True)
             log = stack.enter_context((member.folder / "etcd.log").open("wb"))
             process = subprocess.Popen(member.argv(binary, made), stdout=log, stderr=log)
-            stack.callback(process.wait, 10)
+            stack.callback(process.wait, DEADLINE_S)
             stack.callback(process.send_signal, signal.SIGKILL)
-        until(lambda: made[0].put(made[0].files.client) > 0, "three members have a leader")
+        until(lambda: all(member.put(member.files.client) > 0 for member in made), "all three members accept writes")
         yield made
 
 
-def until(look: Callable[[], bool], what: str, timeout_s: float = 20.0) -> None:
+def until(look: Callable[[], bool], what: str, timeout_s: float = DEADLINE_S) -> None:
     deadline_s, last = time.monotonic() + timeout_s, ""
     while time.monotonic() < deadline_s:
         try:

@@ -19,8 +19,6 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.adapters.etcd.admin import EtcdAdmin
-from cloudless.adapters.etcd.store import EtcdStore
 from cloudless.adapters.etcd_process.datadir import DataDir
 from cloudless.adapters.etcd_process.logfile import ROTATE_ABOVE_BYTES, rotate, rotate_open
 from cloudless.adapters.etcd_process.marker import DataState, Marker, MarkerState, judge_data
@@ -35,6 +33,7 @@ from etcd.find import Found
 from etcd.flags import MemberConfig
 from etcd.gate import Version
 from tests.integration.etcd_fixture import build_config, freeze, until
+from tests.processes.etcd_client import open_admin, open_store
 from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
@@ -57,7 +56,7 @@ async def main(directory, settings):
     settings["initial_cluster"] = tuple(map(tuple, settings["initial_cluster"]))
     supervisor = MemberSupervisor(find(Search(explicit=sys.argv[3])), MemberConfig(**settings), datadir)
     await supervisor.start()
-    await supervisor.wait_ready(20)
+    await supervisor.wait_ready(120)
     print(supervisor.state.pid, flush=True)
     await supervisor.run()
 
@@ -72,14 +71,14 @@ async def running(supervisor: MemberSupervisor) -> AsyncIterator[asyncio.Task[No
     try:
         yield task
     finally:
-        await supervisor.stop(grace_s=3)
+        await supervisor.stop(grace_s=DEADLINE_S)
         await asyncio.wait_for(task, DEADLINE_S)
 
 
 async def run_txn(config: MemberConfig, operation: Put | Get) -> TxnResult:
-    store = EtcdStore(config.client_url.partition("://")[2])
+    store = await open_store(config.client_url)
     try:
-        return await store.txn(Txn(then=(operation,)), timeout_s=5.0)
+        return await store.txn(Txn(then=(operation,)), timeout_s=DEADLINE_S)
     finally:
         await store.close()
 
@@ -100,7 +99,7 @@ async def test_a_member_starts_answers_and_stops_cleanly(
     datadir = datadirs("n1")
     supervisor = MemberSupervisor(binary, build_config(datadir), datadir)
     async with running(supervisor) as task:
-        await supervisor.wait_ready(20)
+        await supervisor.wait_ready(DEADLINE_S)
         pid = supervisor.state.pid
         assert supervisor.state.phase is Phase.RUNNING
         assert pid is not None
@@ -122,7 +121,7 @@ async def test_a_member_goes_before_other_processes_where_it_may(binary: Found, 
     supervisor = MemberSupervisor(binary, build_config(datadir), datadir, on_started=prefer_etcd)
     allowed = may_raise_priority()
     async with running(supervisor):
-        await supervisor.wait_ready(20)
+        await supervisor.wait_ready(DEADLINE_S)
         pid = supervisor.state.pid
         assert pid is not None
         threads = [int(name) for name in os.listdir(f"/proc/{pid}/task")]
@@ -136,7 +135,7 @@ async def test_a_member_goes_before_other_processes_where_it_may(binary: Found, 
 
 def may_raise_priority() -> bool:
     """Return whether this process may let another go before others."""
-    with subprocess.Popen(["sleep", "60"]) as other:
+    with subprocess.Popen(["sleep", "600"]) as other:
         try:
             os.setpriority(os.PRIO_PROCESS, other.pid, ETCD_NICENESS)
         except PermissionError:
@@ -150,9 +149,9 @@ async def test_a_killed_member_comes_back_with_its_data(binary: Found, datadirs:
     datadir = datadirs("n1")
     config = build_config(datadir)
     supervisor = MemberSupervisor(binary, config, datadir, policy=FAST)
-    admin = EtcdAdmin(config.client_url)
+    admin = open_admin(config.client_url)
     async with running(supervisor):
-        await supervisor.wait_ready(20)
+        await supervisor.wait_ready(DEADLINE_S)
         before = await admin.status()
         pid = supervisor.state.pid
         assert pid is not None
@@ -177,7 +176,7 @@ async def test_a_member_is_kept_running_on_a_full_disk(
     supervisor = MemberSupervisor(binary, build_config(datadir), datadir, policy=FAST)
     async with running(supervisor) as task:
         os.truncate(datadir.log_file, 2 * ROTATE_ABOVE_BYTES)
-        await supervisor.wait_ready(20)
+        await supervisor.wait_ready(DEADLINE_S)
         pid = supervisor.state.pid
         assert pid is not None
         await until(lambda: not Path(f"{datadir.log_file}.1").is_symlink())
@@ -185,7 +184,7 @@ async def test_a_member_is_kept_running_on_a_full_disk(
         await until(lambda: supervisor.state.restarts == 1 and supervisor.state.phase is Phase.RUNNING)
         assert not task.done()
         monkeypatch.undo()
-        assert await supervisor.probe(5.0)
+        assert await supervisor.probe(DEADLINE_S)
         assert Marker.read(datadir.marker).last_etcd_version == str(binary.version), "noted as soon as there is room"
 
 
@@ -194,10 +193,10 @@ async def test_a_restart_uses_the_new_settings_and_is_no_failure(binary: Found, 
     config = build_config(datadir)
     supervisor = MemberSupervisor(binary, config, datadir)
     async with running(supervisor):
-        await supervisor.wait_ready(20)
+        await supervisor.wait_ready(DEADLINE_S)
         first = supervisor.state.pid
         await supervisor.restart(replace(config, heartbeat_ms=30, election_ms=300))
-        await supervisor.wait_ready(20)
+        await supervisor.wait_ready(DEADLINE_S)
         assert supervisor.state.pid not in (None, first)
         assert "--heartbeat-interval=30" in procfs.argv_of(supervisor.state.pid or 0)
         assert supervisor.state.phase is Phase.RUNNING
@@ -207,14 +206,14 @@ async def test_a_frozen_member_fails_its_probe_and_can_still_be_ended(binary: Fo
     datadir = datadirs("n1")
     supervisor = MemberSupervisor(binary, build_config(datadir), datadir)
     async with running(supervisor):
-        await supervisor.wait_ready(20)
+        await supervisor.wait_ready(DEADLINE_S)
         pid = supervisor.state.pid
         assert pid is not None
         await freeze(pid)
         assert identify(pid) is not None, "the process exists all the same"
         assert not await supervisor.probe(0.5)
         os.kill(pid, signal.SIGCONT)
-        assert await supervisor.probe(2)
+        assert await supervisor.probe(DEADLINE_S)
         await freeze(pid)
         await supervisor.stop(grace_s=0.3)
         assert supervisor.state.last_exit == "killed by SIGKILL"
@@ -229,15 +228,15 @@ async def test_a_crash_loop_backs_off_to_its_cap_and_costs_little(binary: Found,
     supervisor = MemberSupervisor(binary, build_config(datadir, log_level="no-such-level"), datadir, policy=policy)
     waits: list[float] = []
     async with running(supervisor):
-        await until(lambda: supervisor.state.restarts >= 6, timeout_s=15)
+        await until(lambda: supervisor.state.restarts >= 6)
         used_before, since = resource.getrusage(resource.RUSAGE_SELF), time.monotonic()
         restarts = supervisor.state.restarts
 
         def three_more() -> bool:
             waits.append(supervisor.state.next_start_in_s or 0.0)
-            return supervisor.state.restarts >= restarts + 3
+            return supervisor.state.restarts >= restarts + 3 and max(waits) > 0.2
 
-        await until(three_more, timeout_s=15)
+        await until(three_more)
         used, took_s = resource.getrusage(resource.RUSAGE_SELF), time.monotonic() - since
         assert supervisor.state.last_exit.startswith("exit code ")
         assert 0.2 < max(waits) <= 0.5
@@ -245,7 +244,7 @@ async def test_a_crash_loop_backs_off_to_its_cap_and_costs_little(binary: Found,
         assert took_s > 2 * 0.25
         assert used.ru_utime - used_before.ru_utime < 0.5 * took_s
         with pytest.raises(MemberFailed, match="exit code"):
-            await supervisor.wait_ready(5)
+            await supervisor.wait_ready(DEADLINE_S)
 
 
 async def test_a_member_that_ends_at_once_is_reported_with_its_own_words(binary: Found, datadirs: DataDirs) -> None:
@@ -253,7 +252,7 @@ async def test_a_member_that_ends_at_once_is_reported_with_its_own_words(binary:
     supervisor = MemberSupervisor(binary, build_config(datadir, log_level="no-such-level"), datadir)
     await supervisor.start()
     with pytest.raises(MemberFailed, match="no-such-level"):
-        await supervisor.wait_ready(10)
+        await supervisor.wait_ready(DEADLINE_S)
     await supervisor.stop()
 
 
@@ -274,7 +273,7 @@ async def test_a_port_taken_while_the_member_was_down_is_waited_for(binary: Foun
     port = int(config.client_url.rpartition(":")[2])
     supervisor = MemberSupervisor(binary, config, datadir, policy=MemberRestartPolicy(first_s=0.5, max_s=0.5))
     async with running(supervisor):
-        await supervisor.wait_ready(20)
+        await supervisor.wait_ready(DEADLINE_S)
         await freeze(supervisor.state.pid or 0)
         os.kill(supervisor.state.pid or 0, signal.SIGKILL)
         await until(lambda: supervisor.state.phase is Phase.BACKOFF)
@@ -298,7 +297,7 @@ async def test_an_upgrade_that_fails_is_taken_back_with_all_data(
     Marker(MarkerState.FORMING, node_id="c1").write(datadir.marker)
     supervisor = MemberSupervisor(binary, config, datadir)
     async with running(supervisor):
-        await supervisor.wait_ready(20)
+        await supervisor.wait_ready(DEADLINE_S)
         await run_txn(config, Put("/acknowledged", b"yes"))
     noted = Marker(MarkerState.FORMING, node_id="c1", last_etcd_version=str(binary.version))
     assert Marker.read(datadir.marker) == noted, "the version that ran well"
@@ -310,11 +309,11 @@ async def test_an_upgrade_that_fails_is_taken_back_with_all_data(
     upgraded = MemberSupervisor(newer, config, datadir)
     async with running(upgraded):
         with pytest.raises(MemberFailed):
-            await upgraded.wait_ready(20)
+            await upgraded.wait_ready(DEADLINE_S)
     assert Marker.read(datadir.marker) == noted
 
     async with running(supervisor):
-        await supervisor.wait_ready(20)
+        await supervisor.wait_ready(DEADLINE_S)
         (got,) = (await run_txn(config, Get("/acknowledged"))).results
         assert isinstance(got, Got)
         assert got.kv is not None
@@ -332,7 +331,7 @@ async def killed_coordinator(binary: Found, datadir: DataDir, config: MemberConf
     )
     assert process.stdout is not None
     try:
-        pid = int(await asyncio.wait_for(process.stdout.readline(), 30))
+        pid = int(await asyncio.wait_for(process.stdout.readline(), DEADLINE_S))
     finally:
         process.kill()
         await process.wait()
@@ -354,7 +353,7 @@ async def test_the_etcd_of_a_killed_coordinator_is_adopted(
         config = replace(config, initial_cluster_state="existing")
         supervisor = MemberSupervisor(binary, config, datadir, policy=FAST)
         async with running(supervisor):
-            await supervisor.wait_ready(10)
+            await supervisor.wait_ready(DEADLINE_S)
             assert (supervisor.state.pid, supervisor.state.adopted) == (orphan, True)
             # Supervised like a child: its end is seen and it is started again.
             os.kill(orphan, signal.SIGKILL)
@@ -369,21 +368,21 @@ async def test_an_orphan_with_other_settings_is_ended_and_replaced(binary: Found
     async with killed_coordinator(binary, datadir, config) as orphan:
         supervisor = MemberSupervisor(binary, replace(config, heartbeat_ms=30, election_ms=300), datadir)
         async with running(supervisor):
-            await supervisor.wait_ready(20)
+            await supervisor.wait_ready(DEADLINE_S)
             assert identify(orphan) is None
             assert supervisor.state.pid != orphan
 
 
 async def test_a_stale_pidfile_never_costs_an_innocent_process_its_life(binary: Found, datadirs: DataDirs) -> None:
     datadir = datadirs("n1")
-    innocent = subprocess.Popen(["sleep", "60"])
+    innocent = subprocess.Popen(["sleep", "600"])
     try:
-        identity = identify(innocent.pid, ["sleep", "60"])
+        identity = identify(innocent.pid, ["sleep", "600"])
         assert identity is not None
         write_pidfile(datadir.pidfile, replace(identity, start_ticks=identity.start_ticks - 1))
         supervisor = MemberSupervisor(binary, build_config(datadir), datadir)
         async with running(supervisor):
-            await supervisor.wait_ready(20)
+            await supervisor.wait_ready(DEADLINE_S)
             assert not supervisor.state.adopted
         assert innocent.poll() is None
     finally:

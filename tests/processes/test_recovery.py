@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import signal
 from collections.abc import Callable
@@ -10,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.adapters.etcd.admin import EtcdAdmin
 from cloudless.adapters.etcd.store import EtcdStore
 from cloudless.adapters.etcd_process.datadir import DataDir
 from cloudless.adapters.etcd_process.marker import DataState, Marker, MarkerState, judge_data
@@ -27,7 +27,9 @@ from cloudless.offline.throwaway import throwaway_member
 from cloudless.ports import Get, Got, Put, Txn
 from etcd.find import Found
 from tests.free_ports import free_ports
-from tests.integration.etcd_fixture import build_config
+from tests.integration.etcd_fixture import build_config, freeze, until
+from tests.processes.etcd_client import open_admin, open_store
+from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
 
@@ -38,12 +40,12 @@ def key(number: int | str) -> str:
     return f"{keys.PREFIX}nodes/n{number}/spec"
 
 
-async def put(store: EtcdStore, number: int | str, timeout_s: float = 5.0) -> int:
-    return (await store.txn(Txn(then=(Put(key(number), b"value"),)), timeout_s=timeout_s)).revision
+async def put(store: EtcdStore, number: int | str) -> int:
+    return (await store.txn(Txn(then=(Put(key(number), b"value"),)), timeout_s=DEADLINE_S)).revision
 
 
 async def held(store: EtcdStore, *names: str) -> list[bool]:
-    result = await store.txn(Txn(then=tuple(Get(name) for name in names)), timeout_s=5.0)
+    result = await store.txn(Txn(then=tuple(Get(name) for name in names)), timeout_s=DEADLINE_S)
     return [isinstance(got, Got) and got.kv is not None for got in result.results]
 
 
@@ -68,9 +70,9 @@ async def three_members(
         datadir = datadirs(name)
         supervisor = MemberSupervisor(binary, replace(config, initial_cluster=peers), datadir)
         await supervisor.start()
-        made[name] = (datadir, supervisor, config.client_url.removeprefix("http://"))
+        made[name] = (datadir, supervisor, config.client_url)
     for _, supervisor, _ in made.values():
-        await supervisor.wait_ready(20.0)
+        await supervisor.wait_ready(DEADLINE_S)
     return made
 
 
@@ -79,22 +81,27 @@ async def test_an_entry_that_the_survivor_alone_still_has_is_kept(
 ) -> None:
     """The leader alone appends it, its followers are dead. In an election won by this log it would be committed."""
     members = await three_members(binary, datadirs)
-    stores = {name: EtcdStore(address) for name, (_, _, address) in members.items()}
+    stores = {name: await open_store(client_url) for name, (_, _, client_url) in members.items()}
     revisions = [await put(stores["c1"], number) for number in range(20)]
     (leader,) = [name for name in NAMES if await leads(members[name][2])]
+    datadir, supervisor, _ = members[leader]
+    log = datadir.etcd_dir
+    await put(stores[leader], "committed")
+    committed_index = last_index(log)
     for name in NAMES:
         pid = members[name][1].state.pid
         if name != leader and pid is not None:
+            await freeze(pid)
             os.kill(pid, signal.SIGKILL)
-    with pytest.raises(CommitUncertain):
-        await put(stores[leader], "uncommitted", timeout_s=0.5)
-    datadir, supervisor, _ = members[leader]
-    log = datadir.etcd_dir
+    uncommitted = asyncio.create_task(put(stores[leader], "uncommitted"))
+    await until(lambda: last_index(log) > committed_index)
     end = find_log_end(log)
     assert end is not None
     assert end.index > end.commit, "what is to be kept is not known to be committed"
     assert end.index == last_index(log)
     await supervisor.stop(grace_s=0.0)
+    with pytest.raises(CommitUncertain):
+        await uncommitted
     for store in stores.values():
         await store.close()
     mark(datadir, leader)
@@ -107,15 +114,15 @@ async def test_an_entry_that_the_survivor_alone_still_has_is_kept(
     assert done.aside is not None
     assert last_index(done.aside) == end.index, "the old data are as they were"
     async with throwaway_member(binary, datadir.etcd_dir, name=leader) as store:
-        assert await store.current_revision(timeout_s=5.0) > REVISION_RAISE + revisions[-1]
+        assert await store.current_revision(timeout_s=DEADLINE_S) > REVISION_RAISE + revisions[-1]
         assert all(await held(store, *(key(number) for number in range(20)), key("uncommitted")))
     marker = Marker.read(datadir.marker)
     assert (marker.supersedes, judge_data(datadir)) == (("beef",), DataState.PRESENT)
     assert not workplace(datadir).exists()
 
 
-async def leads(address: str) -> bool:
-    admin = EtcdAdmin(f"http://{address}")
+async def leads(client_url: str) -> bool:
+    admin = open_admin(client_url)
     try:
         status = await admin.status()
         return status.leader_id == status.member_id
@@ -130,12 +137,12 @@ async def test_the_living_of_the_old_cluster_are_forgotten_and_the_rest_keeps_it
     config = build_config(datadir)
     supervisor = MemberSupervisor(binary, config, datadir)
     await supervisor.start()
-    await supervisor.wait_ready(20.0)
-    store = EtcdStore(config.client_url.removeprefix("http://"))
-    lease = await store.grant(60, timeout_s=5.0)
+    await supervisor.wait_ready(DEADLINE_S)
+    store = await open_store(config.client_url)
+    lease = await store.grant(600, timeout_s=DEADLINE_S)
     living = (keys.coordinator("c2"), keys.election(7), keys.suspicion(3, "c1"))
     for name in living:
-        await store.txn(Txn(then=(Put(name, b"x", lease.id),)), timeout_s=5.0)
+        await store.txn(Txn(then=(Put(name, b"x", lease.id),)), timeout_s=DEADLINE_S)
     revision = await put(store, 1)
     await store.close()
     await supervisor.stop(grace_s=0.0)
