@@ -44,6 +44,9 @@ SECTIONS = {
     "growth": "what 100 to 10,000 workloads and 3 to 1,000 nodes cost",
     "scheduler": "placements a second on 1,000 to 10,000 nodes",
     "services": "200 services with 1,000 endpoints beside plain nftables and plain Caddy",
+    "reactions": "how quickly an agent fails over and enforces stopAfter",
+    "console": "how soon the web console shows a failed leader; needs Chromium",
+    "inputs": "CPU time for the largest manifests, JSON bodies and log lines",
 }
 PROFILED_S = 8.0
 PAGE = ROOT / "docs/reference/performance.md"
