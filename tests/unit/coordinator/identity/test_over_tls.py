@@ -84,6 +84,9 @@ class Coordinator:
         self.replica = Replica(store, self._clock)
         self.committer = Committer(store, self._clock)
         self.address = self.join_address = ""
+        # This server replaces its certificate on every handshake. gRPC can crash if another handshake starts during
+        # a replacement (https://github.com/grpc/grpc/issues/36693), so clients connect one at a time.
+        self._connection_lock = asyncio.Lock()
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[None]:
@@ -130,7 +133,8 @@ class Coordinator:
     async def ask(self, address: str, method: str, request: Any, answer: Any, roots_pem: bytes, own: Any) -> Any:
         """As a runtime does: renewals go to the door that wants a certificate."""
         door = self.join_address if own is None else self.address
-        return await ask_identity_service(door, method, request, answer, roots_pem, own)
+        async with self._connection_lock:
+            return await ask_identity_service(door, method, request, answer, roots_pem, own)
 
 
 @pytest.fixture
@@ -151,11 +155,8 @@ async def join(coordinator: Coordinator, directory: IdentityDir, token: str, nam
 
 
 async def who_am_i(coordinator: Coordinator, own: Credentials | None, roots: bytes = b"") -> pb.WhoAmIResponse:
-    address = coordinator.address if own is not None else coordinator.join_address
     trusted = own.roots_pem if own is not None else roots
-    answer: pb.WhoAmIResponse = await ask_identity_service(
-        address, "WhoAmI", pb.WhoAmIRequest(), pb.WhoAmIResponse, trusted, own
-    )
+    answer: pb.WhoAmIResponse = await coordinator.ask("", "WhoAmI", pb.WhoAmIRequest(), pb.WhoAmIResponse, trusted, own)
     return answer
 
 
