@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from tests.free_ports import free_ports
-from tests.waiting import DEADLINE_S, Stopwatch
+from tests.waiting import DEADLINE_S
 
 
 @dataclass
@@ -52,9 +52,9 @@ class AcmeAuthority:
         with log.open("wb") as output:
             command = [*self.prefix, self.caddy, "run", "--config", config]
             self.process = subprocess.Popen(command, env=env, stdout=output, stderr=output)
-        watch = Stopwatch()
+        expires_s = time.monotonic() + DEADLINE_S
         while not all(words in log.read_bytes() for words in (b"serving initial", b"added certificate to cache")):
-            if self.process.poll() is not None or watch.look() > DEADLINE_S:
+            if self.process.poll() is not None or time.monotonic() > expires_s:
                 self.__exit__()
                 raise AssertionError(f"the authority did not start:\n{log.read_text(encoding='utf-8')}")
             time.sleep(0.02)

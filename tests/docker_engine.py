@@ -26,12 +26,11 @@ import psutil
 import pytest
 
 from tests.claims import claim
-from tests.waiting import DEADLINE_S, Stopwatch, stands_still
+from tests.waiting import DEADLINE_S, stands_still, wait_until
 
 IMAGE = "cloudless-test/busybox:1"
 SHARE = 9
 """How many of the host's processes all containers together count as, for the CPU: those of the largest stack."""
-START_S = 60.0
 STOP_S = 30.0
 
 
@@ -91,7 +90,7 @@ class DockerDaemon:
                 ],
                 stdout=log, stderr=log, cwd=self.root, start_new_session=True,
             )  # fmt: skip
-        deadline_s = time.monotonic() + START_S
+        deadline_s = time.monotonic() + DEADLINE_S
         while not self.answers():
             if self.process.poll() is not None or time.monotonic() > deadline_s:
                 raise RuntimeError(f"dockerd did not start:\n{self.log_tail()}")
@@ -115,10 +114,8 @@ class DockerDaemon:
         """Stop it as SIGSTOP does, and return when it answers nobody any more."""
         assert self.process
         self.process.send_signal(signal.SIGSTOP)
-        watch = Stopwatch()
-        while not stands_still(self.process.pid):
-            assert watch.look() < DEADLINE_S, "the engine does not stand still"
-            time.sleep(0.002)
+        pid = self.process.pid
+        wait_until(lambda: stands_still(pid))
 
     def thaw(self) -> None:
         assert self.process
@@ -166,7 +163,7 @@ class DockerDaemon:
     def client(self) -> Any:
         import docker
 
-        return docker.APIClient(base_url=self.host, version="auto", timeout=10)
+        return docker.APIClient(base_url=self.host, version="auto", timeout=DEADLINE_S)
 
     def containers(self) -> list[dict[str, Any]]:
         with contextlib.closing(self.client()) as client:
@@ -184,7 +181,7 @@ class DockerDaemon:
         from docker.errors import APIError, NotFound
 
         with contextlib.closing(self.client()) as client:
-            deadline_s = time.monotonic() + START_S
+            deadline_s = time.monotonic() + DEADLINE_S
             while rows := client.containers(all=True):
                 assert time.monotonic() < deadline_s, f"the engine keeps {[row['Names'] for row in rows]}"
                 for row in rows:

@@ -2,13 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
 
+from cloudless.adapters.name_server.link import end_server
+from cloudless.adapters.name_server.program import SOCKET_NAME
 from tests.processes.agent_process import AgentProcess, Pair
 from tests.processes.scripted_coordinator import ScriptedCoordinator
+
+
+@pytest.fixture(autouse=True)
+def _stop_name_servers(tmp_path: Path) -> Iterator[None]:
+    """Stop the name servers of the test's data directories, even if the test or another teardown has failed.
+
+    A name server outlives its agent by design, so killing the agent is not enough.
+    """
+    yield
+    for socket in (*tmp_path.glob(SOCKET_NAME), *tmp_path.glob(f"*/{SOCKET_NAME}")):
+        end_server(socket.parent)
 
 
 @pytest.fixture

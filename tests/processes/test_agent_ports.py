@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import time
 
 import grpc.aio
 import pytest
@@ -13,7 +14,7 @@ from cloudless.rpc.v1.agent_pb2_grpc import AgentPortServiceStub
 from tests.processes.agent_process import assign_all, primary_of
 from tests.processes.scripted_coordinator import build_task
 from tests.processes.test_agent_docker import build_container, start, state
-from tests.waiting import Stopwatch, until
+from tests.waiting import DEADLINE_S, until
 
 pytestmark = pytest.mark.integration
 LISTEN = "import socket, sys, time; held = socket.create_server((sys.argv[1], int(sys.argv[2]))); time.sleep(600)"
@@ -23,12 +24,12 @@ async def expect(pair, task_id, fault, hint=""):
     """Ask until the agent says so: a task runs before it listens."""
     await until(lambda: state(pair, task_id) == "RUNNING")
     async with grpc.aio.insecure_channel(primary_of(pair).stream.hello.info.address) as channel:
-        watch = Stopwatch()
+        expires_s = time.monotonic() + DEADLINE_S
         while True:
             said = await AgentPortServiceStub(channel).TryTaskPort(TryTaskPortRequest(task_id=task_id, port="http"))
             if fault in said.fault and hint in said.hint and bool(fault) == bool(said.fault):
                 return
-            assert watch.look() < 15, said
+            assert time.monotonic() < expires_s, said
 
 
 async def test_a_process_that_does_not_listen_for_others_is_found_out(agent, pair):

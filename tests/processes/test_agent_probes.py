@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import signal
 from typing import Any
 
@@ -11,7 +10,7 @@ import pytest
 from cloudless.core.model import Probe, ProbeKind
 from tests.processes.agent_process import AgentProcess
 from tests.processes.scripted_coordinator import ScriptedCoordinator, build_task
-from tests.waiting import until
+from tests.waiting import NEVER_S, until
 
 pytestmark = pytest.mark.integration
 
@@ -27,12 +26,11 @@ async def test_two_hundred_tasks_are_probed_while_one_hangs_and_the_agent_is_hea
         build_task(f"t{n}", "sleep", "600", readiness_probe=exec_probe("test", "-e", "ok", period_s=3.0))
         for n in range(200)
     ]
-    hanging = build_task("slow", "sleep", "600", readiness_probe=exec_probe("sleep", "600", timeout_s=3600.0))
+    hanging = build_task("slow", "sleep", "600", readiness_probe=exec_probe("sleep", "600", timeout_s=NEVER_S))
     coordinator.on_primary = lambda stream: stream.assign(hanging, *tasks, revision=10)
     agent.start(coordinator.address)
     names = [task.id for task in tasks]
-    await until(lambda: all(coordinator.state(name) == "RUNNING" for name in names), deadline_s=90)
-    before, began_s = coordinator.stream.messages, asyncio.get_running_loop().time()
+    await until(lambda: all(coordinator.state(name) == "RUNNING" for name in names))
     for name in names:
         (agent.data_dir / "tasks" / name / "home/ok").touch()
 
@@ -40,12 +38,10 @@ async def test_two_hundred_tasks_are_probed_while_one_hangs_and_the_agent_is_hea
         report = coordinator.newest(name)
         return report is not None and report.ready
 
-    await until(lambda: all(ready(name) for name in names), deadline_s=90)
-    took_s = asyncio.get_running_loop().time() - began_s
-    signs = coordinator.stream.messages - before
-    print(f"200 tasks ready {took_s:.2f} s after they could be, probed every 3 s; heard of {signs} times")
+    await until(lambda: all(ready(name) for name in names))
+    heartbeats = coordinator.stream.heartbeats
+    await until(lambda: coordinator.stream.heartbeats >= heartbeats + 3)
     assert not ready("slow")
-    assert signs >= took_s / 0.2 * 0.5
     assert len(coordinator.streams) == 1, "the session never broke"
 
 

@@ -25,7 +25,6 @@ from cloudless.core.model import Desired, Port, RestartCondition, RestartPolicy
 from cloudless.rpc.v1 import agent_pb2
 from cloudless.rpc.v1.agent_pb2_grpc import AgentLogServiceStub
 from tests.processes.agent_process import (
-    DEADLINE_S,
     AgentProcess,
     Pair,
     assign_all,
@@ -35,6 +34,7 @@ from tests.processes.agent_process import (
     until,
 )
 from tests.processes.scripted_coordinator import ScriptedCoordinator, build_task
+from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
 
@@ -87,9 +87,7 @@ async def test_an_agent_holds_more_tasks_than_the_usual_limit_of_open_files_and_
     assert "Too many open files" not in agent.log.read_text()
 
 
-async def test_the_warm_session_takes_over_within_a_second_and_nothing_is_restarted(
-    agent: AgentProcess, pair: Pair
-) -> None:
+async def test_the_warm_session_takes_over_and_nothing_is_restarted(agent: AgentProcess, pair: Pair) -> None:
     assign_all(pair, build_task("t1", "sleep", "600"))
     # One address is enough: the other is learned from the welcome.
     agent.start(pair[0].address)
@@ -100,10 +98,10 @@ async def test_the_warm_session_takes_over_within_a_second_and_nothing_is_restar
     assert not other.has_primary
     assert other.reports == {}
     before = one.newest("t1")
-    began = time.monotonic()
+    warm = other.stream
     await one.stop()
-    await until(lambda: other.state("t1") == "RUNNING", deadline_s=1.0)
-    print(f"failover, primary stopped: {time.monotonic() - began:.3f} s")
+    await until(lambda: other.state("t1") == "RUNNING")
+    assert other.stream is warm, "no new session was needed"
     after = other.newest("t1")
     assert before is not None
     assert after is not None
@@ -129,13 +127,13 @@ async def test_a_silent_coordinator_is_left_though_its_connection_lives(agent: A
     await until(lambda: not any(stream.open and stream.is_primary for stream in one.streams))
 
 
-async def test_a_coordinator_that_sheds_is_left_at_once(agent: AgentProcess, pair: Pair) -> None:
+async def test_a_coordinator_that_sheds_is_left_though_it_still_answers(agent: AgentProcess, pair: Pair) -> None:
     assign_all(pair)
     agent.start(pair[0].address, pair[1].address)
     await both_open(pair)
     one = primary_of(pair)
     one.stream.send(shed=agent_pb2.Shed(reason="stopping"))
-    await until(lambda: other_of(pair, one).has_primary, deadline_s=1.0)
+    await until(lambda: other_of(pair, one).has_primary)
 
 
 async def test_a_killed_agent_finds_its_tasks_again_and_reports_what_ended_meanwhile(

@@ -29,6 +29,7 @@ from cloudless.errors import InvalidSpec
 from tests.architecture.tree import ROOT
 from tests.compose_projects import HOME, load_in, write_project
 from tests.tricky_compose_projects import REFUSED, TRICKY
+from tests.waiting import DEADLINE_S
 
 SHARED = Path(os.environ.get("COMPOSE_FILES") or ROOT.parent / "shared" / "compose-files")
 OPTIONS = {"files": "-f", "env_files": "--env-file", "profiles": "--profile"}
@@ -66,7 +67,7 @@ def run_config(compose, directory, env=None, name="", **options):
         env={"HOME": HOME, "DOCKER_CONFIG": plugins, **(env or {})},
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=DEADLINE_S,
         check=False,
     )
 

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 import pytest
 
 from cloudless.adapters.discovery.lookup import (
-    LOOKUP_TIMEOUT_S,
     Found,
     LookupFailed,
     LookupKind,
@@ -20,7 +19,7 @@ from cloudless.adapters.system import SystemClock
 from cloudless.core.discovery.endpoints import Endpoint
 from cloudless.core.discovery.seeds import parse_seeds
 from tests.integration.dns_server import HOST, DnsServer
-from tests.waiting import Stopwatch
+from tests.waiting import DEADLINE_S, NEVER_S
 
 pytestmark = pytest.mark.integration
 
@@ -80,11 +79,12 @@ async def test_a_server_that_errs_is_said_so(server: DnsServer) -> None:
             await lookup_of(server).ask(NAME, LookupKind.A)
 
 
-async def test_silence_is_given_up_in_time(server: DnsServer) -> None:
+async def test_silence_is_given_up_in_time(server: DnsServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cloudless.adapters.discovery.lookup.SERVER_TIMEOUT_S", NEVER_S)
+    monkeypatch.setattr("cloudless.adapters.discovery.lookup.LOOKUP_TIMEOUT_S", 0.5)
     server.silent = True
-    with Stopwatch() as watch, pytest.raises(LookupFailed, match="no DNS server answers"):
-        await lookup_of(server).ask(NAME, LookupKind.A)
-    assert watch.passed_s < LOOKUP_TIMEOUT_S + 0.5
+    with pytest.raises(LookupFailed, match="no DNS server answers"):
+        await asyncio.wait_for(lookup_of(server).ask(NAME, LookupKind.A), DEADLINE_S)
 
 
 async def test_the_second_server_is_asked_when_the_first_errs(server: DnsServer) -> None:

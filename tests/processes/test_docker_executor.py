@@ -40,7 +40,7 @@ from cloudless.errors import ExecutorAway, ExecutorError, ImageMissing, NotFound
 from cloudless.ports import ExecRequest, GivenFiles, ImageLogin, LogChunk, LogQuery, StartRequest
 from tests.docker_engine import IMAGE, DockerDaemon, image_layer
 from tests.processes.image_registry import ImageRegistry
-from tests.waiting import DEADLINE_S, Stopwatch
+from tests.waiting import DEADLINE_S, NEVER_S
 
 pytestmark = [pytest.mark.integration, pytest.mark.docker]
 
@@ -594,16 +594,15 @@ async def test_a_frozen_engine_blocks_nobody_and_is_taken_up_again(agent: Agent)
     await asyncio.sleep(0)
     await agent.until(lambda: count_threads() <= 1)
     await agent.freeze()
-    with Stopwatch() as watch:
+    agent.engine.limits = replace(LIMITS, call_timeout_s=NEVER_S)  # only the failed probe can end the calls
+    async with asyncio.timeout(DEADLINE_S / 2):
         calls = [asyncio.create_task(agent.executor.adopt()) for _ in range(3 * LIMITS.calls_max)]
         outcomes = await asyncio.gather(*calls, return_exceptions=True)
     assert all(isinstance(outcome, ExecutorAway) for outcome in outcomes), outcomes
-    assert watch.passed_s < LIMITS.call_timeout_s + 1
     assert agent.told[-1][:2] == ("t1", 1)
     assert "state unknown" in agent.told[-1][2]
-    with Stopwatch() as watch, pytest.raises(ExecutorAway):
-        await agent.executor.remove("t1")
-    assert watch.passed_s < LIMITS.call_timeout_s / 2, "known to be away, it is not asked"
+    with pytest.raises(ExecutorAway):
+        await asyncio.wait_for(agent.executor.remove("t1"), DEADLINE_S / 2)
     # The loop is free all the while: a stop returns at once, and is carried out later.
     await agent.executor.stop("t1", 1, grace_s=DEADLINE_S / 2)
     assert count_threads() <= LIMITS.calls_max + 2
@@ -628,10 +627,9 @@ async def test_containers_that_hang_make_their_own_tasks_unknown_and_no_others(a
         for task_id in hung:
             await agent.executor.stop(task_id, 1, grace_s=0.5)
         await agent.until(lambda: {task_id for task_id, _, words in agent.told if "state unknown" in words} == {*hung})
-        with Stopwatch() as watch:
-            await agent.start("exit 7", task_id="well")
-            assert (await agent.wait("well")).exit_code == 7
-        assert watch.passed_s < LIMITS.call_timeout_s
+        agent.engine.limits = replace(PATIENT, call_timeout_s=NEVER_S)  # new calls about them never give up
+        await agent.start("exit 7", task_id="well")
+        assert (await agent.wait("well")).exit_code == 7
         assert not any(one.done() for one in waits)
     finally:
         for supervisor in supervisors:

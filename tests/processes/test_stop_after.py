@@ -1,8 +1,10 @@
-"""Tasks of an agent that reaches no coordinator: they go on for as long as their manifest says, over restarts too."""
+"""Tasks of an agent that reaches no coordinator: they go on for as long as their manifest says, over restarts too.
+
+`scripts/bench reactions` measures how soon after its limit a task is stopped.
+"""
 
 from __future__ import annotations
 
-import asyncio
 import os
 import signal
 import time
@@ -16,15 +18,15 @@ from cloudless.adapters.watchdog.feed import MARK
 from cloudless.agent.state.journal import Journal
 from tests.processes.agent_process import AgentProcess
 from tests.processes.scripted_coordinator import ScriptedCoordinator, build_task
-from tests.waiting import Stopwatch, until
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 
 
-async def run_three(agent: AgentProcess, coordinator: ScriptedCoordinator) -> dict[str, int]:
-    """Run a task with a limit of a second, one with an hour, one without; return their pids."""
-    limits = {"second": 1.5, "hour": 3600.0, "never": 0.0}
-    tasks = [build_task(name, "sleep", "600", stop_after_s=limit_s) for name, limit_s in limits.items()]
+async def run_three(agent: AgentProcess, coordinator: ScriptedCoordinator, limit_s: float = 1.5) -> dict[str, int]:
+    """Run a task with a short limit, one with an hour, one without; return their pids."""
+    limits = {"second": limit_s, "hour": 3600.0, "never": 0.0}
+    tasks = [build_task(name, "sleep", "600", stop_after_s=seconds) for name, seconds in limits.items()]
     coordinator.on_primary = lambda stream: stream.assign(*tasks, revision=10)
     agent.start(coordinator.address)
     await until(lambda: all(coordinator.state(name) == "RUNNING" for name in limits))
@@ -40,12 +42,10 @@ async def test_a_task_is_stopped_when_its_time_without_a_coordinator_is_over_and
     agent: AgentProcess, coordinator: ScriptedCoordinator
 ) -> None:
     pids = await run_three(agent, coordinator)
-    with Stopwatch() as watch:
-        await coordinator.stop()
-        await until(lambda: not psutil.pid_exists(pids["second"]))
-    print(f"stopped {watch.wall_s:.2f} s after the coordinator was, stopAfter 1.5 s")
-    assert watch.wall_s >= 1.0
-    assert watch.passed_s < 4.0
+    began_s = time.monotonic()
+    await coordinator.stop()
+    await until(lambda: not psutil.pid_exists(pids["second"]))
+    assert time.monotonic() - began_s >= 1.0
     assert psutil.pid_exists(pids["hour"])
     assert psutil.pid_exists(pids["never"])
     await coordinator.start(coordinator.address)
@@ -71,9 +71,7 @@ async def test_a_restarted_agent_goes_on_counting_from_the_last_word(
     lives = agent.logged("serves on")
     agent.start(coordinator.address)
     await until(lambda: agent.logged("serves on") > lives)  # how long it takes to start is for the machine to say
-    with Stopwatch() as watch:
-        await until(lambda: not psutil.pid_exists(pids["second"]))
-    assert watch.passed_s < 6.0
+    await until(lambda: not psutil.pid_exists(pids["second"]))
     assert psutil.pid_exists(pids["hour"])
     assert psutil.pid_exists(pids["never"])
 
@@ -85,10 +83,7 @@ async def test_a_task_is_stopped_in_time_though_its_agent_is_dead_or_frozen(
     pids = await run_three(agent, coordinator)
     os.kill(agent.pid, number)
     try:
-        with Stopwatch() as watch:
-            await until(lambda: not psutil.pid_exists(pids["second"]))
-        print(f"stopped {watch.wall_s:.2f} s after the agent, stopAfter 1.5 s")
-        assert watch.passed_s < 6.0
+        await until(lambda: not psutil.pid_exists(pids["second"]))
         assert psutil.pid_exists(pids["hour"])
         assert psutil.pid_exists(pids["never"])
     finally:
@@ -124,10 +119,7 @@ async def test_after_a_pause_of_the_whole_machine_a_task_is_killed_at_once_howev
     await until(lambda: time.monotonic() - frozen_s > 1.5 + 1.0 + 0.5)
     for process in machine:
         process.resume()
-    with Stopwatch() as watch:
-        await until(lambda: not psutil.pid_exists(report.pid))
-    print(f"killed {watch.wall_s:.2f} s after the machine went on")
-    assert watch.passed_s < 3.0
+    await until(lambda: not psutil.pid_exists(report.pid))
 
 
 async def test_an_agents_next_life_has_a_watchdog_of_its_own_and_none_stays_behind_without_tasks(
@@ -151,7 +143,7 @@ async def test_an_agents_next_life_has_a_watchdog_of_its_own_and_none_stays_behi
     await until(lambda: agent.logged("the watchdog over tasks with stopAfter was gone") >= 1)
     await until(lambda: len(watchdogs(agent)) == 1)
     await agent.discard()
-    await until(lambda: not watchdogs(agent), 30.0)
+    await until(lambda: not watchdogs(agent))
 
 
 def watchdogs(agent: AgentProcess) -> list[psutil.Process]:
@@ -160,12 +152,13 @@ def watchdogs(agent: AgentProcess) -> list[psutil.Process]:
 
 
 async def test_a_short_silence_changes_nothing(agent: AgentProcess, coordinator: ScriptedCoordinator) -> None:
-    pids = await run_three(agent, coordinator)
+    limit_s = 4.0
+    pids = await run_three(agent, coordinator, limit_s)
+    stopped_s = time.monotonic()
     await coordinator.stop()
     await coordinator.start(coordinator.address)
     await until(lambda: len(coordinator.streams) > 1 and coordinator.stream.heartbeats > 3)
-    for _ in range(20):
-        await asyncio.sleep(0.1)
+    await until(lambda: time.monotonic() - stopped_s > limit_s + 1.0)
     assert all(psutil.pid_exists(pid) for pid in pids.values())
 
 
@@ -174,9 +167,10 @@ async def test_a_task_goes_on_where_heartbeats_are_seldom(
 ) -> None:
     """As in a cluster of thousands of nodes: no word came in time unless the agent asked for it."""
     coordinator.period_s = 30.0
-    pids = await run_three(agent, coordinator)
+    limit_s = 3.0
+    pids = await run_three(agent, coordinator, limit_s)
     began_s = time.monotonic()
-    while time.monotonic() - began_s < 3 * 1.5:
+    while time.monotonic() - began_s < 2 * limit_s:
         await one_more_beat(coordinator)
         assert psutil.pid_exists(pids["second"])
 

@@ -12,7 +12,6 @@ import os
 import socket
 import subprocess
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from dataclasses import replace
@@ -31,7 +30,7 @@ from cloudless.core.network.service_map import (
 from cloudless.core.tasks.local_task import LocalTask
 from cloudless.ports import StartRequest
 from cloudless.settings import read_agent_settings
-from tests.waiting import DEADLINE_S, Stopwatch
+from tests.waiting import DEADLINE_S, wait_until
 
 CLONE_NEWNET = 0x40000000
 WEB, NAMES = "10.218.0.2", "10.218.0.1"
@@ -42,10 +41,7 @@ SILENCE_S = 0.1
 
 
 def eventually(condition):
-    watch = Stopwatch()
-    while not condition():
-        assert watch.look() < DEADLINE_S, "it did not come about"
-        time.sleep(0.02)
+    wait_until(condition, period_s=0.02)
 
 
 def web(*tasks, published=0, only_at="", **more):

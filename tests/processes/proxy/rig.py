@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import datetime
 import json
+import time
 from collections import Counter
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 
 import aiohttp
@@ -32,7 +34,7 @@ from cloudless.core.network.service_map import (
 )
 from cloudless.settings import AgentSettings
 from tests.free_ports import free_ports
-from tests.waiting import DEADLINE_S, Stopwatch
+from tests.waiting import DEADLINE_S
 
 HOST = "127.0.0.1"
 
@@ -92,11 +94,12 @@ class Node:
         return self
 
     async def __aexit__(self, *_):
-        await self.stop_agent()
-        await self.proxy.take_down()
-        await self.names.take_down()
-        for task in self.tasks.values():
-            await task.cleanup()
+        async with AsyncExitStack() as stack:  # runs every step, in reverse order, even if one of them fails
+            for task in self.tasks.values():
+                stack.push_async_callback(task.cleanup)
+            stack.push_async_callback(self.names.take_down)
+            stack.push_async_callback(self.proxy.take_down)
+            stack.push_async_callback(self.stop_agent)
 
     async def start_agent(self, patience_s=200.0):
         await self.stop_agent()
@@ -146,8 +149,8 @@ class Node:
             return Answer(answer.status, answer.headers, await answer.text())
 
     async def until_served(self, url="https://app.test/"):
-        watch, last = Stopwatch(), None
-        while watch.look() < DEADLINE_S:
+        expires_s, last = time.monotonic() + DEADLINE_S, None
+        while time.monotonic() < expires_s:
             try:
                 if (last := await self.ask(url)).status == 200 and self.told.http_port:
                     return

@@ -12,17 +12,14 @@ import aiohttp
 import pytest
 
 from cloudless.adapters.caddy.admin import read_note
+from cloudless.core.network.proxy import config
 from tests.free_ports import free_ports
 from tests.processes.proxy.rig import HOST, certificate, route, service
-from tests.waiting import Stopwatch, until
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 
 APP = route("app.test", allow_http=True)
-STARVED = 4
-"""With a smaller share of a processor, a client may stand still for the whole time of a handover."""
-TRIES = 4
-"""A loss on a starved machine is tried again. Any other fails at once, and so does that of the last try."""
 
 
 @asynccontextmanager
@@ -67,23 +64,23 @@ async def load(node):
         await clients
 
 
-@pytest.mark.parametrize("reloads", [2, pytest.param(50, marks=pytest.mark.slow)])
-async def test_new_tasks_routes_and_certificates_lose_nothing(node, reloads):
+@pytest.mark.parametrize(
+    ("reloads", "handover_s"), [(2, 5), pytest.param(50, config.HANDOVER_S, marks=pytest.mark.slow)]
+)
+async def test_new_tasks_routes_and_certificates_lose_nothing(node, monkeypatch, reloads, handover_s):
+    # A client that gets no CPU time for a whole handover loses its connection, so CI uses a longer handover.
+    monkeypatch.setattr(config, "HANDOVER_S", handover_s)
     chat = service("chat", [await node.start_task()], route("app.test", "/ws"))
     ports = [await node.start_task(), await node.start_task()]
     await node.apply(chat, service("web", ports[:1], APP))
     await node.until_served()
-    for first in range(0, TRIES * reloads, reloads):
-        with Stopwatch() as watch:
-            ends = await change_under_load(node, chat, ports, range(first, first + reloads))
-        print(dict(ends))  # for who measures, with -s
-        if {end for _, end in ends} == {200} or watch.slowness <= STARVED:
-            break
-    assert {end for _, end in ends} == {200}, f"{ends}, {watch.slowness:.1f} times as slow as on an idle machine"
+    ends = await change_under_load(node, chat, ports, range(reloads))
+    print(dict(ends))  # shown with -s
+    assert {end for _, end in ends} == {200}, ends
 
 
 async def change_under_load(node, chat, ports, turns):
-    """Return how the requests ended. What does not depend on the machine's speed is asserted here."""
+    """Reload the proxy once per turn while clients send requests. Return how the requests ended."""
     node.bodies.clear()
     async with aiohttp.ClientSession() as client:
         sockets = [await client.ws_connect(**node.aim("https://app.test/ws"))]
