@@ -42,6 +42,10 @@ wait: when thousands come at once theirs are only late."""
 IDLE_MAX_MS = 300_000
 CONNECTIONS_AT_ONCE_MAX = 10_000
 """On each address; one that nobody has calls on for `IDLE_MAX_MS` is closed."""
+CERTIFICATE_SWAP_DELAY_S = 0.1
+"""gRPC frees the old certificate even if the previous handshake is just about to use it, and the process then crashes
+(https://github.com/grpc/grpc/issues/36693). gRPC starts no new handshake while it fetches a certificate, so this delay
+gives the previous handshake time to take its own reference."""
 
 SERVER_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.so_reuseport", 0),
@@ -332,9 +336,10 @@ def _server_credentials(source: CredentialSource, ask_certificate: bool) -> grpc
     def renewed() -> Any:
         nonlocal shown
         now = source()
-        if now is shown:
+        if now == shown:  # the source may reload the same certificate from disk
             return None
         shown = now
+        time.sleep(CERTIFICATE_SWAP_DELAY_S)  # blocks a gRPC thread, not the event loop
         return _to_configuration(now)
 
     return grpc.dynamic_ssl_server_credentials(_to_configuration(shown), renewed, ask_certificate)

@@ -1,0 +1,29 @@
+"""The gRPC server replaces its certificate only when it has changed, and only after a delay.
+
+A replacement during a concurrent handshake can crash gRPC; see `CERTIFICATE_SWAP_DELAY_S`.
+"""
+
+from types import SimpleNamespace
+
+import grpc
+
+from cloudless.adapters.grpc import server
+from cloudless.adapters.pki.identity_dir import IdentityDir
+from cloudless.adapters.pki.self_signing import sign_own
+from cloudless.adapters.pki.vault import found
+
+NOW_MS = 1_700_000_000_000
+
+
+def test_the_certificate_is_replaced_once_per_renewal_and_after_a_delay(tmp_path, monkeypatch):
+    delays = []
+    monkeypatch.setattr(server, "time", SimpleNamespace(sleep=delays.append))
+    monkeypatch.setattr(grpc, "dynamic_ssl_server_credentials", lambda initial, fetch, ask_certificate: fetch)
+    holdings, directory = found("ours", NOW_MS, leaf_lifetime_s=3600), IdentityDir(tmp_path / "own")
+    sign_own(holdings, "c1", directory, NOW_MS)
+    fetch = server._server_credentials(directory.load, ask_certificate=True)
+    assert (fetch(), delays) == (None, [])
+
+    sign_own(holdings, "c1", directory, NOW_MS + 3_500_000)
+    assert isinstance(fetch(), grpc.ServerCertificateConfiguration)
+    assert (fetch(), delays) == (None, [server.CERTIFICATE_SWAP_DELAY_S])
