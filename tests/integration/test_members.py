@@ -33,7 +33,9 @@ from cloudless.rpc.v1.cluster_pb2 import (
 )
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
 from etcd.find import Found
+from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
+from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
 
@@ -59,6 +61,15 @@ def members(cluster: LocalCluster, *via: str) -> dict[str, Member]:
     return {member.name: member for member in cluster.call(LIST_MEMBERS, ListMembersRequest(), *via).members}
 
 
+def wait_healthy(cluster: LocalCluster, *names: str) -> None:
+    """Wait until each named coordinator reports exactly the named members as healthy."""
+
+    def find_healthy(via: str) -> set[str]:
+        return {name for name, member in members(cluster, via).items() if member.health == "healthy"}
+
+    cluster.until(lambda: all(find_healthy(name) == set(names) for name in names), f"only {names} are healthy")
+
+
 def stands_by(found: dict[str, Member]) -> bool:
     fourth = found.get(FOURTH)
     return fourth is not None and fourth.health == "standby" and "4 voters survive no more losses than 3" in fourth.note
@@ -80,11 +91,17 @@ def give_up(cluster: LocalCluster, request: ReplaceMemberRequest) -> bool:
 def post_join(cluster: LocalCluster, document: object) -> tuple[int, dict[str, Any]]:
     url = f"http://{cluster.processes[FIRST].address('http')}/v1/join"
     request = urllib.request.Request(url, json.dumps(document).encode(), {"Content-Type": "application/json"})
-    try:
-        with urllib.request.urlopen(request, timeout=15.0) as answer:
-            return answer.status, json.load(answer)
-    except urllib.error.HTTPError as error:
-        return error.code, json.load(error)
+
+    def post() -> tuple[int, dict[str, Any]] | None:
+        """Return None while the coordinator is unavailable, as it is when etcd changes its leader."""
+        try:
+            with urllib.request.urlopen(request, timeout=DEADLINE_S) as answer:
+                return answer.status, json.load(answer)
+        except urllib.error.HTTPError as error:
+            with error:
+                return None if error.code == 503 else (error.code, json.load(error))
+
+    return cluster.until(post, "the join request is answered")
 
 
 def test_a_fourth_stands_by_takes_the_place_of_the_dead_and_lets_another_leave(cluster: LocalCluster) -> None:
@@ -104,7 +121,8 @@ def test_a_fourth_stands_by_takes_the_place_of_the_dead_and_lets_another_leave(c
     )
 
     leaver = cluster.leader(FIRST, SECOND, FOURTH)
-    cluster.call(LEAVE_CLUSTER, LeaveClusterRequest(coordinator_id=leaver), leaver)
+    wait_healthy(cluster, FIRST, SECOND, FOURTH)
+    must(run_cli(cluster, "cluster", "leave", leaver, "--yes"))
     code, said = cluster.exit_of(leaver)
     assert code == 0, said
     assert "has left the cluster for good" in said
@@ -168,5 +186,6 @@ def test_what_may_not_be_is_refused_with_its_reason(cluster: LocalCluster) -> No
     )
     assert (status, answer["code"]) == (500, "formation-refused")
     cluster.kill(THIRD, etcd=True)
+    wait_healthy(cluster, FIRST, SECOND)
     with pytest.raises(Conflict, match="only 1 answer"):
-        cluster.until(lambda: cluster.call(LEAVE_CLUSTER, LeaveClusterRequest(coordinator_id=SECOND), SECOND), "")
+        cluster.call(LEAVE_CLUSTER, LeaveClusterRequest(coordinator_id=SECOND), SECOND)

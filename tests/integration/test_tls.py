@@ -48,10 +48,12 @@ from tests.integration.http_caller import context_of
 from tests.integration.planted_secrets import Viewer, find_files, find_in, plant, spec_with
 from tests.integration.running_cluster import AGENTS
 from tests.integration.trusted import Trusted, identity_dir
+from tests.waiting import DEADLINE_S
 
 FIRST, SECOND, THIRD = COORDINATORS
-SOON_S = 60.0
 ASK_AGAIN_S = 0.2
+OPEN_STREAM_S = 2.0
+"""How long a stream that the caller may open is observed. It stays silent, because the test sends nothing."""
 DENIED = {grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTICATED}
 OPEN_TO_ALL = {"GetCa", "Enrol", "Reenrol"}
 FOR_AGENTS = {"Session", "Renew", "WhoAmI"} | OPEN_TO_ALL
@@ -96,7 +98,7 @@ def open_channel(address: str, credentials: grpc.ChannelCredentials) -> grpc.aio
     return grpc.aio.secure_channel(address, credentials, known_as(ANY_COORDINATOR))
 
 
-async def outcome_of(channel: grpc.aio.Channel, service: str, method: Any) -> grpc.StatusCode:
+async def outcome_of(channel: grpc.aio.Channel, service: str, method: Any, allowed: set[str]) -> grpc.StatusCode:
     """Call a method with an empty request and return how that ended; of a stream, how it began."""
     path = f"/{service}/{method.name}"
     request = message_factory.GetMessageClass(method.input_type)()
@@ -104,7 +106,10 @@ async def outcome_of(channel: grpc.aio.Channel, service: str, method: Any) -> gr
     make = getattr(channel, kinds[method.client_streaming, method.server_streaming])
     call = make(path, lambda m: m.SerializeToString(), lambda raw: raw)
     # On a stream that is refused at its opening nothing is sent: gRPC's own error for that could be the first one told.
-    started = call(timeout=2) if method.client_streaming else call(request, timeout=5)
+    if method.client_streaming:
+        started = call(timeout=OPEN_STREAM_S if method.name in allowed else DEADLINE_S)
+    else:
+        started = call(request, timeout=DEADLINE_S)
     try:
         if method.server_streaming:
             if await started.read() is grpc.aio.EOF:
@@ -117,10 +122,10 @@ async def outcome_of(channel: grpc.aio.Channel, service: str, method: Any) -> gr
     return grpc.StatusCode.OK
 
 
-async def outcomes(address: str, credentials: grpc.ChannelCredentials) -> dict[str, grpc.StatusCode]:
+async def outcomes(address: str, credentials: grpc.ChannelCredentials, allowed: set[str]) -> dict[str, grpc.StatusCode]:
     async with open_channel(address, credentials) as channel:
         return {
-            method.name: await outcome_of(channel, service.full_name, method)
+            method.name: await outcome_of(channel, service.full_name, method, allowed)
             for service in SERVICES.values()
             for method in service.methods
         }
@@ -131,30 +136,35 @@ async def test_without_a_certificate_nothing_answers_but_liveness_and_joining(cl
     nobody = grpc.ssl_channel_credentials(roots)
     async with grpc.aio.insecure_channel(cluster.processes[FIRST].address()) as channel:
         with pytest.raises(grpc.aio.AioRpcError):
-            await channel.unary_unary("/cloudless.rpc.v1.ClusterService/GetStatus")(b"", timeout=5)
+            await channel.unary_unary("/cloudless.rpc.v1.ClusterService/GetStatus")(b"", timeout=DEADLINE_S)
     async with open_channel(cluster.processes[FIRST].address(), nobody) as channel:
         with pytest.raises(grpc.aio.AioRpcError):
-            await channel.unary_unary("/cloudless.rpc.v1.ClusterService/GetStatus")(b"", timeout=5)
-    found = await outcomes(door(cluster), nobody)
+            await channel.unary_unary("/cloudless.rpc.v1.ClusterService/GetStatus")(b"", timeout=DEADLINE_S)
+    found = await outcomes(door(cluster), nobody, OPEN_TO_ALL)
     assert {name for name, code in found.items() if code not in DENIED} == OPEN_TO_ALL
     async with open_channel(door(cluster), nobody) as channel:
-        await channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=5)
+        await channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=DEADLINE_S)
 
 
 async def test_an_agents_certificate_opens_nothing_else_and_that_is_told(cluster: LocalCluster) -> None:
     agent = to_channel_credentials(identity_of(cluster, "agent-1"))
-    found = await outcomes(cluster.processes[SECOND].address(), agent)
+    found = await outcomes(cluster.processes[SECOND].address(), agent, FOR_AGENTS)
     assert {name for name, code in found.items() if code not in DENIED} == FOR_AGENTS
-    events = told(cluster, "events", "--limit", "1000")
-    refused = [event for event in events if event["kind"] == "AccessRefused" and event["actor"] == "agent/agent-1"]
-    assert any("ApplyWorkload" in event["message"] for event in refused)
+
+    def is_audited() -> bool:
+        events = told(cluster, "events", "--limit", "1000")
+        refused = [event for event in events if event["kind"] == "AccessRefused" and event["actor"] == "agent/agent-1"]
+        return any("ApplyWorkload" in event["message"] for event in refused)
+
+    # The coordinator writes audit events in the background, one at a time.
+    cluster.until(is_audited, "the refusal is audited", poll_s=ASK_AGAIN_S)
 
 
 def open_http(cluster: LocalCluster, identity: IdentityDir) -> http.client.HTTPSConnection:
     context = ssl.create_default_context(cafile=str(identity.roots_file))
     context.load_cert_chain(identity.identity_file)
     context.check_hostname = False
-    return http.client.HTTPSConnection(cluster.processes[FIRST].address("http"), context=context, timeout=5)
+    return http.client.HTTPSConnection(cluster.processes[FIRST].address("http"), context=context, timeout=DEADLINE_S)
 
 
 def post_join(cluster: LocalCluster, who: str) -> dict[str, Any]:
@@ -201,8 +211,8 @@ async def test_a_token_shown_to_all_coordinators_at_once_lets_one_in(cluster: Lo
     assert sum(name.startswith("twin-") for name in known) == 1
 
 
-def openssl(*words: str, said: str = "") -> str:
-    done = subprocess.run(["openssl", *words], input=said.encode(), capture_output=True, check=False, timeout=20)
+def openssl(*words: str) -> str:
+    done = subprocess.run(["openssl", *words], input=b"", capture_output=True, check=False, timeout=DEADLINE_S)
     return (done.stdout + done.stderr).decode(errors="replace")
 
 
@@ -241,11 +251,10 @@ async def test_etcd_answers_nobody_but_its_coordinator(cluster: LocalCluster) ->
         channel = grpc.aio.insecure_channel(address) if credentials is None else open_channel(address, credentials)
         async with channel:
             with pytest.raises(grpc.aio.AioRpcError):
-                await channel.unary_unary("/etcdserverpb.Maintenance/Status")(b"", timeout=5)
+                await channel.unary_unary("/etcdserverpb.Maintenance/Status")(b"", timeout=DEADLINE_S)
     assert "Cipher is (NONE)" not in openssl("s_client", "-connect", first.address("raft"))
-    assert "alert" in openssl(
-        "s_client", "-ign_eof", "-connect", first.address("raft"), said="GET /members HTTP/1.1\r\n\r\n"
-    )
+    # The client sends nothing: a write to the closed connection could fail before the client has read the alert.
+    assert "alert" in openssl("s_client", "-ign_eof", "-connect", first.address("raft"))
 
 
 # --- secrets ---
@@ -269,6 +278,22 @@ def running(cluster: LocalCluster, workload: str) -> list[Task]:
     return [task for task in cluster.tasks(workload) if task.state == "RUNNING"]
 
 
+def wait_for_only_task(cluster: LocalCluster, workload: str, generation: int) -> Task:
+    """Wait until a rollout has left one running task, of the given generation, and return that task."""
+
+    def find_task() -> Task | None:
+        tasks = cluster.tasks(workload)
+        states = [(task.state, task.desired.task_generation) for task in tasks]
+        return tasks[0] if states == [("RUNNING", generation)] else None
+
+    return cluster.until(find_task, f"only generation {generation} of {workload} runs")
+
+
+def read_environment(cluster: LocalCluster, task: Task) -> bytes:
+    """Return the environment of a task's process. The kernel reports an empty one during an exec."""
+    return cluster.until(Path(f"/proc/{task.observed.pid}/environ").read_bytes, "the task has an environment")
+
+
 def test_only_the_task_that_names_a_secret_gets_it(cluster: LocalCluster, tmp_path: Path) -> None:
     for name, value in (("db-password", PASSWORD), ("api-token", TOKEN)):
         (tmp_path / name).write_text(value)
@@ -286,14 +311,19 @@ def test_only_the_task_that_names_a_secret_gets_it(cluster: LocalCluster, tmp_pa
     (tmp_path / "given").unlink()
     applied = cluster.apply((ROOT / "examples" / "secrets.yaml").read_text(encoding="utf-8"))
     for number in range(2):
-        cluster.apply(manifest_of("beside", **spec_with(f"{WRITTEN}{number}")))
-    cluster.until(lambda: all(running(cluster, name) for name in ("secrets", "beside")), "both run", SOON_S)
-    logs = must(run_cli(cluster, "workload", "logs", "secrets"))
+        (beside,) = cluster.apply(manifest_of("beside", **spec_with(f"{WRITTEN}{number}"))).results
+    holder = wait_for_only_task(cluster, "secrets", applied.results[0].generation)
+    other = wait_for_only_task(cluster, "beside", beside.generation)
+
+    def read_complete_logs() -> str:
+        logs = must(run_cli(cluster, "workload", "logs", "secrets"))
+        return logs if "characters" in logs else ""
+
+    logs = cluster.until(read_complete_logs, "the task has written its last line", poll_s=ASK_AGAIN_S)
     assert "db-password 400" in logs
     assert f"token: {len(TOKEN)} characters" in logs
 
-    (holder,), (other,) = (running(cluster, name) for name in ("secrets", "beside"))
-    environment = Path(f"/proc/{holder.observed.pid}/environ").read_bytes()
+    environment = read_environment(cluster, holder)
     assert find_in(environment, SECRETS) == [TOKEN]
     others = {pid for agent in cluster.agents for pid in (agent.pid, *cluster.task_pids(agent.name))}
     for pid in others - {holder.observed.pid}:
@@ -349,13 +379,13 @@ def test_a_new_value_rolls_out_and_what_is_used_stays(cluster: LocalCluster, tmp
     (tmp_path / "new").write_text(PASSWORD + "-2")
     assert "rolling out: secrets" in must(run_cli(cluster, "secret", "set", "db-password", "-f", tmp_path / "new"))
     renewed = lambda: [task for task in running(cluster, "secrets") if task.desired.id != before.desired.id]  # noqa: E731
-    cluster.until(renewed, "a new task runs", SOON_S)
+    cluster.until(renewed, "a new task runs")
     assert "in use by workload secrets" in run_cli(cluster, "secret", "delete", "db-password").text
     (task,) = renewed()
-    environment = Path(f"/proc/{task.observed.pid}/environ").read_bytes().split(b"\0")
+    environment = read_environment(cluster, task).split(b"\0")
     (directory,) = (word.partition(b"=")[2].decode() for word in environment if word.startswith(b"CLOUDLESS_SECRETS="))
     must(run_cli(cluster, "workload", "delete", "secrets", "beside"))
-    cluster.until(lambda: not Path(directory).exists(), "nothing is left in memory", SOON_S)
+    cluster.until(lambda: not Path(directory).exists(), "nothing is left in memory")
 
 
 # --- a coordinator that was taken over ---
@@ -383,8 +413,8 @@ def test_who_was_away_while_the_key_was_replaced_fetches_it_on_its_return(cluste
     )
     assert names_of(kept_by(cluster, THIRD)) == [old]
     cluster.start(THIRD)
-    cluster.until(lambda: names_of(kept_by(cluster, THIRD)) == [new, old], "the third has fetched it", SOON_S)
-    cluster.until(lambda: told(cluster, "ca", "key")["awaited"] == [], "and says so", SOON_S, ASK_AGAIN_S)
+    cluster.until(lambda: names_of(kept_by(cluster, THIRD)) == [new, old], "the third has fetched it")
+    cluster.until(lambda: told(cluster, "ca", "key")["awaited"] == [], "and says so", poll_s=ASK_AGAIN_S)
     for name in COORDINATORS:
         assert {record.sealed_with for record in kept_by(cluster, name).records} == {new}
     secrets = {secret["name"] for secret in told(cluster, "secret", "list")}
@@ -393,12 +423,12 @@ def test_who_was_away_while_the_key_was_replaced_fetches_it_on_its_return(cluste
     cluster.kill(FIRST, etcd=True)
     cluster.start(FIRST)
     made = lambda: run_cli(cluster, "token", "create", "--role", "agent").code == 0  # noqa: E731
-    cluster.until(made, "tokens are made", SOON_S, ASK_AGAIN_S)
+    cluster.until(made, "tokens are made", poll_s=ASK_AGAIN_S)
 
 
 async def once_founded(call: Callable[[], Awaitable[Any]]) -> Any:
     """Return what a call comes to when a young cluster no longer takes strangers for founders that are late."""
-    async with asyncio.timeout(RECORDING_MS / 1000 + 20):
+    async with asyncio.timeout(RECORDING_MS / 1000 + DEADLINE_S):
         while True:
             try:
                 return await call()
@@ -407,12 +437,13 @@ async def once_founded(call: Callable[[], Awaitable[Any]]) -> Any:
 
 
 async def test_what_a_coordinator_had_that_was_taken_over_opens_nothing(cluster: LocalCluster, tmp_path: Path) -> None:
-    cluster.until(lambda: told(cluster, "cluster", "status")["health"] == "ok", "all are well", SOON_S, ASK_AGAIN_S)
+    cluster.wait_formed()
+    cluster.until(lambda: cluster.status().health == "ok", "all are well", poll_s=ASK_AGAIN_S)
     stolen, identity = kept_by(cluster, THIRD), IdentityDir(identity_dir(cluster.processes[THIRD])).load()
     assert identity is not None
     must(run_cli(cluster, "identity", "revoke", "coordinator", THIRD, "--rotate", "--yes"))
 
-    cluster.until(lambda: len(kept_by(cluster, FIRST).records) == 6, "new CAs are known", SOON_S)
+    cluster.until(lambda: len(kept_by(cluster, FIRST).records) == 6, "new CAs are known")
     for record in kept_by(cluster, FIRST).records:
         assert record.sealed_with not in names_of(stolen)
         with pytest.raises(BadCredentials):
@@ -480,7 +511,7 @@ def test_a_cluster_made_from_a_backup_opens_its_secrets_and_logins_and_has_its_f
     must(run_cli(cluster, "cluster", "snapshot", "restore", tmp_path / "backup", of=FIRST))
     cluster.start(FIRST)
     answers = lambda: run_cli(cluster, "workload", "list").code == 0  # noqa: E731
-    cluster.until(answers, "the new cluster answers", SOON_S, ASK_AGAIN_S)
+    cluster.until(answers, "the new cluster answers", poll_s=ASK_AGAIN_S)
     assert {kind: told(cluster, kind, "list") for kind in kinds} == before
     assert find_in(must(run_cli(cluster, "config", "get", "beside")).encode(), [WRITTEN])
     must(run_cli(cluster, "ca", "rotate-key"))  # seals everything anew, for which it has to open it

@@ -128,8 +128,8 @@ class Leadership:
         """Make `to_coordinator_id` ("": whoever is next) first in the queue; any coordinator may do it.
 
         Deletes the keys before the chosen one in one transaction; their owners queue again, and the fence ends
-        the old term at once. The transaction is retried for up to `timeout_s`; its comparisons prevent a second effect.
-        Raises Unavailable if the chosen one does not stand for election, and CommitUncertain if the outcome is unknown.
+        the old term immediately. The transaction is idempotent, and is retried for up to `timeout_s`.
+        Raises Unavailable if the target is not a candidate, and CommitUncertain if the outcome is unknown.
         """
         queue = self._replica.machine.candidates()
         others = [candidate.record.coordinator_id for candidate in queue]
