@@ -12,7 +12,8 @@ FOLDER_FILES_MAX = 30
 
 
 def test_modules_are_named_for_what_they_hold() -> None:
-    assert [name_of(path) for path in EVERYTHING if VAGUE_NAMES.intersection(path.with_suffix("").parts[-3:])] == []
+    names = [name_of(path).removesuffix(".py") for path in EVERYTHING]
+    assert [name for name in names if VAGUE_NAMES.intersection(name.split("/"))] == []
 
 
 def test_modules_say_what_they_are_for() -> None:
