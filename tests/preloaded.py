@@ -24,6 +24,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Mapping
+from pathlib import Path
 from typing import IO, Any, NoReturn
 
 from tests.architecture.tree import ROOT
@@ -43,11 +44,12 @@ class Started:
 
     def __init__(
         self, arguments: list[str], environment: Mapping[str, str], output: IO[Any], errors: IO[Any] | None = None,
-        module: str = "cloudless.cli.main",
+        module: str = "cloudless.cli.main", cwd: Path = ROOT,
     ) -> None:  # fmt: skip
         self.returncode: int | None = None
         self._news, theirs = socket.socketpair()
-        asked = json.dumps({"module": module, "arguments": arguments, "environment": dict(environment)}).encode()
+        request = {"module": module, "arguments": arguments, "environment": dict(environment), "cwd": str(cwd)}
+        asked = json.dumps(request).encode()
         with theirs, open(os.devnull) as nothing:
             socket.send_fds(
                 _server(), [b"-"], [theirs.fileno(), *(one.fileno() for one in (nothing, output, errors or output))]
@@ -88,10 +90,12 @@ class Started:
         return int.from_bytes(told, "big", signed=True)
 
 
-def run(*words: str, environment: Mapping[str, str], timeout_s: float) -> subprocess.CompletedProcess[str]:
+def run(
+    *words: str, environment: Mapping[str, str], timeout_s: float, cwd: Path = ROOT
+) -> subprocess.CompletedProcess[str]:
     """Run `cloudless WORDS` to its end, as `subprocess.run` does."""
     with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
-        process = Started(list(words), environment, output, errors)
+        process = Started(list(words), environment, output, errors, cwd=cwd)
         try:
             code = process.wait(timeout_s)
         finally:
@@ -99,10 +103,10 @@ def run(*words: str, environment: Mapping[str, str], timeout_s: float) -> subpro
         return subprocess.CompletedProcess(words, code, _read(output), _read(errors))
 
 
-def run_mixed(*words: str, environment: Mapping[str, str], timeout_s: float) -> tuple[int, str]:
+def run_mixed(*words: str, environment: Mapping[str, str], timeout_s: float, cwd: Path = ROOT) -> tuple[int, str]:
     """Run the same; return the exit code and all that it printed, in its order."""
     with tempfile.TemporaryFile() as output:
-        process = Started(list(words), environment, output)
+        process = Started(list(words), environment, output, cwd=cwd)
         try:
             return process.wait(timeout_s), _read(output)
         finally:
@@ -210,6 +214,7 @@ def main() -> NoReturn:
     wanted = _serve(socket.socket(fileno=int(sys.argv[1])))
     os.environ.clear()
     os.environ.update(wanted["environment"])
+    os.chdir(wanted["cwd"])
     time.tzset()
     # The inherited objects remember whether the parent's files were seekable.
     sys.stdout = open(1, "w", encoding="utf-8", closefd=False)  # noqa: SIM115

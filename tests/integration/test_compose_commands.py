@@ -15,6 +15,7 @@ import pytest
 
 from cloudless.cli.client.methods import LIST_NODES
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
+from tests import preloaded
 from tests.architecture.tree import ROOT
 from tests.docker_engine import IMAGE, find_lack, image_layer
 from tests.free_ports import free_ports
@@ -48,15 +49,22 @@ class Shell:
         streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE} | streams
         return subprocess.Popen(argv, cwd=self.folder, env=self.environment, text=True, **streams)
 
-    def compose(self, *words, code=0, given=None):
-        with self.start("compose", *words, **({} if given is None else {"stdin": subprocess.PIPE})) as process:
+    def cloudless(self, *words, given=None):
+        """Run a command to its end. Without input it is forked with its modules loaded, which saves the imports."""
+        if given is None:
+            return preloaded.run(*map(str, words), environment=self.environment, timeout_s=TIMEOUT_S, cwd=self.folder)
+        with self.start(*words, stdin=subprocess.PIPE) as process:
             try:
                 out, err = process.communicate(given, TIMEOUT_S)
             finally:
                 process.kill()
-        print(f"$ compose {' '.join(words)}\n{err}{out}")
-        assert process.returncode == code, err + out
-        return subprocess.CompletedProcess(words, code, out, err)
+        return subprocess.CompletedProcess(words, process.returncode, out, err)
+
+    def compose(self, *words, code=0, given=None):
+        done = self.cloudless("compose", *words, given=given)
+        print(f"$ compose {' '.join(words)}\n{done.stderr}{done.stdout}")
+        assert done.returncode == code, done.stderr + done.stdout
+        return done
 
     def docker(self, *words):
         done = subprocess.run(["docker", *words], env=self.environment, capture_output=True, text=True, check=False)
@@ -67,8 +75,8 @@ class Shell:
         return {row["task"]: row["service"] for row in json.loads(self.compose("ps", "-o", "json").stdout)}
 
     def volumes(self):
-        with self.start("volume", "list", "-n", self.folder.name, "-o", "json") as process:
-            return sorted(one["name"] for one in json.loads(process.communicate(timeout=TIMEOUT_S)[0]))
+        listed = self.cloudless("volume", "list", "-n", self.folder.name, "-o", "json")
+        return sorted(volume["name"] for volume in json.loads(listed.stdout))
 
 
 @pytest.fixture(scope="module")

@@ -7,8 +7,8 @@ anything.
 
 import json
 import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 
@@ -40,8 +40,8 @@ RUN = "trap 'exit 0' TERM; touch /up/ready; until rm /up/crash 2>/dev/null; do s
 class Side:
     """One tool and its copy of the project."""
 
-    def __init__(self, project, command, extra):
-        self.shell, self.command, self.extra = project, command, extra
+    def __init__(self, project, run_tool, extra):
+        self.shell, self.run_tool, self.extra = project, run_tool, extra
         (project.folder / "folder").mkdir(parents=True)
 
     def describe(self, service="app", version="1", key="data", fixed_key="fixed"):
@@ -53,16 +53,7 @@ class Side:
         self.shell.write("compose.yaml", json.dumps({"services": {service: settings}, "volumes": volumes}))
 
     def run(self, *words):
-        done = subprocess.run(
-            [*self.command, *words],
-            cwd=self.shell.folder,
-            env=self.shell.environment,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=TIMEOUT_S,
-            check=False,
-        )
+        done = self.run_tool(*words)
         print(f"{self.shell.folder.name}$ {' '.join(words)}\n{done.stderr}{done.stdout}")
         return done
 
@@ -95,9 +86,21 @@ def sides(shell, compose):  # noqa: F811
     (shell.folder.parent / "image/Dockerfile").write_text(f"FROM {IMAGE}\nVOLUME {volumes}\n")
     shell.docker("build", "--tag", DECLARING, str(shell.folder.parent / "image"))
     elsewhere = Shell(shell.cluster, shell.folder.with_name("reference"), shell.environment)
-    reference = Side(elsewhere, compose, {"network_mode": "none"})
-    command = [sys.executable, "-m", "cloudless.cli.main", "compose"]
-    return reference, Side(shell, command, {"x-cloudless": {"rollout": {"minReady": "0s"}}})
+
+    def run_docker_compose(*words):
+        return subprocess.run(
+            [*compose, *words],
+            cwd=elsewhere.folder,
+            env=elsewhere.environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=TIMEOUT_S,
+            check=False,
+        )
+
+    reference = Side(elsewhere, run_docker_compose, {"network_mode": "none"})
+    return reference, Side(shell, partial(shell.cloudless, "compose"), {"x-cloudless": {"rollout": {"minReady": "0s"}}})
 
 
 def up(*options, **description):

@@ -1,11 +1,10 @@
 """A second PostgreSQL server never starts on a volume, whichever command asks for it, and no committed row is lost."""
 
 import json
-import subprocess
 
 import pytest
 
-from tests import postgresql
+from tests import postgresql, preloaded
 from tests.docker_engine import find_lack
 from tests.integration.test_compose_commands import TIMEOUT_S, cluster, shell  # noqa: F401
 
@@ -20,10 +19,9 @@ ROLLOUT_FAILED = 10
 
 def run(shell, *words, code=0):  # noqa: F811
     """Return standard error and standard output of a command as one text, in the order in which they were written."""
-    with shell.start(*words, stderr=subprocess.STDOUT) as process:
-        output = process.communicate(timeout=TIMEOUT_S)[0]
+    returned, output = preloaded.run_mixed(*words, environment=shell.environment, timeout_s=TIMEOUT_S, cwd=shell.folder)
     print(f"$ {' '.join(words)}\n{output}")
-    assert process.returncode == code, output
+    assert returned == code, output
     return output
 
 
