@@ -61,7 +61,15 @@ def find_files(secrets: Iterable[str], *folders: Path, pattern: str = "*") -> li
     """Return the files below in which one of them can be read."""
     files = (path for folder in folders for path in folder.rglob(pattern) if path.is_file() and not path.is_symlink())
     # What etcd has set aside for later is most of it.
-    return [path for path in files if find_in(path.read_bytes().rstrip(b"\0"), secrets)]
+    return [path for path in files if find_in(_read_if_present(path).rstrip(b"\0"), secrets)]
+
+
+def _read_if_present(path: Path) -> bytes:
+    """A running cluster renames and deletes temporary files at any time."""
+    try:
+        return path.read_bytes()
+    except FileNotFoundError:
+        return b""
 
 
 # --- what a viewer is told ---
