@@ -25,6 +25,7 @@ from tests.bench.bench import Bench
 from tests.bench.children import PROFILED
 from tests.harness.fleet.news import News, Order
 from tests.integration.cluster import LocalCluster, Loopback
+from tests.integration.timers import PRODUCTION
 from tests.integration.trusted import Trusted
 
 PREFIX = "fleet"
@@ -101,7 +102,9 @@ def trusted_cluster(profile_to: Path | None = None) -> Iterator[LocalCluster]:
     """Run three coordinators until the block is left; then everything of them is gone."""
     with tempfile.TemporaryDirectory(prefix="cloudless-bench-") as root:
         place = _Profiled(profile_to) if profile_to else Loopback()
-        cluster = LocalCluster(Path(root), Path(find(Search()).path), place, Trusted(Path(root)), preloaded=False)
+        cluster = LocalCluster(
+            Path(root), Path(find(Search()).path), place, Trusted(Path(root)), preloaded=False, timers=PRODUCTION
+        )
         try:
             cluster.add_coordinators()
             cluster.found_together()

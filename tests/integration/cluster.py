@@ -59,6 +59,7 @@ from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, ApplyWorkloadResponse, ListTasksRequest, Task
 from tests.architecture.tree import ROOT
 from tests.free_ports import free_ports
+from tests.integration.timers import GENEROUS, Timers
 from tests.integration.trusted import Plain
 from tests.preloaded import Started
 from tests.waiting import DEADLINE_S
@@ -147,6 +148,7 @@ class LocalCluster:
     place: Place = field(default_factory=Loopback)
     trust: Plain = field(default_factory=Plain)
     preloaded: bool = True
+    timers: Timers = GENEROUS
     processes: dict[str, Process] = field(default_factory=dict)
     _clients: dict[tuple[str, ...], Client] = field(default_factory=dict)
     _shown: Credentials | None = None
@@ -165,6 +167,7 @@ class LocalCluster:
                 "ETCD_CLIENT_ADDR": process.address("etcd"),
                 "ENROL_ADDR": process.address("enrol"),
                 "ETCD_BIN": str(self.etcd_binary),
+                **self.timers.coordinator_settings,
             }
 
     def found_together(self) -> None:
@@ -255,6 +258,19 @@ class LocalCluster:
         """Start a coordinator and return once it can be asked, whether or not it belongs to a cluster."""
         self.start(name)
         self.until(lambda: self.http(name, "/livez") == 200, f"{name} listens")
+
+    def restart_agents(self, *names: str) -> None:
+        """Start stopped agents again and wait until they have connected.
+
+        `wait_ready` does not show that, because a node stays READY until the node timeout expires.
+        """
+
+        def read_incarnations() -> dict[str, int]:
+            return {node.id: node.info.incarnation for node in self.call(LIST_NODES, ListNodesRequest()).nodes}
+
+        before = self.until(read_incarnations, "the nodes are listed")
+        self.start(*names)
+        self.until(lambda: all(read_incarnations()[name] > before[name] for name in names), "the agents have connected")
 
     def signal(self, name: str, number: signal.Signals) -> None:
         process = self.processes[name]
@@ -424,7 +440,7 @@ class LocalCluster:
 
     def metrics_text(self, name: str) -> str:
         """Return all metrics of a coordinator or an agent as they are scraped."""
-        with self._open_url(f"{self.processes[name].address('metrics')}/metrics", 2.0) as answer:
+        with self._open_url(f"{self.processes[name].address('metrics')}/metrics", self.timers.rpc_timeout_s) as answer:
             return str(answer.read().decode())
 
     def _open_url(self, where: str, timeout_s: float) -> Any:
@@ -453,7 +469,7 @@ class LocalCluster:
     def new_client(self, *names: str) -> Client:
         """Return a client for another thread; the caller closes it."""
         chosen = [self.processes[name] for name in names] or self.coordinators
-        return Client([process.address() for process in chosen], 10.0, self.credentials())
+        return Client([process.address() for process in chosen], self.timers.rpc_timeout_s, self.credentials())
 
     def credentials(self) -> Credentials | None:
         """Return what the test proves itself by now."""
@@ -469,8 +485,8 @@ class LocalCluster:
         while self._clients:
             self._clients.popitem()[1].close()
 
-    def call(self, method: Method[Q, A], request: Q, *via: str, timeout_s: float = 10.0) -> A:
-        return self.client(*via).call(method, request, timeout_s=timeout_s)
+    def call(self, method: Method[Q, A], request: Q, *via: str, timeout_s: float | None = None) -> A:
+        return self.client(*via).call(method, request, timeout_s=timeout_s or self.timers.rpc_timeout_s)
 
     def apply(self, manifest: str, *via: str) -> ApplyWorkloadResponse:
         return self.call(APPLY_WORKLOAD, ApplyWorkloadRequest(manifest=manifest), *via)
@@ -519,7 +535,7 @@ class LocalCluster:
         if files := self.trust.etcd_files(self.processes[name]):
             context = ssl.create_default_context(cafile=files.ca_file)
             context.load_cert_chain(files.cert_file, files.key_file)
-        with urllib.request.urlopen(request, timeout=10.0, context=context):
+        with urllib.request.urlopen(request, timeout=self.timers.rpc_timeout_s, context=context):
             pass
 
     def _admin(self, name: str, ask: Callable[[EtcdAdmin], Any]) -> Any:
@@ -529,25 +545,24 @@ class LocalCluster:
         finally:
             admin.close()
 
-    def write_raw(self, name: str, operation: Put | Delete) -> None:
-        """Write past cloudless, as a person with etcdctl would; etcd may be about to change its leader."""
+    def write_raw(self, name: str, *operations: Put | Delete) -> int:
+        """Write directly to etcd, as etcdctl would, and return the revision. Waits out an etcd election."""
 
-        async def write() -> bool:
+        async def write() -> int:
             store = self.store(name)
             try:
-                await store.txn(Txn(then=(operation,)), timeout_s=5.0)
+                return (await store.txn(Txn(then=operations), timeout_s=5.0)).revision
             finally:
                 await store.close()
-            return True
 
-        self.until(lambda: asyncio.run(write()), "etcd takes the write")
+        return self.until(lambda: asyncio.run(write()), "etcd takes the write")
 
     def read_raw(self, name: str, key: str) -> bytes:
         """Return the value that is stored under a key. Raises AssertionError if there is none."""
 
         async def read() -> bytes:
             store = self.store(name)
-            (got,) = (await store.txn(Txn(then=(Get(key),)), timeout_s=5.0)).results
+            (got,) = (await store.txn(Txn(then=(Get(key),)), timeout_s=self.timers.rpc_timeout_s)).results
             await store.close()
             assert isinstance(got, Got)
             assert got.kv is not None, f"nothing is stored under {key}"

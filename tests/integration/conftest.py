@@ -1,51 +1,55 @@
-"""The cluster that a test finds running, and of a failed one the end of every log its cluster had.
+"""Fixtures for tests that share a cluster, and the logs of the cluster in the report of a failed test.
 
-::
-
-    cluster           whole and without workloads, whatever the test before has done to it: one for all files, or
-    running_cluster   of a file's own, if that overrides this by `own_cluster`: because its tests break coordinators
+``cluster`` is a ready cluster in its initial state. It comes from ``running_cluster``, which all files share. A file
+can override ``running_cluster`` with ``own_cluster`` to run in parallel with the others. A test chooses other timers
+with the ``with_timers`` decorator.
 """
 
 from __future__ import annotations
 
 from collections.abc import Generator, Iterator
+from contextlib import closing
+from functools import partial
 from typing import Any
 
 import pytest
 
 from etcd.find import Found
 from tests.integration.cluster import LocalCluster
-from tests.integration.running_cluster import AGENTS, make_whole, run_cluster
+from tests.integration.shared_cluster import SharedCluster
+from tests.integration.timers import GENEROUS, Timers
 
 
 @pytest.fixture(scope="session")
-def running_cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[LocalCluster]:
-    with run_cluster(tmp_path_factory.mktemp("shared"), binary.path, AGENTS) as cluster:
-        yield cluster
+def running_cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[SharedCluster]:
+    with closing(SharedCluster(partial(tmp_path_factory.mktemp, "shared"), binary.path)) as shared:
+        yield shared
 
 
 @pytest.fixture(scope="module")
-def own_cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[LocalCluster]:
-    with run_cluster(tmp_path_factory.mktemp("own"), binary.path, AGENTS) as cluster:
-        yield cluster
+def own_cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[SharedCluster]:
+    with closing(SharedCluster(partial(tmp_path_factory.mktemp, "own"), binary.path)) as shared:
+        yield shared
 
 
 @pytest.fixture
-def cluster(running_cluster: LocalCluster) -> LocalCluster:
-    make_whole(running_cluster)
-    return running_cluster
+def timers() -> Timers:
+    return GENEROUS
+
+
+@pytest.fixture
+def cluster(running_cluster: SharedCluster, timers: Timers) -> LocalCluster:
+    return running_cluster.acquire(timers)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
-    """Let the cluster of all files rest while nobody needs it, for an idle one takes a third of a processor.
-
-    `make_whole` starts it again.
-    """
+    """Stop the shared cluster if the next test does not need it: an idle cluster uses a third of a core."""
     shared = getattr(item, "funcargs", {}).get("running_cluster")
-    if shared is not None and "running_cluster" not in getattr(nextitem, "fixturenames", ()):
-        shared.kill(*(process.name for process in shared.agents if process.lives))
-        shared.kill(*(process.name for process in shared.coordinators if process.lives), etcd=True)
+    next_fixtures = set(getattr(nextitem, "fixturenames", ()))
+    next_has_own = "own_cluster" in next_fixtures and nextitem.path != item.path
+    if shared is not None and ("running_cluster" not in next_fixtures or next_has_own):
+        shared.close()
 
 
 @pytest.hookimpl(wrapper=True)

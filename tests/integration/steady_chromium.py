@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Become the browser $CHROMIUM, which is told nothing of network interfaces that come and go.
+"""Run the browser $CHROMIUM without notifications about changes to the host's network interfaces.
 
-Chromium breaks off every request whenever an address of the machine changes, and each container that another test
-starts changes one. It hears of that by netlink; without, it takes the network for steady. So netlink is refused, as by
-a kernel that has none.
+Chromium aborts all requests when an IP address of the host changes, which happens whenever any container starts: in
+another test, or in the developer's own Docker engine. It learns of these changes through netlink, so a seccomp filter
+denies netlink sockets. A network namespace would isolate it too, but needs root and hides the cluster's loopback ports.
 """
 
 from __future__ import annotations

@@ -58,11 +58,14 @@ from cloudless.rpc.v1.workload_pb2 import (
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of, stale
 from tests.integration.running_cluster import AGENTS
+from tests.integration.shared_cluster import SharedCluster
+from tests.integration.timers import FAST_NODE_TIMEOUT, with_timers
 
 pytestmark = pytest.mark.integration
 
 FIRST, SECOND, THIRD = COORDINATORS
-FROZEN_S = 6.0
+FROZEN_S = 8.0
+"""Longer than the leader lease, which is 6 s with the generous timers."""
 WRITES_MIN = 50
 SPREAD = {"placement": {"spreadTopology": "node"}}
 PATIENT = {**SPREAD, "lostAfter": "1m"}
@@ -73,8 +76,7 @@ Running = dict[str, tuple[int, int]]
 
 
 @pytest.fixture(scope="module")
-def running_cluster(own_cluster: LocalCluster) -> LocalCluster:
-    """Its coordinators are killed here."""
+def running_cluster(own_cluster: SharedCluster) -> SharedCluster:
     return own_cluster
 
 
@@ -485,6 +487,7 @@ def assert_left_alone(cluster: LocalCluster, name: str, before: Running) -> None
     assert all(procfs.start_ticks(pid) is not None for pid, _ in after.values())
 
 
+@with_timers(FAST_NODE_TIMEOUT)
 def test_tasks_of_a_node_that_is_gone_are_replaced_on_others(cluster: LocalCluster) -> None:
     before = run_workload(cluster, "replaced", 3, **SPREAD)
     lost = {task.desired.id for task in cluster.tasks("replaced") if task.desired.node_id == "agent-2"}

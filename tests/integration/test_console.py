@@ -10,9 +10,11 @@ from typing import Any
 
 import pytest
 
-from cloudless.cli.client.methods import LIST_EVENTS
+from cloudless.cli.client.methods import LIST_EVENTS, SET_NETWORK, UPDATE_NODE
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1.event_pb2 import ListEventsRequest
+from cloudless.rpc.v1.network_pb2 import SetNetworkRequest
+from cloudless.rpc.v1.node_pb2 import UpdateNodeRequest
 from etcd.find import Found
 from tests.integration.certificate_relay import relay_to
 from tests.integration.cloudless_cli import must, run_cli
@@ -46,7 +48,7 @@ TALKER = {
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[LocalCluster]:
-    """Three coordinators, two agents, an admin; a workload that talks and one that fits nowhere."""
+    """Three coordinators, two agents, and an admin."""
     find_chromium()
     root = tmp_path_factory.mktemp("console")
     cluster = LocalCluster(root, binary.path, trust=Trusted(root))
@@ -60,12 +62,26 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator
         cluster.wait_formed()
         cluster.start("agent-1", "agent-2")
         cluster.wait_ready()
-        for manifest in (manifest_of("web", replicas=2), json.dumps(TALKER), json.dumps(GIANT)):
-            cluster.apply(manifest)
-        cluster.until(lambda: cluster.status().tasks_running == 3, "three tasks run")
         yield cluster
     finally:
         cluster.close()
+
+
+@pytest.fixture(autouse=True)
+def initial_state(cluster: LocalCluster) -> None:
+    """Undo what other tests change. `web` and `talker` run, and `giant` fits on no node."""
+    cluster.start(*(process.name for process in cluster.coordinators if not process.lives))
+    cluster.wait_formed()
+    cluster.call(SET_NETWORK, SetNetworkRequest(clear_proxy_labels=True))
+    cluster.call(UPDATE_NODE, UpdateNodeRequest(node_id="agent-2", cordoned=False))
+    for manifest in (manifest_of("web", replicas=2), json.dumps(TALKER), json.dumps(GIANT)):
+        cluster.apply(manifest)
+
+    def count() -> tuple[int, int, int]:
+        status = cluster.status()
+        return status.workloads_total, status.tasks_total, status.tasks_running
+
+    cluster.until(lambda: count() == (3, 3, 3), "three workloads exist and three tasks run")
 
 
 @pytest.fixture(scope="module")
@@ -274,8 +290,6 @@ def test_a_killed_leader_is_shown_whichever_coordinator_serves_the_page(browser:
         assert [page.complaints for page in pages] == [[], [], []]
         for page in pages:
             page.context.close()
-    cluster.start(leader)
-    cluster.wait_formed()
 
 
 def test_a_frozen_coordinator_is_left_for_another(browser: Any, cluster: LocalCluster) -> None:

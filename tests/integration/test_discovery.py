@@ -261,7 +261,7 @@ def test_an_agent_survives_the_replacement_of_all_its_seeds(formed: LocalCluster
         formed.until(lambda: f'"{FIRST}"' not in path.read_text(), "so have the others")  # noqa: B023
     formed.kill("agent-1")
     assert formed.processes["agent-1"].settings["COORDINATOR_ADDR"] == seed.address()
-    formed.start("agent-1")
+    formed.restart_agents("agent-1")
     formed.wait_ready()
 
 

@@ -18,8 +18,6 @@ def cluster(tmp_path, binary):
     for name, coordinator in zip(("near", "far"), made.coordinators, strict=False):
         made.add_agent(name)
         made.processes[name].settings |= {"COORDINATOR_ADDR": coordinator.address(), "LABELS": f"name={name}"}
-    for coordinator in made.coordinators:
-        coordinator.settings["NODE_TIMEOUT"] = "120"
     made.start(*made.processes)
     try:
         made.wait_ready()

@@ -33,6 +33,7 @@ from tests.docker_engine import IMAGE, DockerDaemon
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import LocalCluster, free_ports
 from tests.integration.running_cluster import AGENTS
+from tests.integration.shared_cluster import SharedCluster
 
 pytestmark = pytest.mark.integration
 
@@ -73,21 +74,17 @@ def needs_engine(path: Path) -> bool:
 
 
 @pytest.fixture
-def cluster(own_cluster: LocalCluster, request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
+def cluster(own_cluster: SharedCluster, request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
     """The cluster; with an engine on agent-1, if the example needs one and there can be one."""
     if not needs_engine(request.getfixturevalue("example")):
-        yield own_cluster
+        yield own_cluster.acquire()
         return
     daemon: DockerDaemon = request.getfixturevalue("docker_daemon")
     daemon.client().tag(IMAGE, *EXAMPLE_IMAGE)
-    settings = {"DOCKER_ENABLED": "true", "DOCKER_HOST": daemon.host}
-    if not settings.items() <= own_cluster.processes["agent-1"].settings.items():
-        own_cluster.stop("agent-1")
-        own_cluster.processes["agent-1"].settings |= settings
-        own_cluster.start("agent-1")
-    own_cluster.until(lambda: "docker" in executors(own_cluster), "agent-1 has an engine")
-    yield own_cluster
-    own_cluster.until(lambda: not daemon.containers(), "its containers are removed")
+    cluster = own_cluster.acquire(settings={"agent-1": {"DOCKER_ENABLED": "true", "DOCKER_HOST": daemon.host}})
+    cluster.until(lambda: "docker" in executors(cluster), "agent-1 has an engine")
+    yield cluster
+    cluster.until(lambda: not daemon.containers(), "its containers are removed")
 
 
 def executors(cluster: LocalCluster) -> list[str]:
@@ -118,7 +115,8 @@ def find(cluster: LocalCluster, document: Document) -> Workload | None:
         return None
 
 
-@pytest.mark.parametrize("example", EXAMPLES, ids=lambda path: path.stem)
+# The examples that need an engine run last, because the cluster is replaced when its settings change.
+@pytest.mark.parametrize("example", sorted(EXAMPLES, key=needs_engine), ids=lambda path: path.stem)
 def test_an_example_runs_or_is_refused_by_just_what_is_not_honoured_yet(example: Path, cluster: LocalCluster) -> None:
     wanted = documents(example)
     text = example.read_text(encoding="utf-8")
@@ -151,37 +149,6 @@ def test_an_example_runs_or_is_refused_by_just_what_is_not_honoured_yet(example:
             cluster.until(lambda: find(cluster, document) is None, f"{document.name} is gone")  # noqa: B023
 
 
-def test_the_ingress_example_answers_at_the_url_that_apply_prints(
-    own_cluster: LocalCluster, caddy_binary: Path
-) -> None:
-    cluster, agent = own_cluster, own_cluster.processes["agent-1"]
-    http_port, https_port = free_ports(2)
-    cluster.stop(agent.name)
-    agent.settings |= {
-        "CADDY_BIN": str(caddy_binary),
-        "PROXY_HTTP_PORT": str(http_port),
-        "PROXY_HTTPS_PORT": str(https_port),
-    }
-    cluster.start(agent.name)
-    cluster.wait_ready()
-    must(run_cli(cluster, "node", "label", agent.name, "edge=true"))
-    must(run_cli(cluster, "network", "set", "--proxy-labels", "edge=true"))
-    url = f"https://hello.localhost:{https_port}"
-
-    try:
-        must(run_cli(cluster, "workload", "apply", "-f", "example:ingress"))
-        cluster.until(lambda: "READY" in run_cli(cluster, "ingress", "list").text, "the route is ready")
-        assert url in must(run_cli(cluster, "workload", "apply", "-f", "example:ingress", "--wait"))
-        trust = ssl.create_default_context(cadata=must(run_cli(cluster, "certificate", "root")))
-        cluster.until(lambda: _greets(agent.host, https_port, trust), "the proxy answers")
-        assert "takes connections" in must(run_cli(cluster, "ingress", "explain", url))
-        must(run_cli(cluster, "workload", "scale", "ingress", "0", "--wait"))
-        said = run_cli(cluster, "ingress", "explain", url)
-        assert (said.code, "no task is ready" in said.text) == (1, True)
-    finally:
-        must(run_cli(cluster, "workload", "delete", "ingress", "--wait"))
-
-
 @pytest.mark.parametrize("example", [ROOT / "examples/docker.yaml"], ids=["docker"])
 def test_a_container_reaches_the_workload_of_the_guide_to_names(
     example: Path, cluster: LocalCluster, tmp_path: Path
@@ -202,6 +169,31 @@ def test_a_container_reaches_the_workload_of_the_guide_to_names(
         for document in both:
             cluster.call(DELETE_WORKLOAD, DeleteWorkloadRequest(namespace=document.namespace, name=document.name))
         cluster.until(lambda: not any(find(cluster, document) for document in both), "both are gone")
+
+
+def test_the_ingress_example_answers_at_the_url_that_apply_prints(
+    own_cluster: SharedCluster, caddy_binary: Path
+) -> None:
+    http_port, https_port = free_ports(2)
+    proxy = {"CADDY_BIN": str(caddy_binary), "PROXY_HTTP_PORT": str(http_port), "PROXY_HTTPS_PORT": str(https_port)}
+    cluster = own_cluster.acquire(settings={"agent-1": proxy})
+    agent = cluster.processes["agent-1"]
+    must(run_cli(cluster, "node", "label", agent.name, "edge=true"))
+    must(run_cli(cluster, "network", "set", "--proxy-labels", "edge=true"))
+    url = f"https://hello.localhost:{https_port}"
+
+    try:
+        must(run_cli(cluster, "workload", "apply", "-f", "example:ingress"))
+        cluster.until(lambda: "READY" in run_cli(cluster, "ingress", "list").text, "the route is ready")
+        assert url in must(run_cli(cluster, "workload", "apply", "-f", "example:ingress", "--wait"))
+        trust = ssl.create_default_context(cadata=must(run_cli(cluster, "certificate", "root")))
+        cluster.until(lambda: _greets(agent.host, https_port, trust), "the proxy answers")
+        assert "takes connections" in must(run_cli(cluster, "ingress", "explain", url))
+        must(run_cli(cluster, "workload", "scale", "ingress", "0", "--wait"))
+        said = run_cli(cluster, "ingress", "explain", url)
+        assert (said.code, "no task is ready" in said.text) == (1, True)
+    finally:
+        must(run_cli(cluster, "workload", "delete", "ingress", "--wait"))
 
 
 def _greets(host: str, port: int, trust: ssl.SSLContext) -> bool:

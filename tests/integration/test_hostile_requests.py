@@ -125,6 +125,9 @@ def unmoved(cluster: LocalCluster) -> Iterator[None]:
         assert logged_bugs(cluster, name) == logged[name], cluster.tail(name, 200)
     cluster.wait_formed()
     assert cluster.phases()["agent-1"] == "READY"
+    cluster.until(
+        lambda: sum(cluster.metric(name, "agent_sessions") for name in COORDINATORS), "the agent is connected"
+    )
     after = cluster.status().header
     assert (after.leader_id, after.term) == (before.leader_id, before.term)
     cluster.call(APPLY_WORKLOAD, ApplyWorkloadRequest(manifest=manifest_of("still-served", replicas=0)))

@@ -7,13 +7,12 @@ import signal
 
 import pytest
 
-from cloudless.cli.client.methods import LIST_NODES, REMOVE_NODE
+from cloudless.cli.client.methods import LIST_NODES
 from cloudless.cli.install import joining, setting_up
 from cloudless.cli.install.choices import Choices
 from cloudless.cli.install.layout import Layout
 from cloudless.cli.install.setting_up import Installer
-from cloudless.errors import Conflict
-from cloudless.rpc.v1.node_pb2 import ListNodesRequest, RemoveNodeRequest
+from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from tests.free_ports import free_ports
 from tests.integration.cluster import LocalCluster
 from tests.systemd_stand_in import SystemdStandIn
@@ -49,13 +48,3 @@ def test_a_host_joins_by_one_command_and_is_upgraded_by_the_same(cluster: LocalC
     finally:
         os.kill(systemd.pid("cloudless-agent.service"), signal.SIGKILL)  # told to stop, it may say that it returns
         systemd.close()
-        cluster.until(lambda: _is_removed(cluster, "installed"), "the node removed")
-
-
-def _is_removed(cluster: LocalCluster, node_id: str) -> bool:
-    """Remove a node once the cluster has noticed that its agent is gone: the next test finds its own nodes only."""
-    try:
-        cluster.call(REMOVE_NODE, RemoveNodeRequest(node_id=node_id))
-    except Conflict:
-        return False
-    return True

@@ -31,6 +31,7 @@ from etcd.find import Found
 from tests.free_ports import free_ports
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, HOST, LocalCluster, manifest_of, stale
+from tests.integration.timers import FAST_NODE_TIMEOUT
 from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
@@ -43,7 +44,7 @@ STALE_MAX_S = 3.0
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[LocalCluster]:
-    made = LocalCluster(tmp_path_factory.mktemp("names"), binary.path)
+    made = LocalCluster(tmp_path_factory.mktemp("names"), binary.path, timers=FAST_NODE_TIMEOUT)
     made.add_coordinators()
     made.found_together()
     for process, port in zip(made.coordinators, free_ports(len(COORDINATORS)), strict=True):

@@ -9,32 +9,27 @@ from collections.abc import Iterator
 
 import pytest
 
-from cloudless.cli.client.methods import GET_NODE, READ_NODE_USAGE, READ_TASK_USAGE
+from cloudless.cli.client.methods import DELETE_WORKLOAD, GET_NODE, READ_NODE_USAGE, READ_TASK_USAGE
 from cloudless.rpc.v1.node_pb2 import GetNodeRequest, Node
 from cloudless.rpc.v1.usage_pb2 import ReadNodeUsageRequest, ReadTaskUsageRequest, ReadTaskUsageResponse
-from etcd.find import Found
+from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
+from tests.integration.running_cluster import AGENTS
+from tests.integration.timers import FAST_NODE_TIMEOUT, with_timers
 
 pytestmark = pytest.mark.integration
 
-AGENTS = ("agent-1", "agent-2")
 BUSY = ["sh", "-c", "while :; do :; done"]
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[LocalCluster]:
-    made = LocalCluster(tmp_path_factory.mktemp("facts"), binary.path)
-    made.add_coordinators()
-    made.found_together()
-    for name in AGENTS:
-        made.add_agent(name)
-    made.start(*made.processes)
-    try:
-        made.wait_ready()
-        yield made
-    finally:
-        made.close()
+@pytest.fixture
+def busy(cluster: LocalCluster) -> Iterator[None]:
+    """A workload of two tasks that use all the CPU time they can get."""
+    cluster.apply(manifest_of("busy", replicas=2, command=BUSY, placement={"spreadTopology": "node"}))
+    cluster.until(lambda: [task.state for task in cluster.tasks("busy")] == ["RUNNING"] * 2, "two tasks run")
+    yield
+    cluster.call(DELETE_WORKLOAD, DeleteWorkloadRequest(name="busy"))
 
 
 def node(cluster: LocalCluster, name: str) -> Node:
@@ -45,9 +40,8 @@ def task_usage(cluster: LocalCluster, workload: str, via: str) -> list[ReadTaskU
     return list(cluster.call(READ_TASK_USAGE, ReadTaskUsageRequest(workload=workload), via).tasks)
 
 
+@pytest.mark.usefixtures("busy")
 def test_usage_of_nodes_and_tasks_is_told_through_any_coordinator(cluster: LocalCluster) -> None:
-    cluster.apply(manifest_of("busy", replicas=2, command=BUSY, placement={"spreadTopology": "node"}))
-    cluster.until(lambda: [task.state for task in cluster.tasks("busy")] == ["RUNNING"] * 2, "two tasks run")
     for via in COORDINATORS:
         answer = cluster.call(READ_NODE_USAGE, ReadNodeUsageRequest(), via)
         assert [used.node_id for used in answer.nodes] == [*AGENTS], via
@@ -61,7 +55,9 @@ def test_usage_of_nodes_and_tasks_is_told_through_any_coordinator(cluster: Local
     assert all(used.usage.memory_bytes > 0 for used in task_usage(cluster, "busy", COORDINATORS[0]))
 
 
+@pytest.mark.usefixtures("busy")
 def test_people_see_usage_beside_what_there_is(cluster: LocalCluster) -> None:
+    cluster.until(lambda: len(task_usage(cluster, "busy", COORDINATORS[0])) == 2, "the usage of both tasks is known")
     table = must(run_cli(cluster, "node", "top")).splitlines()
     assert table[0].split() == ["NODE", "CPU", "MEMORY", "DISK"]
     assert {line.split()[0] for line in table[1:]} == {*AGENTS}
@@ -76,7 +72,7 @@ def test_an_agent_that_does_not_answer_is_named_and_holds_nobody_up(cluster: Loc
     cluster.signal("agent-2", signal.SIGSTOP)
     try:
         answer = cluster.call(READ_NODE_USAGE, ReadNodeUsageRequest())
-        assert [used.node_id for used in answer.nodes] == ["agent-1"]
+        assert [used.node_id for used in answer.nodes] == ["agent-1", "agent-3"]
         assert list(answer.silent_node_ids) == ["agent-2"]
     finally:
         cluster.signal("agent-2", signal.SIGCONT)
@@ -106,6 +102,7 @@ def reliability(cluster: LocalCluster, name: str) -> float:
     return status.reliability if status.HasField("reliability") else 1.0
 
 
+@with_timers(FAST_NODE_TIMEOUT)
 def test_a_node_that_fell_silent_is_relied_on_less(cluster: LocalCluster) -> None:
     before = reliability(cluster, "agent-2")
     cluster.kill("agent-2")

@@ -9,10 +9,12 @@ import pytest
 
 from tests.integration.cluster import LocalCluster, manifest_of
 from tests.integration.task_diary import command, overlap_s, read_lives
+from tests.integration.timers import FAST_NODE_TIMEOUT, with_timers
 
 pytestmark = pytest.mark.integration
 
 
+@with_timers(FAST_NODE_TIMEOUT)
 def test_a_task_of_a_frozen_agent_has_ended_before_its_replacement_starts(
     cluster: LocalCluster, tmp_path: Path
 ) -> None:

@@ -25,6 +25,7 @@ from cloudless.rpc.v1.workload_pb2 import (
 )
 from tests.integration.cluster import LocalCluster, manifest_of
 from tests.integration.running_cluster import AGENTS
+from tests.integration.timers import FAST_NODE_TIMEOUT, with_timers
 
 pytestmark = pytest.mark.integration
 
@@ -88,6 +89,7 @@ def test_a_higher_priority_displaces_a_lower_one_and_events_say_so(cluster: Loca
     assert any("makes room for default/high, whose priority is 10" in event.message for event in events)
 
 
+@with_timers(FAST_NODE_TIMEOUT)
 def test_a_node_that_died_and_is_back_gets_tasks_again_one_by_one_and_none_is_ever_missing(
     cluster: LocalCluster,
 ) -> None:

@@ -17,6 +17,7 @@ import yaml
 from tests.architecture.tree import ROOT
 from tests.integration.cloudless_cli import run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
+from tests.integration.timers import FAST_ELECTIONS, with_timers
 from tests.unit.cli.typed_commands import commands_in_blocks, spell_out
 
 pytestmark = pytest.mark.integration
@@ -77,6 +78,7 @@ def stand_in(cluster: LocalCluster, word: str, manifest: str, living: str) -> st
     return {"NAME": "web", "NODE_ID": "agent-1", "web.yaml": manifest, "example:batch": manifest}.get(word, word)
 
 
+@with_timers(FAST_ELECTIONS)  # The commands run with their default timeout, which includes the election.
 @pytest.mark.parametrize("off", COORDINATORS)
 def test_a_printed_command_is_answered_whichever_coordinator_is_off(
     cluster: LocalCluster, off: str, tmp_path: Path

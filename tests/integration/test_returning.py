@@ -19,6 +19,7 @@ from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
 from etcd.find import Found
 from tests.free_ports import free_ports
 from tests.integration.cluster import COORDINATORS, HOST, LocalCluster, manifest_of
+from tests.integration.timers import FAST_ELECTIONS
 
 pytestmark = pytest.mark.integration
 
@@ -29,7 +30,7 @@ NUMBERS = itertools.count()
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[LocalCluster]:
     """A running cluster that was founded together; a test leaves it whole."""
-    made = LocalCluster(tmp_path_factory.mktemp("returning"), binary.path)
+    made = LocalCluster(tmp_path_factory.mktemp("returning"), binary.path, timers=FAST_ELECTIONS)
     made.add_coordinators()
     made.found_together()
     made.start(*COORDINATORS)

@@ -21,6 +21,8 @@ from cloudless.rpc.v1.workload_pb2 import GetRolloutRequest, Task
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import LocalCluster, manifest_of
 from tests.integration.running_cluster import AGENTS
+from tests.integration.shared_cluster import SharedCluster
+from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
 
@@ -28,6 +30,8 @@ DRAINED, *OTHERS = AGENTS
 SERVER = ["python3", "-m", "http.server", "$(CLOUDLESS_PORT_HTTP)", "--bind", "127.0.0.1"]
 SERVING = {"command": SERVER, "ports": [{"name": "http"}]}
 SAFE = {"maxSurge": 1, "maxUnavailable": 0, "minReady": "1s", "progressDeadline": "5s"}
+GOOD = {**SAFE, "progressDeadline": "120s"}
+"""For a version that must succeed. Only a version that must fail gets the short deadline."""
 BAD = {
     "no such program": ["/no/such/program"],
     "ends at once": ["sh", "-c", "exit 1"],
@@ -36,8 +40,7 @@ REQUESTS_MIN = 50
 
 
 @pytest.fixture(scope="module")
-def running_cluster(own_cluster: LocalCluster) -> LocalCluster:
-    """Its coordinators are killed here."""
+def running_cluster(own_cluster: SharedCluster) -> SharedCluster:
     return own_cluster
 
 
@@ -54,7 +57,7 @@ class Visitor:
         while not self._leaving.is_set():
             for url in self.urls:
                 try:
-                    with urllib.request.urlopen(url, timeout=5) as answer:
+                    with urllib.request.urlopen(url, timeout=DEADLINE_S) as answer:
                         answer.read()
                     self.answered += 1
                 except OSError as error:
@@ -104,7 +107,7 @@ def phase(cluster: LocalCluster) -> str:
 def test_a_bad_change_goes_back_and_no_request_to_the_old_version_fails(
     cluster: LocalCluster, tmp_path: Path, what: str, leader_dies: bool
 ) -> None:
-    good = write(tmp_path, "good", replicas=2, rollout=SAFE, **SERVING)
+    good = write(tmp_path, "good", replicas=2, rollout=GOOD, **SERVING)
     must(run_cli(cluster, "workload", "apply", "-f", good, "--wait", "--wait-timeout", "60"))
     before = serving(cluster)
     visitor = Visitor([url_of(task) for task in before])
@@ -126,7 +129,7 @@ def test_a_bad_change_goes_back_and_no_request_to_the_old_version_fails(
 
 
 def test_waiting_for_a_bad_change_ends_with_the_reason_and_its_exit_code(cluster: LocalCluster, tmp_path: Path) -> None:
-    must(run_cli(cluster, "workload", "apply", "-f", write(tmp_path, "good", rollout=SAFE), "--wait"))
+    must(run_cli(cluster, "workload", "apply", "-f", write(tmp_path, "good", rollout=GOOD), "--wait"))
     document = json.loads(manifest_of("web", command=["sh", "-c", "sleep 2; exit 1"], rollout=SAFE))
     del document["spec"]["rollout"]["minReady"]  # who says nothing of it is safe from what fails after a moment
     document["spec"]["rollout"]["progressDeadline"] = "8s"

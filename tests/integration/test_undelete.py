@@ -83,7 +83,7 @@ def test_deleted_volumes_are_restored_with_their_rows(cluster, tmp_path):
     # The trash survives a crash of the agent, and a per-slot volume can become a claim.
     cluster.until(lambda: all(volume.expires_at_ms for volume in ledger.volumes(deleted=True)), "both are retained")
     cluster.kill(old.node_id)
-    cluster.start(old.node_id)
+    cluster.restart_agents(old.node_id)
     cluster.wait_ready()
     assert ledger.undelete(id=old.id, new_name="ledger-old").node_id == old.node_id
     assert ledger.append("d", {**DATA, "claim": "ledger-old"}) == ["a", "b", "d"]

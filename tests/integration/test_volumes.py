@@ -14,6 +14,7 @@ from cloudless.rpc.v1.volume_pb2 import (
 )
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest
 from tests.integration.cluster import manifest_of
+from tests.integration.timers import FAST_NODE_TIMEOUT, with_timers
 
 pytestmark = [pytest.mark.integration, pytest.mark.root]
 
@@ -89,6 +90,7 @@ def drive(tmp_path):
     subprocess.run(["umount", "--lazy", path], check=True)
 
 
+@with_timers(FAST_NODE_TIMEOUT)
 def test_a_task_with_a_network_drive_goes_on_elsewhere_when_a_person_says_that_its_node_is_off(cluster, drive):
     def volume():
         (found,) = cluster.call(LIST_VOLUMES, ListVolumesRequest(workload="nas")).volumes

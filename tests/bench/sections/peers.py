@@ -36,6 +36,7 @@ from tests.docker_engine import DockerDaemon, find_lack
 from tests.faults.rig import sandbox
 from tests.faults.rig.net import Net
 from tests.integration.cluster import LocalCluster
+from tests.integration.timers import PRODUCTION
 from tests.integration.trusted import Trusted
 
 TABLES = {1000: 9.5, 5000: 25.0}
@@ -92,7 +93,7 @@ async def _in_sandbox(order: tuple[object, ...]) -> tuple[Taken, Taken]:
 
 def _measure_inside(root: Path, bench: Bench, etcd: Path, daemons: dict[str, DockerDaemon]) -> tuple[Taken, Taken]:
     engines = Engines(Net(), daemons)
-    with closing(LocalCluster(root, etcd, engines.net, Trusted(root))) as cluster:
+    with closing(LocalCluster(root, etcd, engines.net, Trusted(root), timers=PRODUCTION)) as cluster:
         ours = _measure_ours(bench, engines, Ours(engines, cluster, _CALM_S * bench.scale))
     wanted = any(bench.wants(f"{Swarm.name} {step}") for step in _STEPS_OF_BOTH)
     return ours, _measure_swarm(bench, engines, Swarm(engines)) if wanted else {}

@@ -37,6 +37,7 @@ from tests.faults.rig.tasks import wait_running
 from tests.faults.site.hosting import NODES, Site, give_caddy, hosting, post_plain
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.timers import PRODUCTION
 from tests.integration.trusted import Trusted
 
 SERVICES, REPLICAS = 200, 5
@@ -56,7 +57,7 @@ async def measure(bench: Bench) -> list[Figure]:
 
 def _measure_inside(root: Path, bench: Bench, etcd: Path, caddy: Path) -> list[Figure]:
     net = Net()
-    with closing(LocalCluster(root, etcd, net, Trusted(root))) as cluster:
+    with closing(LocalCluster(root, etcd, net, Trusted(root), timers=PRODUCTION)) as cluster:
         cluster.add_coordinators()
         cluster.found_together()
         for number, node in enumerate(NODES):

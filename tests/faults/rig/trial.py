@@ -34,6 +34,7 @@ from tests.faults.rig.record import StoreRecord
 from tests.faults.rig.scenario import Need, Scenario
 from tests.harness.load import BlockingLoad, Entrance, blocking_load
 from tests.integration.cluster import COORDINATORS, LocalCluster, Loopback, Place, manifest_of
+from tests.integration.timers import PRODUCTION
 from tests.integration.trusted import Plain, Trusted
 
 STEADY = "steady"
@@ -111,6 +112,7 @@ class Trial:
             place = place or self.net
         cluster = LocalCluster(
             self.root, self.etcd_binary, place or Loopback(), trust or Trusted(self.root),
+            timers=PRODUCTION,
             preloaded=self.scenario.quick,  # the others may look at the processes as people do
         )  # fmt: skip
         self._closing.append(cluster.close)
