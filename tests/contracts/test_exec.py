@@ -16,6 +16,8 @@ from cloudless.errors import NotFound, Temporary
 from cloudless.ports import ExecRequest, StartRequest, TerminalSize
 from tests.contracts.test_executor import DEADLINE_S, Harness, docker, fake, harness, real, root_of, until
 
+pytestmark = pytest.mark.any_user
+
 __all__ = ["docker", "fake", "harness", "real"]
 
 

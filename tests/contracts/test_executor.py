@@ -32,6 +32,8 @@ from tests.docker_engine import IMAGE, DockerDaemon
 from tests.harness.fake_executor import FakeExecutor, FakeMachine
 from tests.waiting import DEADLINE_S, NEVER_S, until
 
+pytestmark = pytest.mark.any_user
+
 LOG_BYTES_MAX = 200_000
 
 
@@ -289,7 +291,6 @@ async def test_output_can_be_read_whole_by_its_last_lines_and_followed_to_the_en
     assert await harness.read(tail_lines=100) == await harness.read(follow=True)
 
 
-@pytest.mark.any_user
 async def test_a_task_out_of_memory_says_so_with_its_limit(harness: Harness) -> None:
     if harness.commands is REAL and harness.executor.features["limit-memory"]:
         # This user cannot create control groups. The task must be rejected instead of running without its limit.

@@ -16,6 +16,8 @@ from cloudless.errors import Permanent
 from cloudless.ports import ExecRequest, StartRequest, TerminalSize
 from tests.contracts.test_process_confinement import DEADLINE_S, Rig, directory, rig
 
+pytestmark = pytest.mark.any_user
+
 __all__ = ["directory", "rig"]
 
 OWN = SecurityContext(run_as_non_root=True)

@@ -39,6 +39,8 @@ from cloudless.errors import Permanent, Temporary
 from cloudless.ports import LogQuery, StartRequest
 from tests.waiting import DEADLINE_S, until
 
+pytestmark = pytest.mark.any_user
+
 BOUNDED = """
 apiVersion: cloudless/v1
 kind: Workload

@@ -26,6 +26,8 @@ from cloudless.core.tasks.local_task import LocalTask
 from cloudless.errors import DataDirLocked, PortTaken
 from cloudless.rpc.v1.agent_pb2 import Assignments, JournalHead
 
+pytestmark = pytest.mark.any_user
+
 COMPLETE, INCREMENTAL = Assignments.COMPLETE, Assignments.INCREMENTAL
 
 

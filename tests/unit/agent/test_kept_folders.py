@@ -11,6 +11,8 @@ from cloudless.adapters.host import live_tree
 from cloudless.agent.state.kept_folders import Applied, follow, read_applied
 from cloudless.core.artifacts.index import Entry, EntryKind
 
+pytestmark = pytest.mark.any_user
+
 CONTENTS = {}
 
 

@@ -8,6 +8,8 @@ import pytest
 
 from cloudless.adapters.docker.storage.filling import fill
 
+pytestmark = pytest.mark.any_user
+
 
 def build_archive(*members):
     """Return the parts of an archive of (name, type, content or link, mode)."""

@@ -8,6 +8,8 @@ from cloudless.adapters.host import pins
 from cloudless.adapters.host.beneath import open_beneath
 from cloudless.errors import Permanent
 
+pytestmark = pytest.mark.any_user
+
 
 @pytest.fixture
 def top(tmp_path):

@@ -10,6 +10,8 @@ import pytest
 from cloudless.adapters.host.foreign_archive import extract, unpack_foreign
 from cloudless.errors import InvalidSpec, Temporary
 
+pytestmark = pytest.mark.any_user
+
 
 def member(name, kind=tarfile.REGTYPE, **fields):
     made = tarfile.TarInfo(name)

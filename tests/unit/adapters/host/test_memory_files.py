@@ -10,7 +10,10 @@ from cloudless.adapters.host.memory_files import find_memory_dir, is_in_memory, 
 
 SHARED = Path("/dev/shm")
 
-pytestmark = pytest.mark.skipif(not is_in_memory(SHARED), reason="no file system in memory here")
+pytestmark = [
+    pytest.mark.any_user,
+    pytest.mark.skipif(not is_in_memory(SHARED), reason="no file system in memory here"),
+]
 
 
 def mode(path):

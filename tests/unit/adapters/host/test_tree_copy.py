@@ -7,6 +7,8 @@ import pytest
 from cloudless.adapters.host.tree_copy import find_difference, install, is_empty
 from cloudless.errors import Permanent
 
+pytestmark = pytest.mark.any_user
+
 
 def build_tree(top, **files):
     top.mkdir(parents=True)

@@ -16,6 +16,8 @@ from cloudless.errors import Permanent
 from cloudless.ports import StartRequest
 from tests.unit.agent.test_probes import build_task
 
+pytestmark = pytest.mark.any_user
+
 
 @pytest.fixture
 async def write(tmp_path):
