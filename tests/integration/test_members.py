@@ -122,7 +122,7 @@ def test_a_fourth_stands_by_takes_the_place_of_the_dead_and_lets_another_leave(c
 
     leaver = cluster.leader(FIRST, SECOND, FOURTH)
     wait_healthy(cluster, FIRST, SECOND, FOURTH)
-    must(run_cli(cluster, "cluster", "leave", leaver, "--yes"))
+    must(run_cli(cluster, "cluster", "leave", leaver, "--yes", "--timeout", "60"))
     code, said = cluster.exit_of(leaver)
     assert code == 0, said
     assert "has left the cluster for good" in said

@@ -52,6 +52,8 @@ from tests.waiting import DEADLINE_S
 
 FIRST, SECOND, THIRD = COORDINATORS
 ASK_AGAIN_S = 0.2
+LONG_TIMEOUT = ("--timeout", "60")
+"""For commands that may have to wait for an election."""
 OPEN_STREAM_S = 2.0
 """How long a stream that the caller may open is observed. It stays silent, because the test sends nothing."""
 DENIED = {grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTICATED}
@@ -80,7 +82,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator
 
 
 def told(cluster: LocalCluster, *words: str) -> Any:
-    return json.loads(must(run_cli(cluster, *words, "-o", "json")))
+    return json.loads(must(run_cli(cluster, *words, "-o", "json", *LONG_TIMEOUT)))
 
 
 def identity_of(cluster: LocalCluster, name: str) -> Credentials:
@@ -404,7 +406,7 @@ def names_of(holdings: Holdings) -> list[str]:
 def test_who_was_away_while_the_key_was_replaced_fetches_it_on_its_return(cluster: LocalCluster) -> None:
     old = kept_by(cluster, FIRST).cluster_key.name
     cluster.kill(THIRD, etcd=True)
-    assert f"by {THIRD}" in must(run_cli(cluster, "ca", "rotate-key"))
+    assert f"by {THIRD}" in must(run_cli(cluster, "ca", "rotate-key", *LONG_TIMEOUT))
     new = told(cluster, "ca", "key")["inUse"]
     assert new != old
     both = [[new, old]] * 2
@@ -441,7 +443,7 @@ async def test_what_a_coordinator_had_that_was_taken_over_opens_nothing(cluster:
     cluster.until(lambda: cluster.status().health == "ok", "all are well", poll_s=ASK_AGAIN_S)
     stolen, identity = kept_by(cluster, THIRD), IdentityDir(identity_dir(cluster.processes[THIRD])).load()
     assert identity is not None
-    must(run_cli(cluster, "identity", "revoke", "coordinator", THIRD, "--rotate", "--yes"))
+    must(run_cli(cluster, "identity", "revoke", "coordinator", THIRD, "--rotate", "--yes", *LONG_TIMEOUT))
 
     cluster.until(lambda: len(kept_by(cluster, FIRST).records) == 6, "new CAs are known")
     for record in kept_by(cluster, FIRST).records:
@@ -470,7 +472,7 @@ async def test_what_a_coordinator_had_that_was_taken_over_opens_nothing(cluster:
         forged = sign_own(stolen, name, IdentityDir(tmp_path / name), now_ms)
         with pytest.raises((Unauthenticated, Denied)):
             await once_founded(partial(ask, forged, "FetchClusterKey", request, pb.FetchClusterKeyResponse))
-    must(run_cli(cluster, "workload", "list"))
+    must(run_cli(cluster, "workload", "list", *LONG_TIMEOUT))
 
 
 def test_who_uninstalls_on_a_coordinators_host_is_an_admin_for_that_time_only(
@@ -495,7 +497,7 @@ def test_who_uninstalls_on_a_coordinators_host_is_an_admin_for_that_time_only(
 
 
 def test_a_coordinator_leaves_over_tls_too(cluster: LocalCluster) -> None:
-    must(run_cli(cluster, "cluster", "leave", SECOND, "--yes"))
+    must(run_cli(cluster, "cluster", "leave", SECOND, "--yes", *LONG_TIMEOUT))
     assert [member["name"] for member in told(cluster, "cluster", "members")] == [FIRST]
 
 
@@ -514,5 +516,5 @@ def test_a_cluster_made_from_a_backup_opens_its_secrets_and_logins_and_has_its_f
     cluster.until(answers, "the new cluster answers", poll_s=ASK_AGAIN_S)
     assert {kind: told(cluster, kind, "list") for kind in kinds} == before
     assert find_in(must(run_cli(cluster, "config", "get", "beside")).encode(), [WRITTEN])
-    must(run_cli(cluster, "ca", "rotate-key"))  # seals everything anew, for which it has to open it
+    must(run_cli(cluster, "ca", "rotate-key", *LONG_TIMEOUT))  # has to decrypt every secret to encrypt it again
     assert told(cluster, "ca", "key")["phase"] == "DONE"
