@@ -17,7 +17,7 @@ from cloudless.agent.state.volumes import volume_path
 from cloudless.core.model import ConfigFile, Desired, Volume
 from tests.docker_engine import image_layer
 from tests.integration.earlier_release import unpack
-from tests.processes.test_agent_docker import build_container, newest, start, state
+from tests.processes.test_agent_docker import ALWAYS, build_container, newest, start, state
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.docker]
@@ -26,6 +26,8 @@ IMAGE = "cloudless-test/declares-volume:1"
 PATH = "/var/lib/db/data"
 PARENT = Volume(name="data", mount_path="/var/lib/db", persistent=True)
 SUBDIRECTORY = "%2Fvar%2Flib%2Fdb%2Fdata"
+RESTART_POLICY = replace(ALWAYS, backoff_s=0.02)
+"""The backoff doubles with every crash, and these tests crash a task up to four times."""
 
 
 class Node:
@@ -61,7 +63,7 @@ class Node:
         if volume is not None:
             ids = {volume.name: "v1"} if volume.persistent else {}
             fields |= {"volumes": (volume,), "volume_ids": ids, "agent_id": self.stream.hello.info.agent_id}
-        task = build_container(task_id, created_at_ms=int(task_id[1:]), **fields)
+        task = build_container(task_id, created_at_ms=int(task_id[1:]), restart_policy=RESTART_POLICY, **fields)
         return replace(task, spec=replace(task.spec, image=IMAGE))
 
     async def run(self, task_id, volume=None, **fields):
