@@ -1,6 +1,6 @@
 """A cluster that several tests use in turn. Every test finds it in the state of a new cluster.
 
-A reset restarts dead processes, deletes all workloads, and restores the records that exist only in etcd. It then
+A reset restarts dead coordinators, deletes all workloads, and restores the records that exist only in etcd. It then
 compares the whole store and the settings of all processes with their initial state. If anything differs, such as a
 volume on a node, the cluster is replaced. A kind of record that is not listed here is therefore isolated too.
 """
@@ -27,9 +27,9 @@ from tests.integration.timers import GENEROUS, Timers
 VOLATILE = frozenset({Kind.COORDINATOR, Kind.ELECTION, Kind.SUSPICION, Kind.AUTOPILOT_STATUS, Kind.EVENT, Kind.REQUEST})
 """The cluster writes these by itself at any time, so they are not compared."""
 RESTORABLE = frozenset({
-    Kind.AUTOPILOT, Kind.BACKUP_SETTINGS, Kind.CONFIG, Kind.EVENT, Kind.NAMESPACE, Kind.NETWORK, Kind.NODE_SPEC,
-    Kind.REGISTRY_LOGIN, Kind.REQUEST, Kind.REVISION, Kind.ROLLOUT, Kind.SCHEDULER, Kind.SECRET, Kind.SERVICE_ADDRESS,
-    Kind.TASK_DESIRED, Kind.TASK_OBSERVED, Kind.TOKEN,
+    Kind.AUTOPILOT, Kind.BACKUP_SETTINGS, Kind.CLAIMS, Kind.CONFIG, Kind.EVENT, Kind.NAMESPACE, Kind.NETWORK,
+    Kind.NODE_SPEC, Kind.REGISTRY_LOGIN, Kind.REQUEST, Kind.REVISION, Kind.ROLLOUT, Kind.SCHEDULER, Kind.SECRET,
+    Kind.SERVICE_ADDRESS, Kind.TASK_DESIRED, Kind.TASK_OBSERVED, Kind.TOKEN,
 })  # fmt: skip
 """Once all workloads are gone, no data outside of etcd belongs to these records."""
 OPERATIONS_PER_TXN = 100
@@ -72,7 +72,10 @@ class SharedCluster:
         """Undo what the previous test did. Return whether the cluster is in its initial state again."""
         if _copy_settings(cluster) != self._initial_settings:
             return False
-        _restart_dead_processes(cluster)
+        if not all(process.lives for process in cluster.agents):
+            return False
+        cluster.start(*(process.name for process in cluster.coordinators if not process.lives))
+        cluster.wait_formed()
         if cluster.phases().keys() != AGENTS.keys():
             return False
         _delete_workloads(cluster)
@@ -105,12 +108,6 @@ def _copy_settings(cluster: LocalCluster) -> SettingsByProcess:
     return {name: dict(process.settings) for name, process in cluster.processes.items()}
 
 
-def _restart_dead_processes(cluster: LocalCluster) -> None:
-    cluster.start(*(process.name for process in cluster.coordinators if not process.lives))
-    cluster.wait_formed()
-    cluster.restart_agents(*(process.name for process in cluster.agents if not process.lives))
-
-
 def _delete_workloads(cluster: LocalCluster) -> None:
     for workload in cluster.call(LIST_WORKLOADS, ListWorkloadsRequest()).workloads:
         record = workload.record
@@ -140,14 +137,15 @@ def _kind_of(key: str) -> Kind | None:
 
 
 def _to_comparable(records: Records) -> dict[str, object]:
-    """Leave out what changes when a process restarts or another leader is elected."""
+    """Leave out what changes when a coordinator restarts or another leader is elected."""
     comparable: dict[str, object] = {key: value for key, value in records.items() if _kind_of(key) not in VOLATILE}
     for key, value in records.items():
         parsed = keys.parse(key)
         if parsed and parsed.kind in (Kind.NODE_INFO, Kind.NODE_STATUS):
             match decode_record(parsed, value):
                 case NodeInfo() as info:
-                    comparable[key] = (info.agent_id, info.labels, info.volumes, info.trash)
+                    # An agent restart lowers the reliability of its node, but only some seconds later.
+                    comparable[key] = (info.incarnation, info.labels, info.volumes, info.trash)
                 case NodeStatus() as status:
                     comparable[key] = (status.reachability, status.reliability)
     return comparable

@@ -22,7 +22,7 @@ def test_a_reset_undoes_changes_without_replacing_the_cluster(cluster, running_c
     must(run_cli(cluster, "network", "set", "--proxy-labels", "leftover=true"))
     must(run_cli(cluster, "node", "label", "agent-1", "leftover=true"))
     must(run_cli(cluster, "node", "cordon", "agent-2"))
-    cluster.kill("agent-3")
+    cluster.kill(cluster.followers()[0])
 
     assert running_cluster.acquire() is cluster
     assert read_settings() == initial
