@@ -673,6 +673,23 @@ def test_leave_checks_the_member_list_when_the_outcome_is_unknown(
     assert run(coordinator, "cluster", "leave", "c2", "--yes").exit_code == exit_code
 
 
+def test_leave_reports_an_unknown_outcome_when_the_member_list_is_unavailable(coordinator: FakeCoordinator) -> None:
+    statuses = [{"record": {"id": name, "api_address": coordinator.address}} for name in ("c1", "c2")]
+    coordinator.answer(methods.GET_STATUS, cluster_pb2.GetStatusResponse(coordinators=statuses))
+    coordinator.answer(methods.LEAVE_CLUSTER, lambda _: CommitUncertain("no answer"))
+    coordinator.answer(methods.LIST_MEMBERS, lambda _: Denied("the member list is not available"))
+    result = run(coordinator, "cluster", "leave", "c2", "--yes")
+    assert (result.exit_code, "it may have taken effect" in result.stderr) == (3, True)
+
+
+def test_remove_waits_for_an_election_that_outlasts_the_general_timeout(coordinator: FakeCoordinator) -> None:
+    answers = iter([Unavailable("no leader")] * 2)  # the client pauses for 0.15 s in total
+    coordinator.answer(methods.LIST_MEMBERS, lambda _: next(answers, cluster_pb2.ListMembersResponse()))
+    coordinator.answer(methods.REMOVE_MEMBER, cluster_pb2.RemoveMemberResponse())
+    result = run(coordinator, "--timeout", "0.1", "cluster", "remove", "c3", "--yes")
+    assert result.exit_code == 0, result.output
+
+
 def test_members_show_their_health_and_who_waits(coordinator: FakeCoordinator) -> None:
     record = objects_pb2.JoinRecord(id="coordinator-5", raft_address="10.0.0.5:3000", api_address="10.0.0.5:8080")
     answer = cluster_pb2.ListMembersResponse(

@@ -120,7 +120,7 @@ def leave(coordinator_id: str, yes: bool, force: bool) -> None:
     from cloudless.cli.client.methods import LEAVE_CLUSTER
     from cloudless.cli.client.sync_client import Client
     from cloudless.cli.output.formats import show_done
-    from cloudless.errors import CommitUncertain, NotFound, Unavailable
+    from cloudless.errors import CloudlessError, CommitUncertain, NotFound, Unavailable
     from cloudless.rpc.v1.cluster_pb2 import LeaveClusterRequest
 
     options = current()
@@ -139,10 +139,14 @@ def leave(coordinator_id: str, yes: bool, force: bool) -> None:
             with Client((addresses[coordinator_id],), options.timeout_s, options.credentials()) as leaver:
                 request = LeaveClusterRequest(coordinator_id=coordinator_id, force=force)
                 leaver.call(LEAVE_CLUSTER, request, timeout_s=max(LEAVE_TIMEOUT_S, options.timeout_s))
-        except (Unavailable, CommitUncertain):  # the member may have been removed although no answer came
+        except (Unavailable, CommitUncertain) as error:  # the member may have been removed although no answer came
             with Client(others or options.addresses(), options.timeout_s, options.credentials()) as asked:
-                if _is_member(asked, coordinator_id):
-                    raise
+                try:
+                    remains = _is_member(asked, coordinator_id, asked.timeout_s)
+                except CloudlessError:  # the failed check must not hide that the outcome may be unknown
+                    raise error from None
+            if remains:
+                raise
     show_done(options, "coordinator", coordinator_id, "has left")
     with Client(others or options.addresses(), options.timeout_s, options.credentials()) as asked:
         _tell_voters(asked, coordinator_id)
@@ -177,9 +181,10 @@ def remove(coordinator_id: str, yes: bool, force: bool, request_id: str) -> None
     write = WriteOptions(request_id=request_id)
     with current().client() as client:
         request = RemoveMemberRequest(options=write, coordinator_id=coordinator_id, force=force)
-        was_member = _is_member(client, coordinator_id)
+        timeout_s = max(REMOVE_TIMEOUT_S, client.timeout_s)
+        was_member = _is_member(client, coordinator_id, timeout_s)
         try:
-            client.call(REMOVE_MEMBER, request, timeout_s=max(REMOVE_TIMEOUT_S, client.timeout_s))
+            client.call(REMOVE_MEMBER, request, timeout_s=timeout_s)
         except NotFound:  # also the answer to a retry after an attempt that succeeded without an answer
             if not was_member:
                 raise
@@ -315,10 +320,10 @@ def _tell_voters(client: Client, gone: str) -> None:
         click.echo(describe_voters(left), err=True)
 
 
-def _is_member(client: Client, name_or_id: str) -> bool:
+def _is_member(client: Client, name_or_id: str, timeout_s: float) -> bool:
     """Return whether a member has this name or this hexadecimal id."""
     from cloudless.cli.client.methods import LIST_MEMBERS
     from cloudless.rpc.v1.cluster_pb2 import ListMembersRequest
 
-    members = client.call(LIST_MEMBERS, ListMembersRequest()).members
+    members = client.call(LIST_MEMBERS, ListMembersRequest(), timeout_s=timeout_s).members
     return any(name_or_id in (member.name, f"{member.id:x}") for member in members)
