@@ -95,12 +95,14 @@ class Autopilot:
         self._hindered = ""
         self.seen: tuple[MemberView, ...] = ()
         self._dropped: deque[int] = deque(maxlen=DROPPED_MAX)
+        self._pending_drop: MembershipDecision | None = None
         self._wake = asyncio.Event()
 
     async def run(self, term: int, committer: Committer) -> None:
         self._past = begin(self._clock.monotonic_s())
         told = autopilot_status_of(self._replica.machine)
         self._done = told.doing
+        self._pending_drop = None
         self._dropped.extend(told.dropped_member_ids)
         stop_listening = self._replica.listen(self._on_applied)
         try:
@@ -124,6 +126,7 @@ class Autopilot:
     async def _look(self, term: int, committer: Committer) -> float:
         """Do the one step that is due; return the seconds until the next look."""
         await self._members.refresh()
+        await self._resolve_pending_drop(committer)
         wanted = autopilot_of(self._replica.machine)
         seen = await self._observe()
         self.seen = seen.members
@@ -212,10 +215,9 @@ class Autopilot:
             case MembershipStep.MOVE_LEADER:
                 await self._move_leader(decision.member_id)
             case MembershipStep.DROP_LEARNER:
+                self._pending_drop = decision
                 await self._remove(decision.member_id)
-                self._dropped.append(decision.member_id)
-                # Its place in the queue, too: asking again it is the last, or it would hold the others up for ever.
-                await self._forget(keys.join(decision.node_id), decision.reason, committer)
+                await self._finish_drop(decision, committer)
             case MembershipStep.REMOVE:
                 await self._remove(decision.member_id)
             case MembershipStep.ADD_LEARNER:
@@ -224,6 +226,18 @@ class Autopilot:
                 await self._forget(keys.join(decision.node_id), decision.reason, committer)
             case MembershipStep.FORGET_REPLACEMENT:
                 await self._forget(keys.replacement(decision.node_id), decision.reason, committer)
+
+    async def _resolve_pending_drop(self, committer: Committer) -> None:
+        """Finish dropping a learner whose removal took effect although etcd did not answer in time."""
+        decision, self._pending_drop = self._pending_drop, None
+        if decision is not None and all(member.id != decision.member_id for member in self._members.list):
+            await self._finish_drop(decision, committer)
+
+    async def _finish_drop(self, decision: MembershipDecision, committer: Committer) -> None:
+        """Allow a removed learner to join again, at the end of the queue so that it cannot block the others."""
+        self._pending_drop = None
+        self._dropped.append(decision.member_id)
+        await self._forget(keys.join(decision.node_id), decision.reason, committer)
 
     async def _promote(self, member_id: int) -> None:
         try:

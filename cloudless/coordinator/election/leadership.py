@@ -24,7 +24,7 @@ from cloudless.core import keys
 from cloudless.core.election import Decision, ElectionRole, ElectionStep, ElectionView, HeldLease, decide, role_of
 from cloudless.core.model import LeaderRecord
 from cloudless.core.state import Applied, Candidate
-from cloudless.errors import CloudlessError, Fenced, LeaseLost, Unavailable
+from cloudless.errors import CloudlessError, CommitUncertain, Fenced, LeaseLost, Unavailable
 from cloudless.observability.fields import bind
 from cloudless.ports import Clock, Compare, Delete, Get, Put, Relation, Store, Target, Txn
 from cloudless.rpc.codec import encode_record
@@ -148,7 +148,12 @@ class Leadership:
         if self._is_current_term(term):
             return True
         timeout_s = min(remaining_s, TRANSFER_ATTEMPT_S)
-        result = await self._store.txn(txn, timeout_s=timeout_s)
+        try:
+            result = await self._store.txn(txn, timeout_s=timeout_s)
+        except CommitUncertain:
+            if self._is_current_term(term):  # a slow store has committed an earlier attempt meanwhile
+                return True
+            raise
         if not result.succeeded:
             await self._replica.wait_for(result.revision, timeout_s=timeout_s)
         return result.succeeded or self._is_current_term(term)

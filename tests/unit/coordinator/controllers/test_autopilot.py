@@ -15,6 +15,7 @@ from cloudless.coordinator.membership.members import SETTLING_S, Members
 from cloudless.core import keys
 from cloudless.core.membership.records import autopilot_status_of, joins_of, replacements_of
 from cloudless.core.model import AutopilotRecord, CoordinatorRecord, JoinRecord, ReplacementRecord
+from cloudless.errors import CommitUncertain
 from cloudless.ports import Delete, Txn
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from tests.harness.virtual_time import eventually, running, virtually
@@ -181,6 +182,24 @@ async def test_a_learner_without_headway_gives_way_and_may_ask_again() -> None:
         await at.done("add http://c5:2")
         assert at.etcd.changes == ["add http://c4:2", "remove c4", "add http://c5:2"]
         assert autopilot_status_of(at.cluster.replica.machine).dropped_member_ids == (learner,)
+
+
+@pytest.mark.parametrize("applied", [True, False], ids=["answer-lost", "dropped"])
+@virtually
+async def test_a_stalled_learner_may_ask_again_after_an_unanswered_removal(applied: bool) -> None:
+    async with stage("c1", "c2", "c3") as at:
+        at.lags["c4"] = 4_999
+        await at.come("c4")
+        await at.done("add http://c4:2")
+        at.etcd.start("c4", "http://c4:2")
+        (learner,) = [member.id for member in at.etcd.members_now.values() if member.is_learner]
+        at.etcd.lose_next = applied
+        at.etcd.failures = [] if applied else [CommitUncertain("no answer")]
+        await at.come("c5")
+        await at.done("remove c4")
+        await CLOCK.sleep(5)
+        assert autopilot_status_of(at.cluster.replica.machine).dropped_member_ids == (learner,)
+        assert at.etcd.changes == ["add http://c4:2", "remove c4", "add http://c5:2"]
 
 
 @virtually

@@ -161,6 +161,20 @@ async def test_a_transfer_is_retried_and_moves_the_leadership_once(fault: Fault,
         assert caller.leadership.leader_changes_total == 2
 
 
+@pytest.mark.parametrize("commit_s", [0.7, 1.3, 1.9])
+@virtually
+async def test_a_transfer_succeeds_on_a_slow_store_that_commits_within_the_timeout(commit_s: float) -> None:
+    async with electing() as election:
+        leader = await election.leader()
+        await asyncio.sleep(1)
+        _, second, third = (candidate.record.coordinator_id for candidate in leader.replica.machine.candidates())
+        caller = next(coordinator for coordinator in election.all if coordinator.id == third)
+        caller.store.choose = always(Fault(request_delay_s=commit_s))
+        await caller.leadership.transfer("", timeout_s=2)
+        await asyncio.sleep(3)
+        assert [coordinator.id for coordinator in election.leaders()] == [second]
+
+
 @virtually
 async def test_a_controllers_bug_costs_the_term_not_the_coordinator() -> None:
     async with electing() as election:
