@@ -10,6 +10,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from cloudless.cli.client import methods
+from cloudless.cli.client.sync_client import Client
 from cloudless.cli.main import cli
 from cloudless.cli.options.durations import Duration
 from cloudless.core.identity.tokens import Token
@@ -197,6 +198,23 @@ def test_a_coordinator_that_was_taken_over_loses_all_it_had_in_that_order(coordi
         "cluster key: replaced, and all coordinators have the new key",
         "CAs: new ones are being distributed",
     ]
+
+
+def test_revoke_with_rotate_waits_for_the_removal_as_long_as_cluster_remove(
+    coordinator: FakeCoordinator, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    prepare_takeover(coordinator)
+    timeouts_s, call = {}, Client.call
+
+    def record_timeout(client: Client, method: Any, request: Any, *, timeout_s: float | None = None) -> Any:
+        timeouts_s[method.path] = timeout_s or client.timeout_s
+        return call(client, method, request, timeout_s=timeout_s)
+
+    monkeypatch.setattr(Client, "call", record_timeout)
+    for general_s, expected_s in ((10, 15), (60, 60)):
+        words = ("--timeout", str(general_s), "identity", "revoke", "coordinator", "c3", "--rotate", "--yes")
+        assert run(coordinator, *words).exit_code == 0
+        assert timeouts_s[methods.REMOVE_MEMBER.path] == expected_s
 
 
 def test_the_same_said_again_goes_on_where_it_was_interrupted(coordinator: FakeCoordinator) -> None:

@@ -27,3 +27,16 @@ def test_the_certificate_is_replaced_once_per_renewal_and_after_a_delay(tmp_path
     sign_own(holdings, "c1", directory, NOW_MS + 3_500_000)
     assert isinstance(fetch(), grpc.ServerCertificateConfiguration)
     assert (fetch(), delays) == (None, [server.CERTIFICATE_SWAP_DELAY_S])
+
+
+def test_a_changed_ca_bundle_is_loaded_although_the_certificate_is_the_same(tmp_path, monkeypatch):
+    monkeypatch.setattr(server, "CERTIFICATE_SWAP_DELAY_S", 0)
+    monkeypatch.setattr(grpc, "dynamic_ssl_server_credentials", lambda initial, fetch, ask_certificate: fetch)
+    directory, other = IdentityDir(tmp_path / "own"), IdentityDir(tmp_path / "other")
+    sign_own(found("ours", NOW_MS), "c1", directory, NOW_MS)
+    sign_own(found("ours", NOW_MS), "c1", other, NOW_MS)
+    fetch = server._server_credentials(directory.load, ask_certificate=True)
+
+    directory.store_roots(directory.load().roots_pem + other.load().roots_pem)
+    assert isinstance(fetch(), grpc.ServerCertificateConfiguration)
+    assert fetch() is None
