@@ -8,6 +8,7 @@ import signal
 from collections.abc import Generator
 
 import pytest
+from loguru import logger
 
 # A developer who has signed in somewhere runs the same tests as one who has not.
 os.environ["CLOUDLESS_CONFIG"] = "/nonexistent/cloudless"
@@ -27,6 +28,11 @@ pytest_plugins = [
     "tests.plugins.strict_skips",
     "tests.plugins.tiers",
 ]
+
+
+def pytest_runtest_setup() -> None:
+    """Enable logging again. The simulator and the command line disable it for the whole process."""
+    logger.enable("cloudless")
 
 
 @pytest.hookimpl(wrapper=True)

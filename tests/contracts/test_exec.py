@@ -14,6 +14,7 @@ from cloudless.adapters.process import exec_launches as launches
 from cloudless.core.model import TaskSpec
 from cloudless.errors import NotFound, Temporary
 from cloudless.ports import ExecRequest, StartRequest, TerminalSize
+from tests.contracts.task_id import TASK_ID
 from tests.contracts.test_executor import DEADLINE_S, Harness, docker, fake, harness, real, root_of, until
 
 pytestmark = pytest.mark.any_user
@@ -30,7 +31,7 @@ async def run_beside(
     """Run a command to its end; return its exit code and what it wrote to both streams."""
     command = harness.beside.get(name) or tuple(name.split(" ", 2))
     request = StartRequest(
-        task_id="t1", attempt=attempt, spec=TaskSpec(command=("x",)), env={"OWN": "mine"}, ports={"web": 4711}
+        task_id=TASK_ID, attempt=attempt, spec=TaskSpec(command=("x",)), env={"OWN": "mine"}, ports={"web": 4711}
     )
     said = {"stdout": b"", "stderr": b""}
     async with (
@@ -56,7 +57,7 @@ async def test_a_command_beside_a_task_gives_its_exit_code_and_both_streams(harn
 
 async def test_a_command_beside_a_task_sees_what_the_task_sees(harness: Harness) -> None:
     await harness.start("run", env={"OWN": "mine"}, ports={"web": 4711})
-    assert await run_beside(harness, "variable CLOUDLESS_TASK_ID") == (0, b"t1\n", b"")
+    assert await run_beside(harness, "variable CLOUDLESS_TASK_ID") == (0, f"{TASK_ID}\n".encode(), b"")
     assert await run_beside(harness, "variable OWN") == (0, b"mine\n", b"")
 
 
@@ -84,7 +85,7 @@ async def test_nothing_runs_beside_an_attempt_that_does_not_run(harness: Harness
 
 async def test_a_command_that_hangs_is_ended_when_it_is_left(harness: Harness) -> None:
     await harness.start("run")
-    request = StartRequest(task_id="t1", attempt=1, spec=TaskSpec(command=("x",)))
+    request = StartRequest(task_id=TASK_ID, attempt=1, spec=TaskSpec(command=("x",)))
 
     async def run() -> None:
         request_beside = ExecRequest(attempt=request, command=harness.beside["hang"])
@@ -116,12 +117,14 @@ def find_beside() -> list[psutil.Process]:
 
 
 async def test_a_command_beside_a_process_has_its_directory_its_ports_and_its_limits(real: Harness) -> None:
-    request = StartRequest(task_id="t1", attempt=1, spec=TaskSpec(command=("sh", "-c", "ulimit -n 77; exec sleep 600")))
+    request = StartRequest(
+        task_id=TASK_ID, attempt=1, spec=TaskSpec(command=("sh", "-c", "ulimit -n 77; exec sleep 600"))
+    )
     instance = await real.executor.start(request)
     await until(lambda: psutil.Process(instance.pid).name() == "sleep")
     _, out, _ = await run_beside(real, "sh -c pwd; echo $(CLOUDLESS_PORT_WEB); ulimit -n; umask; cat /proc/self/cgroup")
     lines = out.decode().splitlines()
-    assert lines[:4] == [str(root_of(real) / "t1" / "home"), "4711", "77", "0022"]
+    assert lines[:4] == [str(root_of(real) / TASK_ID / "home"), "4711", "77", "0022"]
     assert lines[4:] == Path(f"/proc/{instance.pid}/cgroup").read_text().splitlines()
 
 
@@ -132,7 +135,7 @@ async def test_a_command_beside_a_process_is_run_by_the_same_user_in_the_same_mo
         "--inh-caps +net_bind_service --ambient-caps +net_bind_service --no-new-privs --bounding-set -net_raw sleep 600"
     )
     spec = TaskSpec(command=("unshare", "--mount", "sh", "-c", script))
-    instance = await real.executor.start(StartRequest(task_id="t1", attempt=1, spec=spec))
+    instance = await real.executor.start(StartRequest(task_id=TASK_ID, attempt=1, spec=spec))
     await until(lambda: psutil.Process(instance.pid).name() == "sleep")
     facts = ("NoNewPrivs", "CapBnd", "CapEff", "CapPrm", "CapAmb", "Groups")
     look = f"sh -c id -u; ls /mnt; grep -E '^({'|'.join(facts)})' /proc/self/status"
@@ -161,7 +164,7 @@ async def test_what_a_command_beside_a_task_leaves_behind_is_ended_with_it(real:
 async def test_the_whole_family_of_a_command_that_hangs_is_ended_when_it_is_left(real: Harness) -> None:
     await real.start("run")
     script = "trap '' TERM; setsid sh -c 'sleep 600 & sleep 600' & (setsid sleep 600 &); echo begun; wait; sleep 600"
-    request = StartRequest(task_id="t1", attempt=1, spec=TaskSpec(command=("x",)))
+    request = StartRequest(task_id=TASK_ID, attempt=1, spec=TaskSpec(command=("x",)))
     async with real.executor.exec(ExecRequest(attempt=request, command=("sh", "-c", script))) as execution:
         async for chunk in execution.output():
             assert chunk.data == b"begun\n"
@@ -172,7 +175,7 @@ async def test_the_whole_family_of_a_command_that_hangs_is_ended_when_it_is_left
 
 async def test_a_launcher_that_is_killed_takes_commands_with_it_and_is_replaced(real: Harness) -> None:
     await real.start("run")
-    request = StartRequest(task_id="t1", attempt=1, spec=TaskSpec(command=("x",)))
+    request = StartRequest(task_id=TASK_ID, attempt=1, spec=TaskSpec(command=("x",)))
     left: list[psutil.Process] = []
 
     async def run() -> None:
@@ -193,7 +196,7 @@ async def test_a_launcher_that_is_killed_takes_commands_with_it_and_is_replaced(
 
 async def test_an_agent_that_is_gone_takes_the_commands_beside_its_tasks_with_it(real: Harness) -> None:
     await real.start("run")
-    request = StartRequest(task_id="t1", attempt=1, spec=TaskSpec(command=("x",)))
+    request = StartRequest(task_id=TASK_ID, attempt=1, spec=TaskSpec(command=("x",)))
     async with real.executor.exec(ExecRequest(attempt=request, command=("sleep", "600"))):
         await until(lambda: find_beside())
         family = find_beside()
@@ -209,7 +212,7 @@ def with_terminals(request: pytest.FixtureRequest) -> Harness:
 
 async def test_the_output_of_a_command_that_closes_its_streams_ends_only_with_it(with_terminals: Harness) -> None:
     await with_terminals.start("run")
-    request = StartRequest(task_id="t1", attempt=1, spec=TaskSpec(command=("x",)))
+    request = StartRequest(task_id=TASK_ID, attempt=1, spec=TaskSpec(command=("x",)))
     command = ("sh", "-c", "echo begun; exec sleep 600 >/dev/null 2>&1")
     async with (
         with_terminals.executor.exec(ExecRequest(attempt=request, command=command)) as execution,
@@ -222,7 +225,7 @@ async def test_the_output_of_a_command_that_closes_its_streams_ends_only_with_it
 
 async def test_a_command_beside_a_task_can_have_a_terminal_that_changes_its_size(with_terminals: Harness) -> None:
     await with_terminals.start("run")
-    request = StartRequest(task_id="t1", attempt=1, spec=TaskSpec(command=("x",)))
+    request = StartRequest(task_id=TASK_ID, attempt=1, spec=TaskSpec(command=("x",)))
     # Engines before API 1.42 give a terminal its size only when the command runs already.
     script = "test -t 0 && test -t 2 || exit; until [ \"$(stty size 2>&1)\" = '17 91' ]; do sleep 0.01; done; "
     script += "trap 'stty size; exit 5' WINCH; echo ready; while :; do sleep 0.05; done"
@@ -244,7 +247,7 @@ async def test_a_command_beside_a_task_can_have_a_terminal_that_changes_its_size
 
 async def test_control_c_in_a_terminal_interrupts_the_command(with_terminals: Harness) -> None:
     await with_terminals.start("run")
-    request = StartRequest(task_id="t1", attempt=1, spec=TaskSpec(command=("x",)))
+    request = StartRequest(task_id=TASK_ID, attempt=1, spec=TaskSpec(command=("x",)))
     script = "trap 'exit 6' INT; echo ready; while :; do sleep 0.05; done"
     async with (
         asyncio.timeout(DEADLINE_S),

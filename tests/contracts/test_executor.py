@@ -28,6 +28,7 @@ from cloudless.core.model import Instance, KillMode, Limits, TaskSpec
 from cloudless.core.tasks.usage import Usage
 from cloudless.errors import NotFound, Permanent, Temporary
 from cloudless.ports import LogChunk, LogQuery, StartRequest
+from tests.contracts.task_id import TASK_ID
 from tests.docker_engine import IMAGE, DockerDaemon
 from tests.harness.fake_executor import FakeExecutor, FakeMachine
 from tests.waiting import DEADLINE_S, NEVER_S, until
@@ -58,7 +59,7 @@ class Harness:
         self.made.append(self.executor)
 
     async def start(
-        self, command: str, *, task_id: str = "t1", attempt: int = 1, limits: Limits | None = None, **request: Any
+        self, command: str, *, task_id: str = TASK_ID, attempt: int = 1, limits: Limits | None = None, **request: Any
     ) -> Instance:
         words = self.commands.get(command, (command,))
         spec = TaskSpec(command=words, stop_grace_s=0.3, image=self.image, limits=limits or Limits())
@@ -78,7 +79,7 @@ class Harness:
                 if b"ready" in chunk.data:
                     return
 
-    async def wait(self, attempt: int = 1, task_id: str = "t1") -> Instance:
+    async def wait(self, attempt: int = 1, task_id: str = TASK_ID) -> Instance:
         async with asyncio.timeout(DEADLINE_S):
             instance: Instance = await self.executor.wait(task_id, attempt)
             return instance
@@ -86,7 +87,8 @@ class Harness:
     async def read(self, tail_lines: int = -1, follow: bool = False) -> bytes:
         async with asyncio.timeout(DEADLINE_S):
             chunks: list[LogChunk] = [
-                chunk async for chunk in self.executor.read_logs("t1", LogQuery(tail_lines=tail_lines, follow=follow))
+                chunk
+                async for chunk in self.executor.read_logs(TASK_ID, LogQuery(tail_lines=tail_lines, follow=follow))
             ]
         return b"".join(chunk.data for chunk in chunks)
 
@@ -193,7 +195,7 @@ async def test_a_started_attempt_runs_and_can_be_stopped(harness: Harness) -> No
     assert instance.running
     assert instance.pid > 0
     assert instance.started_at_ms > 0
-    await harness.executor.stop("t1", 1, grace_s=DEADLINE_S)
+    await harness.executor.stop(TASK_ID, 1, grace_s=DEADLINE_S)
     ended = await harness.wait()
     assert (ended.running, ended.exit_code, ended.signal) == (False, -1, signal.SIGTERM)
     assert ended.finished_at_ms >= ended.started_at_ms
@@ -223,9 +225,9 @@ async def test_a_running_attempt_is_adopted_by_the_next_life(harness: Harness) -
     started = await harness.start("run", ports={"http": 1234})
     harness.restart()
     (adopted,) = await harness.executor.adopt()
-    assert (adopted.task_id, adopted.attempt, adopted.running) == ("t1", 1, True)
+    assert (adopted.task_id, adopted.attempt, adopted.running) == (TASK_ID, 1, True)
     assert (adopted.pid, adopted.ports) == (started.pid, {"http": 1234})
-    await harness.executor.stop("t1", 1, grace_s=DEADLINE_S)
+    await harness.executor.stop(TASK_ID, 1, grace_s=DEADLINE_S)
     assert (await harness.wait()).signal == signal.SIGTERM
 
 
@@ -241,7 +243,7 @@ async def test_who_ignores_the_polite_signal_is_killed_after_the_grace(harness: 
     await harness.start("stubborn")
     if harness.commands is REAL:
         await until(lambda: "ready" in read_file(harness, "stdout.log"))
-    await harness.executor.stop("t1", 1, grace_s=0.3)
+    await harness.executor.stop(TASK_ID, 1, grace_s=0.3)
     assert (await harness.wait()).signal == signal.SIGKILL
 
 
@@ -250,7 +252,7 @@ async def test_stop_does_not_wait_for_the_grace_period(harness: Harness) -> None
     if harness.commands is REAL:
         await until(lambda: "ready" in read_file(harness, "stdout.log"))
     try:
-        await asyncio.wait_for(harness.executor.stop("t1", 1, grace_s=NEVER_S), DEADLINE_S)
+        await asyncio.wait_for(harness.executor.stop(TASK_ID, 1, grace_s=NEVER_S), DEADLINE_S)
         assert [found.running for found in await harness.executor.adopt()] == [True]
     finally:
         if harness.commands is not FAKE:
@@ -264,9 +266,9 @@ async def test_a_missing_command_is_permanent_and_named(harness: Harness) -> Non
 
 
 async def test_an_unknown_attempt_cannot_be_waited_for_and_stopping_it_is_harmless(harness: Harness) -> None:
-    await harness.executor.stop("t1", 1, grace_s=0)
+    await harness.executor.stop(TASK_ID, 1, grace_s=0)
     with pytest.raises(NotFound):
-        await harness.executor.wait("t1", 1)
+        await harness.executor.wait(TASK_ID, 1)
     with pytest.raises(NotFound):
         await harness.read()
 
@@ -274,11 +276,11 @@ async def test_an_unknown_attempt_cannot_be_waited_for_and_stopping_it_is_harmle
 async def test_a_removed_task_is_forgotten_and_a_living_one_is_not_removed(harness: Harness) -> None:
     await harness.start("run")
     with pytest.raises(Temporary):
-        await harness.executor.remove("t1")
-    await harness.executor.stop("t1", 1, grace_s=1)
+        await harness.executor.remove(TASK_ID)
+    await harness.executor.stop(TASK_ID, 1, grace_s=1)
     await harness.wait()
-    await harness.executor.remove("t1")
-    await harness.executor.remove("t1")
+    await harness.executor.remove(TASK_ID)
+    await harness.executor.remove(TASK_ID)
     assert await harness.executor.adopt() == ()
 
 
@@ -306,7 +308,7 @@ async def test_a_task_out_of_memory_says_so_with_its_limit(harness: Harness) -> 
 
 async def read_parts(harness: Harness, **query: Any) -> list[LogChunk]:
     async with asyncio.timeout(DEADLINE_S):
-        return [chunk async for chunk in harness.executor.read_logs("t1", LogQuery(**query))]
+        return [chunk async for chunk in harness.executor.read_logs(TASK_ID, LogQuery(**query))]
 
 
 async def test_output_says_when_it_was_written_and_by_which_attempt(harness: Harness) -> None:
@@ -334,19 +336,19 @@ async def test_output_can_be_read_from_a_moment_on(harness: Harness) -> None:
 async def test_what_a_task_uses_is_told_while_it_runs(harness: Harness) -> None:
     async def measured() -> Usage:
         async with asyncio.timeout(DEADLINE_S):
-            while not (found := await harness.executor.measure(["t1", "t9"])):
+            while not (found := await harness.executor.measure([TASK_ID, "t9"])):
                 await asyncio.sleep(0.01)  # a busy engine may not say it in time
-        assert found.keys() == {"t1"}
-        return found["t1"]
+        assert found.keys() == {TASK_ID}
+        return found[TASK_ID]
 
     await harness.start("run")
     before = await measured()
     assert before.cpu_s >= 0
     assert before.memory_bytes > 10_000
     assert (await measured()).cpu_s >= before.cpu_s
-    await harness.executor.stop("t1", 1, grace_s=1)
+    await harness.executor.stop(TASK_ID, 1, grace_s=1)
     await harness.wait()
-    assert await harness.executor.measure(["t1"]) == {}
+    assert await harness.executor.measure([TASK_ID]) == {}
 
 
 # --- real processes -----------------------------------------------------------------------------
@@ -358,7 +360,7 @@ def root_of(harness: Harness) -> Path:
 
 
 def read_file(harness: Harness, name: str, attempt: int = 1) -> str:
-    path = root_of(harness) / "t1" / str(attempt) / name
+    path = root_of(harness) / TASK_ID / str(attempt) / name
     return path.read_text() if path.exists() else ""
 
 
@@ -369,17 +371,17 @@ def state_of(harness: Harness) -> dict[str, Any]:
 
 async def start_shell(harness: Harness, script: str) -> Instance:
     spec = TaskSpec(command=("sh", "-c", script), stop_grace_s=0.5)
-    instance: Instance = await harness.executor.start(StartRequest(task_id="t1", attempt=1, spec=spec))
+    instance: Instance = await harness.executor.start(StartRequest(task_id=TASK_ID, attempt=1, spec=spec))
     return instance
 
 
 async def test_a_process_starts_in_its_directory_and_ends_by_its_stop_signal(real: Harness, tmp_path: Path) -> None:
     script = "trap 'exit 7' INT; pwd; while :; do sleep 0.05; done"
     spec = TaskSpec(command=("sh", "-c", script), working_dir=str(tmp_path), stop_signal="SIGINT")
-    await real.executor.start(StartRequest(task_id="t1", attempt=1, spec=spec))
+    await real.executor.start(StartRequest(task_id=TASK_ID, attempt=1, spec=spec))
     while await real.read() != f"{tmp_path}\n".encode():
         await asyncio.sleep(0.02)
-    await real.executor.stop("t1", 1, grace_s=DEADLINE_S)
+    await real.executor.stop(TASK_ID, 1, grace_s=DEADLINE_S)
     assert (await real.wait()).exit_code == 7
     nowhere = replace(spec, working_dir=str(tmp_path / "nowhere"))
     with pytest.raises(Permanent, match="workingDir: No such file"):
@@ -388,12 +390,12 @@ async def test_a_process_starts_in_its_directory_and_ends_by_its_stop_signal(rea
 
 async def test_what_was_printed_before_the_last_restart_can_be_read(harness: Harness) -> None:
     async def read(previous: bool) -> bytes:
-        chunks = harness.executor.read_logs("t1", LogQuery(previous=previous, follow=previous))
+        chunks = harness.executor.read_logs(TASK_ID, LogQuery(previous=previous, follow=previous))
         return b"".join([chunk.data async for chunk in chunks])
 
     await harness.start("print")
     await harness.wait()
-    with pytest.raises(NotFound, match="task t1 has no earlier attempt here"):
+    with pytest.raises(NotFound, match=f"task {TASK_ID} has no earlier attempt here"):
         await read(previous=True)
     await harness.start("exit 0", attempt=2)
     await harness.wait(2)
@@ -410,12 +412,12 @@ async def test_grandchildren_that_left_the_group_are_gone_after_the_grace(real: 
         setsid setsid sh -c 'echo $$ >> pids; exec sleep 600' &
         wait; wait; wait""",
     )
-    pids_file = root_of(real) / "t1" / "home" / "pids"
+    pids_file = root_of(real) / TASK_ID / "home" / "pids"
     await until(lambda: pids_file.exists() and pids_file.read_text().count("\n") == 3)
     shim = psutil.Process(state_of(real)["shim_pid"])
     family = shim.children(recursive=True)
     assert {int(pid) for pid in pids_file.read_text().split()} <= {process.pid for process in family}
-    await real.executor.stop("t1", 1, grace_s=0.3)
+    await real.executor.stop(TASK_ID, 1, grace_s=0.3)
     assert (await real.wait()).signal == signal.SIGKILL
     assert [process for process in family if process.is_running()] == []
 
@@ -426,10 +428,10 @@ async def test_the_main_process_is_asked_first_so_that_its_workers_finish(
 ) -> None:
     work = "(echo > begun; sleep 0.5; echo > done) & trap : TERM; wait; wait"
     spec = TaskSpec(command=("sh", "-c", work), stop_grace_s=20.0, kill_mode=mode)
-    await real.executor.start(StartRequest(task_id="t1", attempt=1, spec=spec))
-    home = root_of(real) / "t1" / "home"
+    await real.executor.start(StartRequest(task_id=TASK_ID, attempt=1, spec=spec))
+    home = root_of(real) / TASK_ID / "home"
     await until((home / "begun").exists)
-    await real.executor.stop("t1", 1, grace_s=20.0)
+    await real.executor.stop(TASK_ID, 1, grace_s=20.0)
     await real.wait()
     assert (home / "done").exists() is finished
 
@@ -437,10 +439,10 @@ async def test_the_main_process_is_asked_first_so_that_its_workers_finish(
 async def test_what_the_main_process_leaves_behind_is_asked_next(real: Harness) -> None:
     left = "(trap 'echo > asked; exit' TERM; echo > ready; while :; do sleep 0.02; done) & exec sleep 600"
     spec = TaskSpec(command=("sh", "-c", left), stop_grace_s=20.0, kill_mode=KillMode.MIXED)
-    await real.executor.start(StartRequest(task_id="t1", attempt=1, spec=spec))
-    home = root_of(real) / "t1" / "home"
+    await real.executor.start(StartRequest(task_id=TASK_ID, attempt=1, spec=spec))
+    home = root_of(real) / TASK_ID / "home"
     await until((home / "ready").exists)
-    await real.executor.stop("t1", 1, grace_s=20.0)
+    await real.executor.stop(TASK_ID, 1, grace_s=20.0)
     assert (await real.wait()).signal == signal.SIGTERM
     assert (home / "asked").exists()
 
@@ -448,12 +450,12 @@ async def test_what_the_main_process_leaves_behind_is_asked_next(real: Harness) 
 async def test_what_a_command_leaves_behind_is_ended_with_it_and_its_exit_code_is_kept(real: Harness) -> None:
     await start_shell(real, "setsid sleep 600 & echo $! > left; exit 4")
     assert (await real.wait()).exit_code == 4
-    assert not psutil.pid_exists(int((root_of(real) / "t1/home/left").read_text()))
+    assert not psutil.pid_exists(int((root_of(real) / TASK_ID / "home/left").read_text()))
 
 
 async def test_a_killed_supervisor_takes_the_task_with_it_and_says_so(real: Harness) -> None:
     await start_shell(real, "setsid sleep 600 & echo $! > left; sleep 600")
-    left = root_of(real) / "t1/home/left"
+    left = root_of(real) / TASK_ID / "home/left"
     await until(lambda: left.exists() and left.read_text().strip())
     state = state_of(real)
     os.kill(state["shim_pid"], signal.SIGKILL)
@@ -478,7 +480,7 @@ async def test_a_stranger_with_the_same_pid_is_neither_adopted_nor_signalled(rea
     try:
         await start_shell(real, "exit 0")
         await real.wait()
-        directory = root_of(real) / "t1" / "1"
+        directory = root_of(real) / TASK_ID / "1"
         (directory / "exit.json").unlink()
         state = state_of(real)
         state["shim_pid"] = stranger.pid
@@ -489,7 +491,7 @@ async def test_a_stranger_with_the_same_pid_is_neither_adopted_nor_signalled(rea
         (adopted,) = await real.executor.adopt()
         assert not adopted.running
         assert ("reboot" in adopted.message) == (fact == "boot_id")
-        await real.executor.stop("t1", 1, grace_s=0)
+        await real.executor.stop(TASK_ID, 1, grace_s=0)
         assert stranger.returncode is None
     finally:
         stranger.kill()
@@ -514,13 +516,13 @@ async def test_what_cannot_be_looked_at_has_not_ended(real: Harness) -> None:
     with no_more_files(), pytest.raises(OSError, match="Too many open files"):
         await real.wait()
     await real.start("run", task_id="t2")
-    state = root_of(real) / "t1/1/state.json"
+    state = root_of(real) / TASK_ID / "1/state.json"
     state.rename(state.with_name("kept"))
     state.symlink_to(state)  # no reading of this ends well
     assert [one.task_id for one in await real.executor.adopt()] == ["t2"]
     state.with_name("kept").replace(state)
     found, _ = await real.executor.adopt()
-    assert (found.task_id, found.running, found.pid) == ("t1", True, started.pid)
+    assert (found.task_id, found.running, found.pid) == (TASK_ID, True, started.pid)
 
 
 async def test_a_later_attempt_ends_an_earlier_one_without_control_groups_too(tmp_path: Path) -> None:
@@ -529,7 +531,7 @@ async def test_a_later_attempt_ends_an_earlier_one_without_control_groups_too(tm
     try:
         for attempt in (1, 2):
             spec = TaskSpec(command=("sleep", "600"))
-            await executor.start(StartRequest(task_id="t1", attempt=attempt, spec=spec))
+            await executor.start(StartRequest(task_id=TASK_ID, attempt=attempt, spec=spec))
         assert [(one.attempt, one.running) for one in await executor.adopt()] == [(1, False), (2, True)]
     finally:
         await end_all(root)
@@ -537,7 +539,7 @@ async def test_a_later_attempt_ends_an_earlier_one_without_control_groups_too(tm
 
 
 async def test_a_crash_between_directory_and_spawn_is_resolved_on_adoption(real: Harness) -> None:
-    attempt = root_of(real) / "t1" / "1"
+    attempt = root_of(real) / TASK_ID / "1"
     attempt.mkdir(parents=True)
     assert await real.executor.adopt() == ()
     assert not attempt.exists()
@@ -553,7 +555,7 @@ async def test_a_task_gets_a_clean_environment_its_ports_and_a_directory_of_its_
     monkeypatch.setenv("AWS_SECRET", "secret")
     await real.executor.start(
         StartRequest(
-            task_id="t1",
+            task_id=TASK_ID,
             attempt=1,
             spec=TaskSpec(
                 command=("sh", "-c", "env; pwd; echo port $(CLOUDLESS_PORT_WEB_UI)"),
@@ -565,11 +567,13 @@ async def test_a_task_gets_a_clean_environment_its_ports_and_a_directory_of_its_
     )
     await real.wait()
     lines = (await real.read()).decode().split("\n")
-    work = root_of(real) / "t1" / "home"
-    assert {"OWN=at 4711", "CLOUDLESS_NODE_ID=n1", "CLOUDLESS_TASK_ID=t1", "CLOUDLESS_PORT_WEB_UI=4711"} <= {*lines}
+    work = root_of(real) / TASK_ID / "home"
+    assert {"OWN=at 4711", "CLOUDLESS_NODE_ID=n1", f"CLOUDLESS_TASK_ID={TASK_ID}", "CLOUDLESS_PORT_WEB_UI=4711"} <= {
+        *lines
+    }
     assert {f"HOME={work}", f"TMPDIR={work.parent / 'tmp'}", str(work), "port 4711"} <= {*lines}
     assert not [line for line in lines if "secret" in line]
-    assert stat.S_IMODE((root_of(real) / "t1").stat().st_mode) == 0o700
+    assert stat.S_IMODE((root_of(real) / TASK_ID).stat().st_mode) == 0o700
 
 
 @pytest.mark.parametrize(
@@ -585,7 +589,7 @@ async def test_a_task_gets_a_clean_environment_its_ports_and_a_directory_of_its_
 )
 async def test_what_can_never_start_says_why(real: Harness, command: tuple[str, ...], words: str) -> None:
     with pytest.raises(Permanent, match=words.replace("$", ".")):
-        await real.executor.start(StartRequest(task_id="t1", attempt=1, spec=TaskSpec(command=command)))
+        await real.executor.start(StartRequest(task_id=TASK_ID, attempt=1, spec=TaskSpec(command=command)))
 
 
 async def test_a_missing_interpreter_is_told_by_the_kernel_and_named(real: Harness, tmp_path: Path) -> None:
@@ -593,7 +597,7 @@ async def test_a_missing_interpreter_is_told_by_the_kernel_and_named(real: Harne
     script.write_text("#!/no/such/interpreter\n")
     script.chmod(0o755)
     with pytest.raises(Permanent, match="interpreter"):
-        await real.executor.start(StartRequest(task_id="t1", attempt=1, spec=TaskSpec(command=(str(script),))))
+        await real.executor.start(StartRequest(task_id=TASK_ID, attempt=1, spec=TaskSpec(command=(str(script),))))
     assert await real.executor.adopt() == ()
 
 
@@ -606,7 +610,7 @@ async def test_a_task_id_cannot_point_elsewhere(real: Harness, task_id: str) -> 
 async def test_output_is_rotated_and_its_tail_is_read_across_both_files(real: Harness) -> None:
     await start_shell(real, "seq 1 60000")
     await real.wait()
-    directory = root_of(real) / "t1" / "1"
+    directory = root_of(real) / TASK_ID / "1"
     sizes = [(directory / name).stat().st_size for name in ("stdout.log", "stdout.log.1")]
     assert all(0 < size <= LOG_BYTES_MAX + 65_536 for size in sizes)
     lines = (await real.read(tail_lines=3000)).split()
@@ -623,14 +627,14 @@ async def test_a_flood_of_output_holds_nobody_up_and_fills_nothing(real: Harness
     assert (await real.wait(task_id="t2")).exit_code == 3
     async with asyncio.timeout(DEADLINE_S):
         count = 0
-        async for chunk in real.executor.read_logs("t1", LogQuery(tail_lines=10, follow=True)):
+        async for chunk in real.executor.read_logs(TASK_ID, LogQuery(tail_lines=10, follow=True)):
             assert len(chunk.data) <= 64 * 1024
             count += 1
             if count == 5:
                 break
-    await real.executor.stop("t1", 1, grace_s=1)
+    await real.executor.stop(TASK_ID, 1, grace_s=1)
     await real.wait()
-    size = sum(path.stat().st_size for path in (root_of(real) / "t1" / "1").iterdir())
+    size = sum(path.stat().st_size for path in (root_of(real) / TASK_ID / "1").iterdir())
     assert size < 4 * (LOG_BYTES_MAX + 65_536)
 
 
@@ -638,9 +642,9 @@ async def test_following_goes_on_until_the_task_ends(real: Harness) -> None:
     await start_shell(real, "echo first; while [ ! -e go ]; do sleep 0.01; done; echo second >&2")
     seen: list[LogChunk] = []
     async with asyncio.timeout(DEADLINE_S):
-        async for chunk in real.executor.read_logs("t1", LogQuery(follow=True)):
+        async for chunk in real.executor.read_logs(TASK_ID, LogQuery(follow=True)):
             seen.append(chunk)
-            (root_of(real) / "t1" / "home" / "go").touch()
+            (root_of(real) / TASK_ID / "home" / "go").touch()
     assert seen == [LogChunk("stdout", b"first\n", 1), LogChunk("stderr", b"second\n", 1)]
 
 
@@ -648,7 +652,7 @@ async def test_lines_written_apart_have_times_apart_over_a_rotation_too(real: Ha
     script = "echo early; sleep 0.4; seq 1 45000; sleep 0.4; echo late"
     await start_shell(real, script)
     await real.wait()
-    assert (root_of(real) / "t1/1/stdout.log.1.times").exists()
+    assert (root_of(real) / TASK_ID / "1/stdout.log.1.times").exists()
     parts = await read_parts(real, timestamps=True)
     times = [part.at_ms for part in parts]
     assert times == sorted(times)
@@ -658,7 +662,7 @@ async def test_lines_written_apart_have_times_apart_over_a_rotation_too(real: Ha
     assert late.data == b"late\n"
     both = b"".join(part.data for part in await read_parts(real, since_ms=parts[-2].at_ms - 200))
     assert both.endswith(b"45000\nlate\n")
-    notes = (root_of(real) / "t1/1/stdout.log.times").stat().st_size
+    notes = (root_of(real) / TASK_ID / "1/stdout.log.times").stat().st_size
     assert 0 < notes <= 16 * 10 * 10, "ten a second at most"
 
 
@@ -674,7 +678,7 @@ async def test_a_directory_that_cannot_be_written_is_a_temporary_fault(tmp_path:
     blocked.write_text("")
     executor = ProcessExecutor(blocked / "tasks")
     with pytest.raises(Temporary, match="cannot start in"):
-        await executor.start(StartRequest(task_id="t1", attempt=1, spec=TaskSpec(command=("true",))))
+        await executor.start(StartRequest(task_id=TASK_ID, attempt=1, spec=TaskSpec(command=("true",))))
     executor.close()
 
 
@@ -689,7 +693,7 @@ async def test_a_shim_is_small_and_idle(real: Harness) -> None:
 
 async def test_an_end_is_told_though_the_disk_takes_no_exit_code(real: Harness) -> None:
     await start_shell(real, "while [ ! -e go ]; do sleep 0.01; done; exit 7")
-    home, directory = root_of(real) / "t1" / "home", root_of(real) / "t1" / "1"
+    home, directory = root_of(real) / TASK_ID / "home", root_of(real) / TASK_ID / "1"
     (directory / "exit.json").mkdir()  # a file cannot be renamed to it
     (home / "go").touch()
     ended = await real.wait()

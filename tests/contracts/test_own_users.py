@@ -14,6 +14,7 @@ from cloudless.adapters.process.users import RANGES, find_range
 from cloudless.core.model import SecurityContext, TaskSpec
 from cloudless.errors import Permanent
 from cloudless.ports import ExecRequest, StartRequest, TerminalSize
+from tests.contracts.task_id import TASK_ID
 from tests.contracts.test_process_confinement import DEADLINE_S, Rig, directory, rig
 
 pytestmark = pytest.mark.any_user
@@ -24,7 +25,7 @@ OWN = SecurityContext(run_as_non_root=True)
 
 
 async def run_beside(rig: Rig, script: str, terminal: TerminalSize | None = None) -> list[str]:
-    attempt = StartRequest(task_id="t1", attempt=1, spec=TaskSpec(command=("x",), security_context=OWN))
+    attempt = StartRequest(task_id=TASK_ID, attempt=1, spec=TaskSpec(command=("x",), security_context=OWN))
     request = ExecRequest(attempt=attempt, command=("sh", "-c", script), terminal=terminal)
     async with asyncio.timeout(DEADLINE_S), rig.executor.exec(request) as execution:
         return b"".join([chunk.data async for chunk in execution.output()]).decode().splitlines()
@@ -82,7 +83,7 @@ async def test_a_task_may_listen_on_its_ports_below_1024(rig: Rig) -> None:
     async def start(attempt: int, port: int, **security: tuple[str, ...]) -> str:
         context = SecurityContext(run_as_non_root=True, **security)
         spec = TaskSpec(command=("grep", "CapEff", "/proc/self/status"), security_context=context)
-        await rig.executor.start(StartRequest(task_id="t1", attempt=attempt, spec=spec, ports={"http": port}))
+        await rig.executor.start(StartRequest(task_id=TASK_ID, attempt=attempt, spec=spec, ports={"http": port}))
         await rig.wait(attempt)
         return (await rig.read())[0].removeprefix("CapEff:\t").lstrip("0")
 
@@ -112,11 +113,11 @@ async def test_a_program_that_its_user_may_not_run_is_passed_over_or_named(rig: 
     (closed / "id").chmod(0o755)
     spec = TaskSpec(command=(str(closed / "id"),), security_context=OWN)
     with pytest.raises(Permanent, match=rf"user \d+ cannot run {closed}/id: Permission denied .*others read it"):
-        await rig.executor.start(StartRequest(task_id="t1", attempt=1, spec=spec))
+        await rig.executor.start(StartRequest(task_id=TASK_ID, attempt=1, spec=spec))
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PATH", f"{closed}:{os.environ['PATH']}")
         spec = TaskSpec(command=("id", "-u"), security_context=OWN)
-        await rig.executor.start(StartRequest(task_id="t1", attempt=2, spec=spec))
+        await rig.executor.start(StartRequest(task_id=TASK_ID, attempt=2, spec=spec))
     assert (await rig.wait(2)).exit_code == 0
     assert await rig.read() != ["wrong"]
 

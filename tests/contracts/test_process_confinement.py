@@ -37,6 +37,7 @@ from cloudless.core.tasks.gpus import Gpu, GpuVendor
 from cloudless.core.tasks.template import build_task_spec
 from cloudless.errors import Permanent, Temporary
 from cloudless.ports import LogQuery, StartRequest
+from tests.contracts.task_id import TASK_ID
 from tests.waiting import DEADLINE_S, until
 
 pytestmark = pytest.mark.any_user
@@ -86,7 +87,7 @@ class Rig:
         self.executor.close()
         self.executor = ProcessExecutor(self.root, cgroup_parent=self.parent)
 
-    async def start(self, script: str, attempt: int = 1, task_id: str = "t1", **spec: Any) -> Instance:
+    async def start(self, script: str, attempt: int = 1, task_id: str = TASK_ID, **spec: Any) -> Instance:
         kept, gpus = spec.pop("kept", {}), spec.pop("gpus", ())
         task = TaskSpec(command=("sh", "-c", script), stop_grace_s=0.3, **spec)
         return await self.executor.start(
@@ -103,22 +104,22 @@ class Rig:
 
     async def wait(self, attempt: int = 1) -> Instance:
         async with asyncio.timeout(DEADLINE_S):
-            return await self.executor.wait("t1", attempt)
+            return await self.executor.wait(TASK_ID, attempt)
 
     async def read(self) -> list[str]:
-        chunks = [chunk async for chunk in self.executor.read_logs("t1", LogQuery())]
+        chunks = [chunk async for chunk in self.executor.read_logs(TASK_ID, LogQuery())]
         return b"".join(chunk.data for chunk in chunks).decode().splitlines()
 
     @property
     def home(self) -> Path:
-        return self.root / "t1" / "home"
+        return self.root / TASK_ID / "home"
 
     @property
     def group(self) -> TaskGroup:
-        return self.executor._groups.find("t1")
+        return self.executor._groups.find(TASK_ID)
 
     def shim(self) -> int:
-        state = Attempt(self.root / "t1" / "1", "t1", 1).read_state()
+        state = Attempt(self.root / TASK_ID / "1", TASK_ID, 1).read_state()
         assert state
         return state.shim_pid
 
@@ -158,6 +159,7 @@ def limiting(rig: Rig) -> Rig:
 # --- limits -------------------------------------------------------------------------------------
 
 
+@pytest.mark.root
 async def test_the_death_of_a_child_for_want_of_memory_is_named(limiting: Rig) -> None:
     await limiting.start("tail /dev/zero; exit 7", limits=Limits(memory_mb=16))
     ended = await limiting.wait()
@@ -168,6 +170,7 @@ async def test_the_death_of_a_child_for_want_of_memory_is_named(limiting: Rig) -
     assert ended.message == "ended after a process of it was killed: out of memory (limit 16 MB)"
 
 
+@pytest.mark.root
 async def test_an_end_after_an_earlier_death_for_want_of_memory_does_not_blame_that(limiting: Rig) -> None:
     await limiting.start("tail /dev/zero", limits=Limits(memory_mb=16))
     assert "out of memory" in (await limiting.wait()).message
@@ -176,14 +179,16 @@ async def test_an_end_after_an_earlier_death_for_want_of_memory_does_not_blame_t
     assert (ended.exit_code, ended.message) == (3, "")
 
 
+@pytest.mark.root
 async def test_no_more_processes_than_allowed_are_forked(limiting: Rig) -> None:
     script = "for i in 1 2 3 4 5 6 7 8 9; do sleep 600 & done; wait"
     await limiting.start(script, limits=Limits(pids=5))
-    errors = limiting.root / "t1" / "1" / "stderr.log"
+    errors = limiting.root / TASK_ID / "1" / "stderr.log"
     await until(lambda: "fork" in errors.read_text().lower())
     assert len(limiting.group.members()) <= 5
 
 
+@pytest.mark.root
 async def test_no_more_processor_time_is_used_than_allowed(limiting: Rig) -> None:
     await limiting.start("while :; do :; done", limits=Limits(cpu_millicores=200))
     began_s, used_s = time.monotonic(), limiting.group.read_usage().cpu_s
@@ -192,6 +197,7 @@ async def test_no_more_processor_time_is_used_than_allowed(limiting: Rig) -> Non
     assert time.monotonic() - began_s >= 1.2
 
 
+@pytest.mark.root
 async def test_usage_is_of_all_processes_together(limiting: Rig) -> None:
     await limiting.start("head -c 30000000 /dev/zero | tail & while :; do :; done")
     await until(lambda: limiting.group.read_usage().cpu_s > 0.2)
@@ -204,15 +210,16 @@ async def test_without_a_group_the_usage_is_summed_over_the_processes(directory:
     await rig.start("sh -c 'while :; do :; done' & sleep 600")
     try:
         async with asyncio.timeout(DEADLINE_S):
-            while (used := (await rig.executor.measure(["t1"]))["t1"]).cpu_s < 0.2:
+            while (used := (await rig.executor.measure([TASK_ID]))[TASK_ID]).cpu_s < 0.2:
                 await asyncio.sleep(0.05)
         assert used.memory_bytes > 500_000
     finally:
-        await rig.executor.stop("t1", 1, grace_s=0)
+        await rig.executor.stop(TASK_ID, 1, grace_s=0)
         await rig.wait()
         rig.executor.close()
 
 
+@pytest.mark.root
 async def test_what_hides_from_its_killed_supervisor_is_found_in_the_group(limiting: Rig) -> None:
     await limiting.start("setsid env -i sh -c 'echo $$ > left; exec sleep 600' & exec sleep 600")
     left = limiting.home / "left"
@@ -224,6 +231,7 @@ async def test_what_hides_from_its_killed_supervisor_is_found_in_the_group(limit
     assert not limiting.group.members()
 
 
+@pytest.mark.root
 async def test_a_group_is_kept_over_the_agents_lives_and_goes_with_its_task(limiting: Rig) -> None:
     await limiting.start("exec sleep 600", limits=Limits(pids=7))
     group = limiting.group
@@ -233,12 +241,13 @@ async def test_a_group_is_kept_over_the_agents_lives_and_goes_with_its_task(limi
     assert limiting.group == group
     assert adopted.pid in limiting.group.members()
     assert (group.places["pids"] / "pids.max").read_text() == "7\n"
-    await limiting.executor.stop("t1", 1, grace_s=1)
+    await limiting.executor.stop(TASK_ID, 1, grace_s=1)
     await limiting.wait()
-    await limiting.executor.remove("t1")
+    await limiting.executor.remove(TASK_ID)
     assert not [path for path in group.directories if path.exists()]
 
 
+@pytest.mark.root
 async def test_groups_of_tasks_that_are_no_more_are_collected_with_what_is_in_them(limiting: Rig) -> None:
     stray = subprocess.Popen(["sleep", "600"])
     group = _let_in(limiting, "gone", stray.pid)
@@ -263,6 +272,7 @@ def _let_in(rig: Rig, task_id: str, pid: int) -> TaskGroup:
         return group
 
 
+@pytest.mark.root
 async def test_groups_of_agents_whose_directory_is_gone_are_collected(limiting: Rig, directory: Path) -> None:
     (directory / "other").mkdir()
     other = ControlGroups(look_for_hierarchies(), directory / "other", "cloudless")
@@ -302,7 +312,7 @@ async def test_groups_of_version_2_pass_controllers_down_and_kill_what_is_in_the
     groups = ControlGroups([hierarchy], directory, "cloudless-test", (controller,))
     try:
         assert groups.missing == {}
-        group = groups.prepare("t1", Limits(), Resources())
+        group = groups.prepare(TASK_ID, Limits(), Resources())
         assert controller in (group.places[controller] / "cgroup.controllers").read_text().split()
         forking = subprocess.Popen(["sh", "-c", "while :; do sleep 600 & sleep 0.01; done"])
         Path(group.entrances[0]).write_text(str(forking.pid))
@@ -374,7 +384,7 @@ async def test_a_task_runs_as_its_user_without_the_agents_groups_and_owns_its_di
     assert await rig.run(script, security_context=security) == [
         str(USER), "4711", "4711", str(USER), "NoNewPrivs:\t1",
     ]  # fmt: skip
-    assert (rig.root / "t1" / "1").stat().st_mode & 0o777 == 0o700, "logs are nobody else's business"
+    assert (rig.root / TASK_ID / "1").stat().st_mode & 0o777 == 0o700, "logs are nobody else's business"
 
 
 @pytest.mark.root
@@ -430,7 +440,7 @@ async def test_a_private_tmp_is_seen_by_nobody_else_and_stays_over_attempts(rig:
     script = f"touch /tmp/{name} $HOME/here; echo $TMPDIR; pwd; ls -A $HOME"
     assert await rig.run(script, security_context=security) == ["/tmp", str(rig.home), "here"]
     assert not Path("/tmp", name).exists()
-    assert (rig.root / "t1" / "tmp" / name).exists()
+    assert (rig.root / TASK_ID / "tmp" / name).exists()
     assert (rig.home / "here").exists(), "its own directory is there, though that is below /tmp"
     assert name in await rig.run("ls /tmp", 2, security_context=security)
 
@@ -488,16 +498,16 @@ async def test_a_bounded_task_runs_as_its_manifest_says(limiting: Rig, stack: Ex
     rig = Rig(data_dir / "tasks")
     (found,) = parse_manifests(load_documents(BOUNDED))
     try:
-        await rig.executor.start(StartRequest(task_id="t1", attempt=1, spec=build_task_spec(found.spec)))
-        output = rig.root / "t1" / "1" / "stdout.log"
+        await rig.executor.start(StartRequest(task_id=TASK_ID, attempt=1, spec=build_task_spec(found.spec)))
+        output = rig.root / TASK_ID / "1" / "stdout.log"
         await until(lambda: output.read_text().endswith("files\n"))
         assert output.read_text() == "I am 65534, my /tmp has 0 files\n"
-        others = {data_dir / "tasks" / "t1" / "1", data_dir / "lock"}
+        others = {data_dir / "tasks" / TASK_ID / "1", data_dir / "lock"}
         assert all(path.stat().st_mode & 0o077 == 0 for path in others), "what is the agent's stays the agent's"
     finally:
-        await rig.executor.stop("t1", 1, grace_s=0)
+        await rig.executor.stop(TASK_ID, 1, grace_s=0)
         await rig.wait()
-        await rig.executor.remove("t1")
+        await rig.executor.remove(TASK_ID)
         rig.executor.close()
 
 
@@ -562,7 +572,7 @@ async def test_a_volume_keeps_its_data_and_its_user_over_tasks(rig: Rig, directo
     given = keeping(directory, run_as_non_root=True)
     await rig.start("id -u > /mnt/who; chmod 600 /mnt/who", **given)
     assert (await rig.wait()).exit_code == 0
-    await rig.executor.remove("t1")
+    await rig.executor.remove(TASK_ID)
     assert (directory / "volumes/v1/who").read_text().strip() == str((directory / "volumes/v1").stat().st_uid)
     assert await rig.run('[ "$(cat /mnt/who)" = "$(id -u)" ] && echo same', **given) == ["same"]
 
@@ -583,7 +593,7 @@ async def test_who_still_runs_keeps_its_volume_whatever_the_agent_remembers(rig:
     rig.restart()
     with pytest.raises(Temporary, match="still in use"):
         await rig.start("exec sleep 600", task_id="t2", **keeping(directory))
-    await rig.executor.stop("t1", 1, grace_s=0)
+    await rig.executor.stop(TASK_ID, 1, grace_s=0)
     await rig.wait()
     await rig.start("exec sleep 600", task_id="t2", **keeping(directory))
 

@@ -170,7 +170,9 @@ def test_placements_respect_capacity_and_constraints(cluster: TestCluster, wante
             ports.update((node_id, port) for port in request.host_ports)
         else:
             nearby = capacity.nearby_of(outcome.request)
-            assert all(find_obstacle(outcome.request, node, nearby) is not None for node in capacity.nodes.values())
+            if any(find_obstacle(outcome.request, node, nearby) is None for node in capacity.nodes.values()):
+                # Its required neighbour was placed later in this plan. The next plan places the task.
+                assert "workload-affinity" in outcome.diagnosis.codes
             assert outcome.diagnosis.nodes_total == len(capacity.nodes)
             assert sum(count for _, count in outcome.diagnosis.reasons) == len(capacity.nodes)
             assert outcome.diagnosis.text

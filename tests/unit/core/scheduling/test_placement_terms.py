@@ -195,6 +195,15 @@ def test_the_first_of_those_that_want_their_own_kind_near_may_go_anywhere_and_th
     assert len({zones[node] for node in placed}) == 1
 
 
+def test_a_task_that_is_planned_before_its_required_neighbour_is_placed_by_the_next_plan() -> None:
+    cluster = cluster_of("a", "b")
+    capacity = FreeCapacity(cluster.machine)
+    web = build_request(workload_affinity=near("db"))
+    first, db = place([web, PlacementRequest(namespace="default", workload="db")], cluster.machine, capacity)
+    assert first.diagnosis.codes == ("workload-affinity",)
+    assert place([web], cluster.machine, capacity) == (Placed(web, db.node_id),)
+
+
 def test_without_the_neighbour_nothing_fits() -> None:
     cluster = cluster_of("a", "b")
     assert nodes_for(cluster, build_request(workload_affinity=near("db", Topology.ZONE))) == [
