@@ -1,18 +1,15 @@
-"""The earliest release whose programs and data count, for the tests that keep what was promised to its users.
-
-Its wheel and the data it left lie beside the checkout, in `../shared/data/9464ac8`, and are no part of the project;
-`KEPT_DATA` names another place for `../shared/data`. A test that needs them is skipped where they are missing.
-"""
+"""Extract earlier releases from the git history and run their programs."""
 
 from __future__ import annotations
 
 import io
 import json
 import os
+import shutil
 import subprocess
 import sys
 import zipfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -20,51 +17,52 @@ from typing import Any
 import pytest
 
 from tests.architecture.tree import ROOT
+from tests.waiting import DEADLINE_S
 
-COMMIT = "9464ac8"
-COMMITS = {"0.1.0": COMMIT, "0.2.0": "7461bc02", "0.3.0": "994a3f36"}
-"""What was released."""
-KEPT = Path(os.environ.get("KEPT_DATA") or ROOT.parent / "shared" / "data") / COMMIT
+COMMITS = {
+    "0.1.0": "9464ac842223df8820f00f9d33340b9a244fad21",
+    "0.2.0": "7461bc02f00b751fc46df64c4ab4ae1fbae8c444",
+    "0.3.0-early": "4d06dbc51bb7f1d580cfc11be659c1908bfda5de",
+    "0.3.0": "994a3f3687efdc9e5b7fabc139822932057a22e9",
+    "0.4.0": "79cb4eeea0e7d59408b606ded089dd1ef600d19c",
+}
+"""The commit of each release, oldest first. Two commits were released with the version 0.3.0."""
 _SERVER = Path(__file__).with_name("command_server.py")
 _KEPT_VARIABLES = ("PATH", "HOME", "LANG", "LC_ALL", "TZ")
 
 
-def require_kept(name: str) -> Path:
-    """Return a kept file; skip the test where it is missing."""
-    path = KEPT / name
-    if not path.exists():
-        pytest.skip(f"{path} is missing; KEPT_DATA may name the folder of {COMMIT}")
-    return path
+def unpack(folder: Path, release: str, checkout: Path = ROOT) -> Path:
+    """Extract a release into `folder`. A process that starts there, or has it as PYTHONPATH, runs that release.
 
-
-def install(folder: Path) -> Path:
-    """Unpack the earlier release; a process started in that folder, or with it as PYTHONPATH, runs it."""
-    (wheel,) = require_kept("").glob("*.whl") or [require_kept("cloudless.whl")]
-    with zipfile.ZipFile(wheel) as archive:
+    Skip the test if the checkout has no history or a truncated one. Any other git error fails the test.
+    """
+    commit = COMMITS[release]
+    needs = f"the compatibility tests need commit {commit[:8]} (release {release})"
+    if shutil.which("git") is None or not (checkout / ".git").exists():
+        pytest.skip(f"{needs}; install git and run them in a full clone")
+    archived = _run_git(checkout, "archive", "--format=zip", "-0", commit, "cloudless", "etcd")
+    if archived.returncode:
+        if _run_git(checkout, "rev-parse", "--is-shallow-repository").stdout.strip() == b"true":
+            pytest.skip(f"{needs}, but this clone is shallow; run `git fetch --unshallow`")
+        pytest.fail(f"{needs}, but `git archive` failed: {archived.stderr.decode().strip()}", pytrace=False)
+    with zipfile.ZipFile(io.BytesIO(archived.stdout)) as archive:
         archive.extractall(folder)
     return folder
 
 
-def unpack(folder: Path, version: str) -> Path:
-    """Take a release out of the repository; skip the test where that has no history."""
-    packed = subprocess.run(
-        ["git", "archive", "--format=zip", COMMITS[version], "cloudless", "etcd"],
-        cwd=ROOT, capture_output=True, check=False,
-    )  # fmt: skip
-    if packed.returncode:
-        pytest.skip(f"the repository has no {version}: {packed.stderr.decode().strip()}")
-    with zipfile.ZipFile(io.BytesIO(packed.stdout)) as archive:
-        archive.extractall(folder)
-    return folder
+def _run_git(checkout: Path, *arguments: str) -> subprocess.CompletedProcess[bytes]:
+    # git rejects a checkout that another user owns. This checkout is trusted: the tests already run its code.
+    command = ["git", "-c", f"safe.directory={checkout}", *arguments]
+    return subprocess.run(command, cwd=checkout, capture_output=True, check=False)
 
 
 def ask_release(tree: Path, program: str) -> Any:
-    """Return the JSON that a Python program prints which imports the release in `tree`."""
-    done = subprocess.run(
+    """Run a Python program that imports the release in `tree`, and return the JSON that it prints."""
+    result = subprocess.run(
         [sys.executable, "-c", program], env=_environment(tree), cwd=tree, capture_output=True, text=True, check=False
     )
-    assert done.returncode == 0, done.stderr
-    return json.loads(done.stdout)
+    assert result.returncode == 0, result.stderr
+    return json.loads(result.stdout)
 
 
 def _environment(tree: Path) -> dict[str, str]:
@@ -77,7 +75,7 @@ def _variables(settings: Mapping[str, str]) -> dict[str, str]:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """How a command ended, what it printed and what it complained of."""
+    """The exit code, stdout and stderr of a command."""
 
     code: int
     out: str
@@ -85,7 +83,7 @@ class Answer:
 
     @property
     def json(self) -> Any:
-        """What it printed, as JSON; the text itself if it is none."""
+        """The parsed stdout, or its text if it is not JSON."""
         try:
             return json.loads(self.out)
         except ValueError:
@@ -93,22 +91,33 @@ class Answer:
 
 
 class CommandLine:
-    """`cloudless` of the release in `tree`, for many commands one after the other; `settings` as the rig's.
+    """Run `cloudless` commands of the release in `tree`, one after the other in a single process.
 
-    `at`: the words before a command that run it at another place.
+    `settings` are environment variables without the prefix CLOUDLESS_. `search_path` replaces PATH.
     """
 
-    def __init__(self, tree: Path, settings: dict[str, str], at: Sequence[str] = ()) -> None:
+    def __init__(self, tree: Path, settings: dict[str, str], search_path: str = "") -> None:
+        environment = _environment(tree) | _variables(settings) | ({"PATH": search_path} if search_path else {})
         self._process = subprocess.Popen(
-            [*at, sys.executable, "-P", str(_SERVER)], env=_environment(tree) | _variables(settings), cwd=tree,
+            [sys.executable, "-P", str(_SERVER)], env=environment, cwd=tree,
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
         )  # fmt: skip
-        assert Path(self._read()).is_relative_to(tree), "another release answers"
+        assert Path(self._read()).is_relative_to(tree), f"the command line was not imported from {tree}"
 
     def __call__(self, *words: str | Path, **settings: str) -> Answer:
         assert self._process.stdin is not None
         print(json.dumps([[str(word) for word in words], _variables(settings)]), file=self._process.stdin, flush=True)
         return Answer(*self._read())
+
+    def output(self, *words: str | Path, **settings: str) -> str:
+        """Run a command that must succeed, and return its stdout."""
+        answer = self("--timeout", str(DEADLINE_S), *words, **settings)
+        assert answer.code == 0, f"`{' '.join(map(str, words))}` exited with {answer.code}: {answer.errors}"
+        return answer.out
+
+    def json(self, *words: str | Path, **settings: str) -> Any:
+        """Run a command that must succeed with `-o json`, and return its parsed stdout."""
+        return json.loads(self.output(*words, "-o", "json", **settings))
 
     def _read(self) -> Any:
         assert self._process.stdout is not None

@@ -2,7 +2,7 @@
 
 That does not change any more, so it is recorded once, in `recorded_answers.json`, of which each line is one answer.
 Only what is compared is in it: of values that differ between clusters and moments just their type. After a change to
-the examples or the questions, with the data of that release in place (see `earlier_release`), record it anew::
+the examples or the questions, record it again::
 
     python -m tests.integration.recorded_answers
 """
@@ -18,7 +18,7 @@ from typing import Any
 
 from etcd.find import Search, find
 from tests.integration.broken_promises import essence_of_answer
-from tests.integration.earlier_release import install
+from tests.integration.earlier_release import unpack
 from tests.integration.release_questions import (
     MOMENTARY,
     Answers,
@@ -57,7 +57,7 @@ class Record:
 def ask_old_release(root: Path) -> Shown:
     """Ask a cluster of nothing but the old release everything, by its own command line."""
     shown = Shown()
-    old = install(root / "old")
+    old = unpack(root / "old", "0.1.0")
     with start(root / "cluster", find(Search()), old, old) as cluster, command_line(cluster, old) as cli:
         apply_all(cluster, cli, shown)
         look(cli, shown)

@@ -29,8 +29,12 @@ OF_TODAY = "agent-3"
 SETTLED_S = 90.0
 POLL_S = 0.3
 _NEWER = "secrets config files container persistent start-order gpu network-drive names publish ingress folder".split()
-EXAMPLES = sorted(path for path in (ROOT / "examples").glob("*.yaml") if path.stem not in _NEWER)
-"""Without those that earlier releases do not know."""
+LIMITS_EXAMPLE = ROOT / "examples/limits.yaml"
+"""It only runs where agents can write to cgroups, so its answers depend on the host and cannot be recorded."""
+EXAMPLES = sorted(
+    path for path in (ROOT / "examples").glob("*.yaml") if path.stem not in _NEWER and path != LIMITS_EXAMPLE
+)
+"""The examples that release 0.1 supports and that behave the same on every host."""
 JSON = ("-o", "json")
 INSIDE = ("sh", "-c", "echo $CLOUDLESS_WORKLOAD; exit 3")
 MOMENTARY = ("event", "task list --node", "node describe")

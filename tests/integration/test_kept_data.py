@@ -1,222 +1,271 @@
-"""Data of the earliest release that counts open whole: a coordinator's, its agents' journals, contexts and backups.
+"""The current code opens all data of each earlier release: etcd, backups, agent journals, volumes and contexts.
 
-The judge of the coordinator and the backups is `look.py`, kept beside the data; see `earlier_release`. It opens them in
-a network namespace of its own, since the data name ports. The agents are then started there, on what they had.
+For each release, `old_data` fills a cluster with that release's own programs and kills it. All certificates are then
+made to expire, and the current code starts on the same directories.
 """
 
 from __future__ import annotations
 
-import json
 import os
-import re
-import shutil
-import signal
-import subprocess
-import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from dataclasses import dataclass
-from functools import cached_property
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+import cloudless
+from cloudless.core.versions import level_of
+from etcd.find import Found
+from tests import preloaded
 from tests.architecture.tree import ROOT
-from tests.integration.aged_data import copy_aged, find_missing
-from tests.integration.earlier_release import Answer, CommandLine, require_kept
+from tests.integration import old_data
+from tests.integration.earlier_release import COMMITS, CommandLine, unpack
+from tests.integration.expired_certificates import expire_certificates
+from tests.integration.old_cluster import AGENTS, OldCluster
+from tests.integration.old_data import OldData, write_data
+from tests.integration.stored_state import State, find_losses, read_state
+from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
 
-AGENTS = ("node-1", "node-2", "node-3")
-BIN = Path(sys.executable).parent
-RUNS_S = 90.0
-POLL_S = 0.5
-_KEPT_VARIABLES = ("PATH", "HOME", "LANG", "LC_ALL", "TZ")
-_LEFT_RUNNING = re.compile(r"it runs in namespace (\w+), files in ([^;]+);")
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _may_make_namespaces() -> None:
-    if os.geteuid() != 0 or shutil.which("ip") is None or shutil.which("nsenter") is None:
-        pytest.skip("needs root, ip and nsenter: the kept data name ports, and are opened in a network of their own")
-    name = f"kept-try-{os.getpid()}"
-    if subprocess.run(["ip", "netns", "add", name], capture_output=True, check=False).returncode != 0:
-        pytest.skip("this machine does not let root make a network namespace")
-    subprocess.run(["ip", "netns", "del", name], check=True)
-
-
-def environment(**settings: str | Path) -> dict[str, str]:
-    kept = {k: v for k, v in os.environ.items() if k in _KEPT_VARIABLES}
-    return kept | {f"CLOUDLESS_{name}": str(value) for name, value in settings.items()}
-
-
-def settings_of(name: str) -> dict[str, str]:
-    """Return the settings that a process of that release ran with."""
-    lines = require_kept(f"settings/{name}.env").read_text(encoding="utf-8").splitlines()
-    return {key.removeprefix("CLOUDLESS_"): value for key, _, value in (line.partition("=") for line in lines)}
-
-
-def judge(kept: Path, what: str, tmp: Path, *options: str) -> subprocess.Popen[str]:
-    """Let `look.py` open the data with today's release and say what it misses; it signs in as somebody new."""
-    tmp.mkdir(parents=True)
-    return subprocess.Popen(
-        [sys.executable, "-m", "tests.integration.kept_judge", kept / "look.py", what, BIN, *options],
-        env=environment() | {"TMPDIR": str(tmp), "LOGNAME": "judge"}, cwd=ROOT,
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-    )  # fmt: skip
+RELEASES = list(reversed(COMMITS))
+"""Newest first. pytest groups tests by the position of their parameter, which is then the same in `since`."""
+NOT_RESTORED = ("cluster members", "cluster status")
+CHANGED_BY_RESTORE = ("members", "keyHashes", "enrolledAtMs", "stale")
+"""A restored coordinator has a new etcd member, new addresses and a new key, and waits for the nodes to report."""
 
 
 @dataclass
-class Opened:
-    """The coordinator as `look.py` left it running, and a second copy of what was kept."""
+class Upgrade:
+    """An old release's cluster whose coordinator now runs the current code.
 
-    verdict: str
-    namespace: str
-    home: Path
-    fresh: Path
+    `state` and `attempts` were read before any agent started again. `cli` is the current command line.
+    """
 
-    @property
-    def at(self) -> list[str]:
-        return ["nsenter", f"--net=/var/run/netns/{self.namespace}"]
+    cluster: OldCluster
+    old: OldData
+    cli: CommandLine
+    state: State
+    attempts: Counter[str]
 
-    @cached_property
-    def cli(self) -> CommandLine:
-        return CommandLine(ROOT, {}, self.at)
+    def start_agents(self) -> None:
+        """Start the agents unless they run, after `stopAfter` has passed for the tasks that have it."""
+        if any(agent.lives for agent in self.cluster.processes.agents):
+            return
+        deadline_s = self.cluster.agents_killed_at_s + old_data.STOP_AFTER_S
+        self.cluster.until(lambda: time.monotonic() > deadline_s, "stopAfter has passed")
+        self.cluster.processes.start(*AGENTS)
+        expected = {"agent-1": "READY", "agent-2": "READY", "agent-3": "CORDONED"}
+        self.cluster.until(lambda: self.read_phases() == expected, "the agents have connected")
 
-    def ask(self, *words: str, config: Path | None = None) -> Answer:
-        return self.cli(*words, "-o", "json", CONFIG=str(config or self.home / "admin"))
+    def read_phases(self) -> dict[str, str]:
+        """Return the phase of each node whose agent has connected since the upgrade."""
+        nodes = self.cli.json("node", "list")
+        incarnations = {node["id"]: node["info"]["incarnation"] for node in self.state["node list"]}
+        return {node["id"]: node["phase"] for node in nodes if node["info"]["incarnation"] > incarnations[node["id"]]}
 
-    def told(self, *words: str, config: Path | None = None) -> Any:
-        answer = self.ask(*words, config=config)
-        assert answer.code == 0, answer.errors
-        return answer.json
+    def read_in_task(self, workload: str, script: str) -> str:
+        """Return the output of a shell script in the workload's task, as soon as the script succeeds there."""
 
-    def start_agent(self, name: str) -> None:
-        settings = settings_of(name) | {"DATA_DIR": str(self.home / name)}
-        for useless in ("CGROUP_PARENT", "JOIN_TOKEN_FILE"):
-            settings.pop(useless)
-        with (self.home / f"{name}.log").open("wb") as log:
-            subprocess.Popen(
-                [*self.at, BIN / "cloudless", "agent", "run"], env=environment(**settings), stdin=subprocess.DEVNULL,
-                stdout=log, stderr=log, start_new_session=True,
-            )  # fmt: skip
+        def run_script() -> str:
+            answer = self.cli("workload", "exec", workload, "--", "sh", "-c", script)
+            return answer.out if answer.code == 0 else ""
 
-    def processes(self) -> list[int]:
-        """Return all processes in the namespace, which only this test has."""
-        inode = f"net:[{Path('/var/run/netns', self.namespace).stat().st_ino}]"
-        found = []
-        for path in Path("/proc").glob("[0-9]*"):
-            with suppress(OSError):
-                if os.readlink(path / "ns/net") == inode:
-                    found.append(int(path.name))
-        return found
-
-    def close(self) -> None:
-        self.cli.close()
-        deadline_s = time.monotonic() + RUNS_S
-        while (left := self.processes()) and time.monotonic() < deadline_s:
-            for pid in left:
-                with suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
-            time.sleep(POLL_S / 10)
-        subprocess.run(["ip", "netns", "del", self.namespace], check=True)
+        return self.cluster.until(run_script, f"`{script}` succeeds in {workload}")
 
 
-def until(look: Callable[[], object], what: str) -> None:
-    """Poll until `look` finds nothing to complain of."""
-    deadline_s = time.monotonic() + RUNS_S
-    while complaint := look():
-        assert time.monotonic() < deadline_s, f"{what}: not within {RUNS_S} s: {complaint}"
-        time.sleep(POLL_S)
+@pytest.fixture(scope="module", params=RELEASES)
+def upgrade(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, binary: Found
+) -> Iterator[Upgrade]:
+    release = request.param
+    tree = unpack(tmp_path_factory.mktemp("release"), release)
+    with closing(OldCluster(tmp_path_factory.mktemp("old"), binary.path, release, tree)) as cluster:
+        old = write_data(cluster)
+        assert len(expire_certificates(cluster.root, cluster.coordinator.data_dir / "identity")) >= 12
+        cluster.switch_to_current_code()
+        cli = cluster.start_coordinator("inspector")
+        yield Upgrade(cluster, old, cli, read_state(cli, release), count_attempts(cluster))
 
 
-@pytest.fixture(scope="module")
-def judged_backups(tmp_path_factory: pytest.TempPathFactory) -> Iterator[subprocess.Popen[str]]:
-    """Let the backups be judged while the data are opened: both wait most of the time."""
-    judging = judge(require_kept("look.py").parent, "backup", tmp_path_factory.mktemp("backups") / "look")
-    yield judging
-    judging.wait()
+def since(first_release: str) -> pytest.MarkDecorator:
+    """Run a test only for the releases that have a feature."""
+    releases = [release for release in RELEASES if release >= first_release]
+    return pytest.mark.parametrize("upgrade", releases, indirect=True)
 
 
-@pytest.fixture(scope="module")
-def opened(judged_backups: subprocess.Popen[str], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Opened]:
-    root = tmp_path_factory.mktemp("kept")
-    kept = copy_aged(require_kept("single.tar.xz").parent, root / "aged")
-    verdict, _ = judge(kept, "single", root / "look", "--keep").communicate()
-    left = _LEFT_RUNNING.search(verdict)
-    assert left is not None, verdict
-    made = Opened(verdict, left[1], Path(left[2]), kept / "home")
-    try:
-        yield made
-    finally:
-        made.close()
+def count_attempts(cluster: OldCluster) -> Counter[str]:
+    """Return how often each task has been started, by task id."""
+    directories = (path for agent in cluster.processes.agents for path in agent.data_dir.glob("tasks/*/[0-9]*"))
+    return Counter(path.parent.name for path in directories)
 
 
-def test_a_coordinator_finds_everything_that_it_held(opened: Opened) -> None:
-    assert "'workloads': " in opened.verdict, "it came to its end"
-    assert find_missing(opened.verdict, require_kept("expect-single.json")) == []
+def assert_no_losses(before: State, after: State, ignored: Iterable[str] = ()) -> None:
+    losses = find_losses(before, after, ignored)
+    assert not losses, "\n".join(losses)
 
 
-def test_contexts_are_listed_and_let_their_people_in(opened: Opened) -> None:
-    people = {"admin": ("kept", "root", "ADMIN"), "people/otto": ("otto", "otto", "OPERATOR")}
-    people["people/vera"] = ("vera", "vera", "VIEWER")
-    for folder, (context, name, role) in people.items():
-        listed = opened.told("context", "list", config=opened.fresh / folder)
-        assert [(one["name"], one["current"]) for one in listed] == [(context, True)]
-        me = opened.told("whoami", config=opened.fresh / folder)
-        assert (me["name"], me["role"].removeprefix("ROLE_")) == (name, role)
-    refused = opened.ask("whoami", config=opened.fresh / "people/gone")
-    assert refused.code == 6, "who was revoked stays out"
+def by_name(rows: list[Any]) -> dict[str, Any]:
+    records = [row.get("record", row) for row in rows]
+    return {record["name"]: record for record in records}
 
 
-def attempts(home: Path) -> Counter[str]:
-    """Return how often each task was ever started."""
-    return Counter(path.parent.name for name in AGENTS for path in (home / name).glob("tasks/*/[0-9]*"))
+def test_the_coordinator_has_every_record_unchanged(upgrade: Upgrade) -> None:
+    assert_no_losses(upgrade.old.state, upgrade.state)
+    status = upgrade.state["cluster status"]
+    assert (status["quarantined"], status["featureLevel"]) == (0, upgrade.cluster.release[:3])
 
 
-def test_agents_take_up_what_their_journals_hold(opened: Opened) -> None:
-    """Whatever ran runs again, as after a reboot; but what may not run unwatched was stopped, and is replaced."""
-    kept = json.loads(require_kept("expect-single.json").read_text(encoding="utf-8"))["tasks"]
-    wanted = [one["desired"] for one in kept if one["desired"]["desired"] == "RUNNING"]
-    returning = {one["id"] for one in wanted if not one["spec"]["stopAfterS"]}
-    slots = Counter((one["namespace"], one["workload"], one["slot"]) for one in wanted)
-    for name in AGENTS:
-        opened.start_agent(name)
-
-    def missing() -> object:
-        phases = {one["id"]: one["phase"] for one in opened.told("node", "list")}
-        if phases != {"node-1": "READY", "node-2": "READY", "node-3": "CORDONED"}:
-            return phases
-        running = [one["desired"] for one in opened.told("task", "list") if one["state"] == "RUNNING"]
-        filled = Counter((one["namespace"], one["workload"], one["slot"]) for one in running)
-        return (
-            (returning - {one["id"] for one in running})
-            or (filled.keys() ^ slots.keys())
-            or filled - Counter(set(slots))
-        )
-
-    until(missing, "one task runs in each slot, and it is the kept one where it may return")
-    # The kept state says that they run, before their agents have said anything.
-    until(lambda: returning - set(attempts(opened.home) - attempts(opened.fresh)), "each is started")
-    started = attempts(opened.home) - attempts(opened.fresh)
-    assert {task: started[task] for task in returning} == dict.fromkeys(returning, 1), "each was started once more"
-    assert not set(started) & (set(attempts(opened.fresh)) - returning), "what had ended was not started again"
-    assert not [*opened.home.glob("*/quarantine")], "every entry of the journals was read"
+def test_workloads_and_settings_have_the_values_that_were_set(upgrade: Upgrade) -> None:
+    state, workloads = upgrade.state, by_name(upgrade.state["workload list"])
+    web = workloads["web"]
+    assert (web["generation"], web["rollbackOf"], web["spec"]["env"]["VERSION"]) == (3, 2, "1")
+    assert web["annotations"] == {"note": old_data.NOTE}
+    assert workloads["paused"]["pausedGeneration"] == 2
+    assert workloads["leaving"]["deletedAtMs"] > 0
+    assert workloads["nowhere"]["spec"]["limits"] == {"cpuMillicores": 1000, "memoryMb": 128, "pids": 64}
+    assert (workloads["rich"]["spec"]["priority"], workloads["rich"]["spec"]["reconcile"]) == (-5, "KEEP_ORIGINAL")
+    assert state["cluster autopilot get"]["settings"]["deadAfterS"] == 400
+    assert state["cluster scheduler get"]["settings"]["balance"] == 40
+    assert state["cluster snapshot schedule"]["settings"]["intervalS"] == 7200
+    assert state["cluster snapshot schedule"]["status"]["lastName"].endswith(".backup")
+    nodes = {node["id"]: node["spec"] for node in state["node list"]}
+    assert nodes["agent-1"]["labels"] == {"cloudless.io/cost": "2", "tier": "gold"}
+    assert [taint["key"] for taint in nodes["agent-2"]["taints"]] == ["gpu", "slow"]
+    assert by_name(state["identity list"])["otto"]["namespaces"] == ["team-a", "team-b"]
+    assert {token["state"] for token in state["token list --all"]} == {"good", "spent", "revoked"}
+    assert [authority["purpose"] for authority in state["ca status"]].count("CLUSTER") == 2
 
 
-def test_backups_are_whole_and_can_be_restored(judged_backups: subprocess.Popen[str], tmp_path: Path) -> None:
-    verdict, _ = judged_backups.communicate()
-    assert "'workloads': " in verdict, verdict
-    assert find_missing(verdict, require_kept("expect-single.json")) == []
-    settings = settings_of("keeper-1") | {"DATA_DIR": str(tmp_path / "keeper-1")}
-    for useless in ("BACKUP_KEY_FILE", "FOUNDING_FILE", "BOOTSTRAP"):
-        settings.pop(useless)
-    done = subprocess.run(
-        [BIN / "cloudless", "cluster", "snapshot", "restore", require_kept("plain.backup")],
-        env=environment(**settings), stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False,
-    )  # fmt: skip
-    assert done.returncode == 0, done.stderr
-    assert (tmp_path / "keeper-1" / "etcd" / "member").is_dir()
+def test_contexts_are_listed_and_renew_their_expired_certificates(upgrade: Upgrade) -> None:
+    for person, role in {"root": "ADMIN", "otto": "OPERATOR", "vera": "VIEWER"}.items():
+        config = upgrade.cluster.config_of(person)
+        contexts = upgrade.cli.json("context", "list", CONFIG=config)
+        assert [(context["name"], context["current"]) for context in contexts] == [(f"context-of-{person}", True)]
+        identity = upgrade.cli.json("whoami", CONFIG=config)
+        assert (identity["name"], identity["role"].removeprefix("ROLE_")) == (person, role)
+    assert upgrade.cli("whoami", CONFIG=upgrade.cluster.config_of("gone")).code == 6, "a revoked person is rejected"
+
+
+def run_snapshot_command(*words: str | Path, settings: dict[str, str]) -> None:
+    environment = {"PATH": os.environ["PATH"]} | {f"CLOUDLESS_{name}": value for name, value in settings.items()}
+    result = preloaded.run("cluster", "snapshot", *map(str, words), environment=environment, timeout_s=DEADLINE_S)
+    assert result.returncode == 0, result.stderr
+
+
+def test_backups_are_valid_and_restore_every_record(upgrade: Upgrade, tmp_path: Path, binary: Found) -> None:
+    release = upgrade.cluster.release
+    encrypted, plain = (upgrade.cluster.root / f"{name}.backup" for name in ("encrypted", "plain"))
+    with closing(OldCluster(tmp_path, binary.path, release, ROOT)) as restored, ThreadPoolExecutor() as threads:
+        settings = restored.coordinator.settings
+        without_key = {name: value for name, value in settings.items() if name != "BACKUP_KEY_FILE"}
+        without_key["DATA_DIR"] = str(tmp_path / "from-plain")
+        # These commands start an etcd and mostly wait for it. Without --quick, `restore` verifies the backup first.
+        checks = [
+            threads.submit(run_snapshot_command, "verify", encrypted, settings=settings),
+            threads.submit(run_snapshot_command, "restore", plain, settings=without_key),
+        ]
+        run_snapshot_command("restore", encrypted, "--quick", settings=settings)
+        state = read_state(restored.start_coordinator("inspector"), release)
+        for check in checks:
+            check.result()
+    expected = {query: answer for query, answer in upgrade.old.state.items() if query not in NOT_RESTORED}
+    assert_no_losses(expected, state, CHANGED_BY_RESTORE)
+    assert state["cluster status"]["quarantined"] == 0
+    assert (tmp_path / "from-plain/etcd/member").is_dir()
+
+
+def test_agents_resume_the_tasks_in_their_journals(upgrade: Upgrade) -> None:
+    """Every task starts again as after a reboot, except that a task past its `stopAfter` is replaced.
+
+    The outdated tasks of the two unfinished rollouts may be replaced if the coordinator sees them before they restart.
+    """
+
+    def slot_of(task: Any) -> tuple[str, str, int]:
+        return task["namespace"], task["workload"], task["slot"]
+
+    def count_running_slots() -> Counter[tuple[str, str, int]] | None:
+        running = [task["desired"] for task in upgrade.cli.json("task", "list") if task["state"] == "RUNNING"]
+        return Counter(map(slot_of, running)) if resumed <= {task["id"] for task in running} else None
+
+    old_tasks = [task["desired"] for task in upgrade.old.state["task list"]]
+    wanted = [task for task in old_tasks if task["desired"] == "RUNNING" and task["workload"] != "rich"]
+    slots = Counter([*map(slot_of, wanted), ("team-b", "rich", 0), ("team-b", "rich", 1)])
+    outdated = {task["id"] for task in wanted if task["workload"] in ("paused", "canary") and not task["spec"]["env"]}
+    resumed = {task["id"] for task in wanted} - outdated
+    assert len(resumed) >= 5
+    upgrade.start_agents()
+
+    cluster = upgrade.cluster
+    # The stored state says that the tasks run even before their agents have reported.
+    cluster.until(lambda: resumed <= set(count_attempts(cluster) - upgrade.attempts), "each task has started")
+    cluster.until(lambda: count_running_slots() == slots, "one task runs in each slot")
+    cluster.until(lambda: "leaving" not in by_name(upgrade.cli.json("workload", "list")), "the deletion has finished")
+    new_attempts = count_attempts(cluster) - upgrade.attempts
+    restarts = {task_id: new_attempts[task_id] for task_id in new_attempts.keys() & upgrade.attempts.keys() - outdated}
+    assert restarts == dict.fromkeys(resumed, 1), "each of these tasks started once more, and no other old task did"
+    assert [*cluster.root.glob("agent-*/data/quarantine")] == [], "every journal entry was readable"
+
+
+@since("0.2")
+def test_a_task_gets_the_stored_secret(upgrade: Upgrade) -> None:
+    upgrade.start_agents()
+    values = upgrade.read_in_task("login", 'echo "$PASSWORD"; cat "$CLOUDLESS_SECRETS/password"')
+    assert values.splitlines() == [old_data.PASSWORD] * 2
+
+
+@since("0.2")
+@pytest.mark.root
+def test_a_task_continues_with_the_data_in_its_volume(upgrade: Upgrade) -> None:
+    upgrade.start_agents()
+    assert upgrade.read_in_task("db", "test $(wc -l < /mnt/starts) -gt 1 && cat /mnt/starts") == "started\n" * 2
+
+
+@since("0.3")
+def test_routes_configs_and_pushed_content_are_usable(upgrade: Upgrade) -> None:
+    upgrade.start_agents()
+    assert upgrade.read_in_task("site", 'cat "$CLOUDLESS_FILES/app.conf"') == old_data.CONFIG
+    cli, cluster = upgrade.cli, upgrade.cluster
+    cluster.until(lambda: [route["readyTasks"] for route in cli.json("ingress", "list")] == [1], "the route has a task")
+    (route,) = cli.json("ingress", "list")
+    assert (route["url"], route["workload"]) == ("https://shop.localhost/store", "site")
+    assert (route["certificateSource"], route["certificateState"]) == ("INTERNAL", "VALID")
+    assert [login["username"] for login in cli.json("registry", "list")] == ["ci"]
+
+    for kind, name in (("image", "shop:latest"), ("folder", "site")):
+        cluster.until(lambda kind=kind: cli.json(kind, "list")[0]["replicated"], f"two agents have the {kind}")
+        assert [artifact["name"] for artifact in cli.json(kind, "list")] == [name]
+    assert "unchanged" in cli.output("folder", "push", "site", cluster.root / "site")
+    assert "unchanged" in cli.output("image", "push", "shop")
+
+
+@since("0.3")
+@pytest.mark.root
+def test_an_imported_volume_and_a_pushed_folder_have_their_files(upgrade: Upgrade) -> None:
+    upgrade.start_agents()
+    assert upgrade.read_in_task("site", "cat /mnt/index.html /srv/rows.txt") == old_data.PAGE + old_data.ROWS
+
+
+def test_the_old_command_line_works_before_and_after_the_upgrade_is_finished(upgrade: Upgrade) -> None:
+    cluster, old_cli = upgrade.cluster, upgrade.old.cli
+    upgrade.start_agents()
+    cluster.sign_in(old_cli, "ada", upgrade.old.unused_token)
+    assert old_cli.json("whoami", CONFIG=cluster.config_of("ada"))["name"] == "ada"
+
+    cluster.until(lambda: upgrade.cli("cluster", "upgrade", "--finish", "--yes").code == 0, "the upgrade is finished")
+    state = read_state(old_cli, cluster.release)
+    assert state["cluster status"]["featureLevel"] == level_of(cloudless.__version__)
+    manifests = {query: answer for query, answer in upgrade.old.state.items() if query.startswith("manifest ")}
+    manifests.pop("manifest team-b/leaving")
+    assert_no_losses(manifests, state)
+
+    manifest = cluster.write("web.yaml", old_cli.output("workload", "get", "web", "-o", "yaml"))
+    assert [result["action"] for result in old_cli.json("workload", "apply", "-f", manifest)] == ["unchanged"]
+    old_cli.output("workload", "scale", "team-a/nowhere", "3")
+    assert upgrade.cli.json("workload", "get", "team-a/nowhere")["record"]["spec"]["replicas"] == 3
+    assert old_cli.output("workload", "logs", "job").count("output of job") == 2

@@ -19,13 +19,15 @@ from cloudless.settings import find_unknown_settings
 from etcd.find import Found
 from tests.architecture.tree import ROOT
 from tests.integration.broken_promises import breaks_of_answer, breaks_of_commands, breaks_of_shape
-from tests.integration.cluster import manifest_of
-from tests.integration.earlier_release import COMMITS, Answer, CommandLine, ask_release, install, unpack
+from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.earlier_release import COMMITS, Answer, CommandLine, ask_release, unpack
 from tests.integration.etcd_fixture import binary
 from tests.integration.recorded_answers import Record, Recorded, read_record
 from tests.integration.release_questions import (
     AGENTS,
+    INSIDE,
     JSON,
+    LIMITS_EXAMPLE,
     MOMENTARY,
     OF_RELEASES,
     Answers,
@@ -49,6 +51,7 @@ class Both:
     """What was answered by the old release alone, and by today's to the old command line and to its own.
 
     `newer`: why a task that names what old agents do not know waits, and what the doctor says of these agents.
+    `limits`: the results of `run_limits_example`.
     """
 
     before: Record
@@ -56,11 +59,12 @@ class Both:
     to_new: Shown
     newer: Answer
     doctor: Answer
+    limits: dict[str, Any]
 
 
 @pytest.fixture(scope="module")
 def old(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return install(tmp_path_factory.mktemp("old"))
+    return unpack(tmp_path_factory.mktemp("old"), "0.1.0")
 
 
 @pytest.fixture(scope="module", params=COMMITS)
@@ -90,7 +94,24 @@ def both(tmp_path_factory: pytest.TempPathFactory, binary: Found, old: Path) -> 
         cluster.apply(manifest_of("newer", workingDir="/", placement={"zones": [AGENTS["agent-1"]]}))
         newer = cluster.until(lambda: explain(new_cli, "newer"), "it is told why the task has no node")
         doctor = new_cli("cluster", "doctor", *JSON)
-    return Both(read_record(), to_old, to_new, newer, doctor)
+        limits = run_limits_example(cluster, old_cli)
+    return Both(read_record(), to_old, to_new, newer, doctor, limits)
+
+
+def run_limits_example(cluster: LocalCluster, cli: CommandLine) -> dict[str, Any]:
+    """Apply the example, and wait until its task is ready or, on a host without cgroups, fits no node."""
+    cli.output("workload", "apply", "-f", LIMITS_EXAMPLE)
+    features = set(cli.json("node", "get", "agent-1")["info"]["capabilities"])
+    has_cgroups = features >= {"limit-cpu", "limit-memory", "limit-pids"}
+    if has_cgroups:
+        cluster.until(lambda: cli.json("workload", "get", "limits")["summary"]["ready"], "the task is ready")
+    else:
+        cluster.until(lambda: "limit cpu" in cli("workload", "explain", "limits").out, "the nodes are rejected")
+    return {
+        "has_cgroups": has_cgroups,
+        "spec": cli.json("workload", "get", "limits")["record"]["spec"],
+        "exec": cli("workload", "exec", "limits", "--", *INSIDE),
+    }
 
 
 def explain(cli: CommandLine, name: str) -> Answer | None:
@@ -160,6 +181,11 @@ def test_a_task_is_kept_off_an_old_agent_that_would_overlook_a_field_and_it_is_s
 def test_the_doctor_names_the_old_agents_that_leave_defaults_out(both: Both) -> None:
     (found,) = [one for one in both.doctor.json["findings"] if one["code"] == "defaults-left-out"]
     assert found["evidence"] == ["agent-1: 0.1.0", "agent-2: 0.1.0"]
+
+
+def test_the_old_command_line_sets_limits_and_the_task_runs_only_with_cgroups(both: Both) -> None:
+    assert both.limits["spec"]["limits"] == {"cpuMillicores": 500, "memoryMb": 64, "pids": 32}
+    assert both.limits["exec"].out == ("limits\n" if both.limits["has_cgroups"] else "")
 
 
 def test_every_old_metric_is_scraped_with_its_labels(both: Both) -> None:
