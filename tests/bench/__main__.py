@@ -45,6 +45,8 @@ SECTIONS = {
     "scheduler": "placements a second on 1,000 to 10,000 nodes",
     "services": "200 services with 1,000 endpoints beside plain nftables and plain Caddy",
     "reactions": "how quickly an agent fails over and enforces stopAfter",
+    "detection": "how soon a cluster reacts to a stopped leader, a dead node and a dead task",
+    "engine": "an agent's other work while Docker hangs; needs root and Docker",
     "console": "how soon the web console shows a failed leader; needs Chromium",
     "inputs": "CPU time for the largest manifests, JSON bodies and log lines",
 }

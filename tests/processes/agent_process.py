@@ -22,10 +22,12 @@ class AgentProcess:
 
     `alone`: it is started as users do, with this process's limits and no more memory than it needs itself.
     `release`: the unpacked earlier release to run instead of this one.
+    `patient`: the agent never drops a silent coordinator; see `patient_agent`. Ignored with `alone` or `release`.
     """
 
     def __init__(self, data_dir: Path) -> None:
         self.alone = False
+        self.patient = True
         self.release: Path | None = None
         self.data_dir = data_dir
         self.log = data_dir.with_name("agent.log")
@@ -51,7 +53,8 @@ class AgentProcess:
                     command, env=variables, cwd=self.release or ROOT, stdout=log, stderr=log
                 )
             else:
-                self.process = Started([], variables, log, module="cloudless.agent.main")
+                module = "tests.processes.patient_agent" if self.patient else "cloudless.agent.main"
+                self.process = Started([], variables, log, module=module)
 
     @property
     def pid(self) -> int:

@@ -114,6 +114,7 @@ async def test_the_warm_session_takes_over_and_nothing_is_restarted(agent: Agent
 
 
 async def test_a_silent_coordinator_is_left_though_its_connection_lives(agent: AgentProcess, pair: Pair) -> None:
+    agent.patient = False
     assign_all(pair, build_task("t1", "sleep", "600"))
     agent.start(pair[0].address, pair[1].address)
     await both_open(pair)
@@ -405,6 +406,7 @@ async def test_task_output_is_served_to_coordinators(agent: AgentProcess, pair: 
 
 
 async def test_a_paused_agent_goes_on_with_its_sessions(agent: AgentProcess, pair: Pair) -> None:
+    agent.patient = False
     assign_all(pair, build_task("t1", "sleep", "600"))
     agent.start(pair[0].address, pair[1].address)
     await both_open(pair)

@@ -13,6 +13,7 @@ from typing import Any
 
 from cloudless.adapters.yaml_documents import TEXT_BYTES_MAX, load_documents
 from cloudless.core.manifest import parse_manifests
+from cloudless.core.manifest.credentials import redact_variable
 from cloudless.core.redaction import redact
 from cloudless.errors import CloudlessError
 from cloudless.rpc.json_request import load_object
@@ -24,6 +25,7 @@ from tests.unit.harness.simulated_history import SimulatedStore
 
 MANIFEST_PATTERNS = ("x: 1\n", '{"a": 1}\n', "{a: 1, b: }\n---\n", '{"spec": {"commnd": 1, "argz": 1}}\n---\n')
 REDACTION_PATTERNS = ("a", "a-", "a.", "token", "token.", "eyJ-", "x://", "'", "key: '\\", "mysql -", "a:1234:")
+VARIABLE_PATTERNS = ("a:", "=a:", "a://b:", ",a:b", "key=", "key=/a", "-u a", "a", "A1", "$1$", "SG.")
 
 
 async def measure(bench: Bench) -> list[Figure]:
@@ -36,11 +38,13 @@ async def measure(bench: Bench) -> list[Figure]:
     keys = [f'"{number}":0' for number in range(100_000)]
     duplicate_key = ("{" + ",".join([*keys, keys[-1]]) + "}").encode()
     words = [_repeat(pattern, 100_000) for pattern in REDACTION_PATTERNS]
+    values = ["(@ " + _repeat(pattern, 200_000) for pattern in VARIABLE_PATTERNS]
     history = SimulatedStore(1).run(10_000, clients=20)
     return [
         figure("manifest", "parse a manifest of the maximum size", _parse_manifest, manifests, 3.0),
         figure("duplicate_key", "find a duplicate among 100,000 JSON keys", load_object, [duplicate_key], 2.0),
         figure("redact", "redact a word of 100,000 characters", redact, words, 1.0),
+        figure("variable", "redact a variable of 200,000 characters", partial(redact_variable, "SETTING"), values, 5.0),
         figure("history", "check a history of 5,000 operations", check_history, [history], 1.5),
     ]
 

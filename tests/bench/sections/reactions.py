@@ -52,11 +52,13 @@ async def measure(bench: Bench) -> list[Figure]:
 
 
 @asynccontextmanager
-async def _running_agent(*tasks: TaskDesired) -> AsyncIterator[tuple[AgentProcess, Pair]]:
+async def running_agent(*tasks: TaskDesired, **environment: str) -> AsyncIterator[tuple[AgentProcess, Pair]]:
+    """Run an agent with the production limits, and wait until its tasks run."""
     async with AsyncExitStack() as stack:
         agent = AgentProcess(
             Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="cloudless-bench-"))) / "agent"
         )
+        agent.patient = False
         stack.callback(end_server, agent.data_dir)
         stack.push_async_callback(agent.discard)
         pair = ScriptedCoordinator("c1"), ScriptedCoordinator("c2")
@@ -64,14 +66,14 @@ async def _running_agent(*tasks: TaskDesired) -> AsyncIterator[tuple[AgentProces
             await coordinator.start()
             stack.push_async_callback(coordinator.stop)
         assign_all(pair, *tasks)
-        agent.start(*(coordinator.address for coordinator in pair))
+        agent.start(*(coordinator.address for coordinator in pair), **environment)
         await both_open(pair)
         await until(lambda: all(primary_of(pair).state(task.id) == "RUNNING" for task in tasks))
         yield agent, pair
 
 
 async def _fail_over(*, shed: bool) -> float:
-    async with _running_agent(build_task("t1", "sleep", "600")) as (_, pair):
+    async with running_agent(build_task("t1", "sleep", "600")) as (_, pair):
         primary = primary_of(pair)
         started_s = time.monotonic()
         if shed:
@@ -84,7 +86,7 @@ async def _fail_over(*, shed: bool) -> float:
 
 async def _stop_after(number: signal.Signals | None) -> float:
     """Send a signal to the agent, or stop both coordinators if there is no signal."""
-    async with _running_agent(build_task("t1", "sleep", "600", stop_after_s=STOP_AFTER_S)) as (agent, pair):
+    async with running_agent(build_task("t1", "sleep", "600", stop_after_s=STOP_AFTER_S)) as (agent, pair):
         report = primary_of(pair).newest("t1")
         assert report is not None
         started_s = time.monotonic()
@@ -100,7 +102,7 @@ async def _stop_after(number: signal.Signals | None) -> float:
 async def _message_rate(count: int) -> float:
     probe = Probe(kind=ProbeKind.EXEC, command=("test", "-e", "ok"), period_s=3.0)
     tasks = [build_task(f"t{number}", "sleep", "600", readiness_probe=probe) for number in range(count)]
-    async with _running_agent(*tasks) as (agent, pair):
+    async with running_agent(*tasks) as (agent, pair):
         primary = primary_of(pair)
         messages, started_s = primary.stream.messages, time.monotonic()
         for task in tasks:
