@@ -6,6 +6,7 @@ neither on the speed of the machine nor on its load. Absolute figures come from 
 
 from __future__ import annotations
 
+import gc
 import time
 from collections.abc import Callable
 from typing import TypeVar
@@ -21,20 +22,26 @@ SAMPLES = 3
 
 
 def measure_cpu_s(function: Callable[[T], object], argument: T) -> float:
-    """Return the CPU time of one call."""
-    started_s = time.thread_time()
-    function(argument)
-    return time.thread_time() - started_s
+    """Return the CPU time of one call. Garbage collection is off, because its cost depends on the tests run before."""
+    gc.disable()
+    try:
+        started_s = time.thread_time()
+        function(argument)
+        return time.thread_time() - started_s
+    finally:
+        gc.enable()
 
 
 def assert_linear(function: Callable[[T], object], build_input: Callable[[int], T], size: int) -> None:
     """Fail if the CPU time of `function` grows faster than linearly up to an input of `size`.
 
-    The fastest of three samples counts for each size, because a garbage collection can inflate a single sample.
+    Other processes can inflate CPU time through shared caches and cores. Each comparison therefore measures both sizes
+    back to back, and one of three comparisons must be within the limit. Quadratic code exceeds it in all three.
     """
     small, large = build_input(size // GROWTH), build_input(size)
-    small_s = min(measure_cpu_s(function, small) for _ in range(SAMPLES))
-    limit_s = TOLERANCE * GROWTH * small_s + NOISE_S
-    assert any(measure_cpu_s(function, large) <= limit_s for _ in range(SAMPLES)), (
-        f"size {size // GROWTH} took {small_s:.4f} s, and size {size} took more than {limit_s:.4f} s: {small!r:.80}"
-    )
+    for _ in range(SAMPLES):
+        small_s = min(measure_cpu_s(function, small) for _ in range(SAMPLES))
+        large_s = measure_cpu_s(function, large)
+        if large_s <= TOLERANCE * GROWTH * small_s + NOISE_S:
+            return
+    raise AssertionError(f"size {size // GROWTH} took {small_s:.4f} s, size {size} took {large_s:.4f} s: {small!r:.80}")

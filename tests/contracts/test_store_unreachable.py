@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import AsyncIterator
+from functools import partial
 
 import grpc
 import pytest
@@ -15,7 +16,7 @@ from cloudless.ports import Put, Store, Txn
 from tests.free_ports import free_ports
 from tests.harness.faulty_store import FaultyStore
 from tests.harness.memory_store import MemoryStore
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, NEVER_S
 
 TIMEOUT_S = 0.3
 WRITE = Txn(then=(Put("/k", b""),))
@@ -75,6 +76,40 @@ async def test_writes_are_uncertain_or_unavailable_in_time(lost: Store) -> None:
     for name, call in calls.items():
         with pytest.raises((Unavailable, CommitUncertain)):
             pytest.fail(f"{name}: {await asyncio.wait_for(call(), DEADLINE_S)}")
+
+
+async def test_every_call_to_etcd_has_the_timeout_of_its_caller() -> None:
+    remaining_s: list[float] = []
+
+    class RecordingService(grpc.GenericRpcHandler):
+        def service(self, handler_call_details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler:
+            async def reject(requests: object, context: grpc.aio.ServicerContext) -> None:
+                remaining_s.append(context.time_remaining())
+                await context.abort(grpc.StatusCode.UNAVAILABLE, "etcdserver: no leader")
+
+            return grpc.stream_stream_rpc_method_handler(reject)
+
+    server = grpc.aio.server(handlers=[RecordingService()])
+    store = EtcdStore(f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}")
+    await server.start()
+    calls = (
+        partial(store.read_page, "/"),
+        store.current_revision,
+        partial(store.keep_alive, 1),
+        partial(store.txn, WRITE),
+        partial(store.grant, 5),
+        partial(store.revoke, 1),
+    )
+    try:
+        for call in calls:
+            remaining_s.clear()
+            while not remaining_s:  # a call that cannot connect in time fails without reaching the server
+                with pytest.raises((Unavailable, CommitUncertain)):
+                    await call(timeout_s=NEVER_S)
+            assert remaining_s == [pytest.approx(NEVER_S, abs=DEADLINE_S)], call
+    finally:
+        await store.close()
+        await server.stop(0)
 
 
 @pytest.mark.parametrize("closed_after_s", [0.0, 0.01, TIMEOUT_S])

@@ -43,9 +43,11 @@ async def test_a_task_is_stopped_when_its_time_without_a_coordinator_is_over_and
 ) -> None:
     pids = await run_three(agent, coordinator)
     began_s = time.monotonic()
+    for _ in range(3):  # The limit counts from the last answered heartbeat, which must come after `began_s`.
+        await one_more_beat(coordinator)
     await coordinator.stop()
     await until(lambda: not psutil.pid_exists(pids["second"]))
-    assert time.monotonic() - began_s >= 1.0
+    assert time.monotonic() - began_s >= 1.5
     assert psutil.pid_exists(pids["hour"])
     assert psutil.pid_exists(pids["never"])
     await coordinator.start(coordinator.address)

@@ -40,7 +40,7 @@ class FakeCoordinator(grpc.GenericRpcHandler):
         return f"127.0.0.1:{self.port}"
 
     def answer(self, method: Method[Any, Any], answer: Answer | Any) -> None:
-        """Answer `method` with a message, with what a function of the request returns, or with an error to raise."""
+        """Answer `method` with a message, the result of a function of the request, an error, or a bare status code."""
         self._answers[method.path] = answer if callable(answer) else lambda _: answer
 
     def stop(self) -> None:
@@ -64,6 +64,8 @@ class FakeCoordinator(grpc.GenericRpcHandler):
             value = answer(request)
             if isinstance(value, CloudlessError):
                 raise value
+            if isinstance(value, grpc.StatusCode):
+                context.abort(value, "")
             return value
         except CloudlessError as error:
             context.abort_with_status(to_status(error))

@@ -6,6 +6,7 @@ import itertools
 import threading
 from collections.abc import Callable, Iterator
 
+import grpc
 import pytest
 
 from cloudless.cli.client.async_client import AsyncClient
@@ -30,7 +31,7 @@ from cloudless.rpc.v1.event_pb2 import WatchRequest, WatchResponse
 from cloudless.rpc.v1.node_pb2 import GetNodeRequest, ListNodesRequest, ListNodesResponse, Node
 from cloudless.rpc.v1.workload_pb2 import ScaleWorkloadRequest, ScaleWorkloadResponse
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
-from tests.waiting import DEADLINE_S, NEVER_S, wait_until
+from tests.waiting import DEADLINE_S, NEVER_S
 
 CLOSED = "127.0.0.1:1"
 
@@ -86,6 +87,7 @@ def test_the_coordinator_that_answered_is_asked_first_next_time(coordinators: li
     assert [len(c.requests) for c in coordinators] == [1, 2, 0]
 
 
+@pytest.mark.parametrize("attempts_time_out", [True])
 def test_a_coordinator_that_hangs_is_left_after_one_attempt(coordinators: list[FakeCoordinator], hang) -> None:
     coordinators[0].answer(LIST_NODES, hang)
     coordinators[1].answer(LIST_NODES, ListNodesResponse(nodes=[Node(id="n1")]))
@@ -104,13 +106,12 @@ def test_a_write_without_an_answer_is_uncertain(coordinators: list[FakeCoordinat
         client.call(SCALE_WORKLOAD, ScaleWorkloadRequest(name="hello"))
 
 
-def test_a_transfer_without_an_answer_is_not_repeated(coordinators: list[FakeCoordinator], hang) -> None:
+def test_a_transfer_without_an_answer_is_not_repeated(coordinators: list[FakeCoordinator]) -> None:
     for coordinator in coordinators:
-        coordinator.answer(TRANSFER_LEADER, hang)
-    client = Client([c.address for c in coordinators], timeout_s=2.0)
+        coordinator.answer(TRANSFER_LEADER, grpc.StatusCode.DEADLINE_EXCEEDED)
+    client = Client([c.address for c in coordinators], timeout_s=DEADLINE_S)
     with client, pytest.raises(CommitUncertain):
         client.call(TRANSFER_LEADER, TransferLeaderRequest())
-    wait_until(lambda: coordinators[0].requests)
     assert sum(len(c.requests) for c in coordinators) == 1
 
 

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import asyncio
 import signal
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
+from typing import Any
 
 import docker  # noqa: F401 - so that no call's time goes into loading it
 import pytest
@@ -24,15 +25,23 @@ from tests.waiting import DEADLINE_S, until
 LIMITS = EngineLimits(
     call_timeout_s=DEADLINE_S, probe_timeout_s=DEADLINE_S, calls_max=2, patience_s=0.5, retry_s=0.05, list_period_s=0.2
 )
-calls_time_out = pytest.mark.parametrize("engine_limits", [replace(LIMITS, call_timeout_s=3.0)], ids=["short timeout"])
+
+
+class ImpatientEngine(Engine):
+    """Only calls about containers named `stuck` time out, so a busy machine cannot fail any other call."""
+
+    async def call(self, work: Callable[[Any], Any], about: str = "") -> Any:
+        self.limits = replace(LIMITS, call_timeout_s=1.0) if "stuck" in about else LIMITS
+        return await super().call(work, about)
 
 
 class Agent:
     """An agent's executor on the engine, and the last it told of each task."""
 
-    def __init__(self, scripted: ScriptedEngine, limits: EngineLimits) -> None:
+    def __init__(self, scripted: ScriptedEngine) -> None:
         self.told: dict[str, str] = {}
-        self.executor = DockerExecutor(Engine(scripted.host, limits), "a1", tell=self._hear)
+        self.engine = ImpatientEngine(scripted.host, LIMITS)
+        self.executor = DockerExecutor(self.engine, "a1", tell=self._hear)
 
     def _hear(self, task_id: str, attempt: int, words: str) -> None:
         self.told[task_id] = words
@@ -45,20 +54,15 @@ async def scripted() -> AsyncIterator[ScriptedEngine]:
 
 
 @pytest.fixture
-def engine_limits() -> EngineLimits:
-    return LIMITS
-
-
-@pytest.fixture
-async def agent(scripted: ScriptedEngine, engine_limits: EngineLimits) -> AsyncIterator[Agent]:
-    agent = Agent(scripted, engine_limits)
+async def agent(scripted: ScriptedEngine) -> AsyncIterator[Agent]:
+    agent = Agent(scripted)
+    await agent.engine.call(lambda client: None)  # connect now, so that the sockets get the long timeout
     running = asyncio.create_task(agent.executor.run())
     yield agent
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
 
 
-@calls_time_out
 async def test_a_task_whose_container_hangs_is_unknown_until_the_engine_answers_about_it(
     agent: Agent, scripted: ScriptedEngine
 ) -> None:
@@ -66,6 +70,7 @@ async def test_a_task_whose_container_hangs_is_unknown_until_the_engine_answers_
     scripted.stuck = {scripted.add(f"stuck{number}") for number in range(4)}
     waits = [asyncio.create_task(agent.executor.wait(task_id, 1)) for task_id in ("well", "stuck0", "stuck1", "stuck2")]
     await until(lambda: all("state unknown" in agent.told.get(f"stuck{number}", "") for number in range(3)))
+    await until(lambda: "well" in agent.told)
     assert agent.told["well"] == ""
     scripted.containers["cloudless-well-1"]["State"]["Running"] = False
     async with asyncio.timeout(DEADLINE_S):
@@ -76,20 +81,18 @@ async def test_a_task_whose_container_hangs_is_unknown_until_the_engine_answers_
         wait.cancel()
 
 
-@calls_time_out
 async def test_a_task_is_looked_at_again_when_anything_asked_about_its_container_hangs(
     agent: Agent, scripted: ScriptedEngine
 ) -> None:
-    name = scripted.add("t1")
-    waiting = asyncio.create_task(agent.executor.wait("t1", 1))
-    await until(lambda: agent.told == {"t1": ""})
+    name = scripted.add("stuck")
+    waiting = asyncio.create_task(agent.executor.wait("stuck", 1))
+    await until(lambda: agent.told == {"stuck": ""})
     scripted.stuck.add(name)
-    await agent.executor.measure(["t1"])
-    await until(lambda: "state unknown" in agent.told["t1"])
+    await agent.executor.measure(["stuck"])
+    await until(lambda: "state unknown" in agent.told["stuck"])
     waiting.cancel()
 
 
-@calls_time_out
 async def test_a_container_that_hangs_keeps_no_other_from_being_adopted_or_measured(
     agent: Agent, scripted: ScriptedEngine
 ) -> None:

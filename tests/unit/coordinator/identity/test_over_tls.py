@@ -217,10 +217,12 @@ async def test_certificates_are_renewed_on_both_sides_while_they_are_used(
 
 @pytest.mark.parametrize("lifetime_s", [4])
 async def test_who_was_away_too_long_comes_back_by_its_old_certificate(
-    coordinator: Coordinator, tmp_path: Path
+    coordinator: Coordinator, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     directory = IdentityDir(tmp_path / "a1")
     held = await join(coordinator, directory, await coordinator.token())
+    # Only the first certificate is meant to expire.
+    monkeypatch.setattr("cloudless.adapters.pki.authority.find_lifetime_s", lambda *_: 3600)
     await until_refused(coordinator, held)
     keeper = IdentityKeeper(directory, held, lambda: [""], coordinator.ask, SystemClock(), lambda made: None)
     await keeper.step()

@@ -1,0 +1,24 @@
+"""Fixtures for all tests of the command line."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from cloudless.cli.client import sync_client
+from cloudless.cli.client.failover import Limits
+from tests.waiting import NEVER_S
+
+
+@pytest.fixture
+def attempts_time_out() -> bool:
+    """Tests of the attempt timeout override this with True."""
+    return False
+
+
+@pytest.fixture(autouse=True)
+def _disable_attempt_timeout(monkeypatch: pytest.MonkeyPatch, attempts_time_out: bool) -> None:
+    """Keep the client from repeating a request because a scripted coordinator stalled on a busy machine."""
+    if not attempts_time_out:
+        monkeypatch.setattr(sync_client, "Limits", lambda **fields: replace(Limits(**fields), attempt_s=NEVER_S))
