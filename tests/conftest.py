@@ -25,8 +25,9 @@ pytest_plugins = [
     "tests.faults.rig.plugin",
     "tests.integration.etcd_fixture",
     "tests.plugins.hypothesis_profiles",
-    "tests.plugins.strict_skips",
     "tests.plugins.tiers",
+    "tests.plugins.parallelism",
+    "tests.plugins.strict_skips",
 ]
 
 
@@ -37,10 +38,7 @@ def pytest_runtest_setup() -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
-    """Let the collector pass over the thousands of tests, which live as long as the process: each round took longer.
-
-    From then on it looks more seldom: what tests leave behind in between fits into any memory.
-    """
+    """Exclude the collected tests from garbage collection, and collect less often, to save CPU time."""
     gc.disable()
     try:
         return (yield)
@@ -48,21 +46,3 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.freeze()
         gc.set_threshold(20_000, 20, 20)
         gc.enable()
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Keep the tests of a file together when two run at once; all those of the stack, whose ports are fixed; and all
-    that share the running cluster."""
-    for item in items:
-        group = item.path.name
-        if item.get_closest_marker("cluster"):
-            group = "stack"
-        elif shares_cluster(item):
-            group = "running cluster"
-        item.add_marker(pytest.mark.xdist_group(group))
-
-
-def shares_cluster(item: pytest.Item) -> bool:
-    names = getattr(item, "fixturenames", ())
-    return "running_cluster" in names and "own_cluster" not in names

@@ -47,7 +47,7 @@ class StrictSkips:
             return
         assert isinstance(report.longrepr, tuple)
         reason = report.longrepr[2].removeprefix("Skipped: ")
-        test_id = report.nodeid.partition("@")[0]  # pytest-xdist appends the name of the group.
+        test_id = report.nodeid
         if not any(fnmatchcase(test_id, test) and fnmatchcase(reason, pattern) for test, pattern in self._allowed):
             report.outcome = "failed"
             report.longrepr = (

@@ -66,6 +66,18 @@ def test_each_test_belongs_to_a_tier(run_pytest, arguments, expected):
     assert sorted(re.findall(r"::test_(\w+)", result.stdout)) == expected.split()
 
 
+@pytest.mark.parametrize(("tier", "workers"), [("fast", 2), ("all", 3)])
+def test_two_cores_run_at_most_two_clusters(run_pytest, tmp_path, tier, workers):
+    test = "import os\ndef test_a(): open(__file__ + '.worker', 'w').write(os.environ['PYTEST_XDIST_WORKER'])"
+    files = {f"tests/{name}/test_{name}_{number}.py": test for name in ("smoke", "unit") for number in range(9)}
+    files["conftest.py"] = "import os\nos.sched_getaffinity = lambda pid: {0, 1}"
+    plugins = ("-p", "xdist", "-p", "tests.plugins.parallelism")
+    result = run_pytest("tiers", files, *plugins, "-n", "auto", "--dist=loadgroup", f"--tier={tier}")
+    assert f"{workers} workers [18 items]" in result.stdout
+    assert "18 passed" in result.stdout
+    assert len({path.read_text() for path in tmp_path.glob("tests/smoke/*.worker")}) == 2
+
+
 def test_only_listed_skips_are_accepted(run_pytest):
     files = {
         "tests/test_a.py": SKIPS,
