@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -21,6 +22,7 @@ from cloudless.rpc.v1.objects_pb2 import BackupSettings, BackupStatus
 from etcd.find import Found
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.reusable import Reusable
 
 pytestmark = pytest.mark.integration
 
@@ -28,8 +30,10 @@ ONE, AGENT = "coordinator-1", "agent-1"
 REFUSED = outcome_of(BackupError).exit_code
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found, key_file: Path) -> Iterator[LocalCluster]:
+@contextmanager
+def run_cluster_with_tasks(
+    tmp_path_factory: pytest.TempPathFactory, binary: Found, key_file: Path
+) -> Iterator[LocalCluster]:
     """One coordinator and one agent that runs two tasks."""
     made = LocalCluster(tmp_path_factory.mktemp("backups"), binary.path)
     made.add_coordinators([ONE])
@@ -44,6 +48,26 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found, key_file: P
         yield made
     finally:
         made.close()
+
+
+@pytest.fixture(scope="module")
+def reusable(
+    tmp_path_factory: pytest.TempPathFactory, binary: Found, key_file: Path
+) -> Iterator[Reusable[LocalCluster]]:
+    with closing(Reusable(lambda: run_cluster_with_tasks(tmp_path_factory, binary, key_file))) as clusters:
+        yield clusters
+
+
+@pytest.fixture
+def cluster(reusable: Reusable[LocalCluster]) -> LocalCluster:
+    return reusable.acquire()
+
+
+@pytest.fixture
+def disposable(reusable: Reusable[LocalCluster]) -> Iterator[LocalCluster]:
+    """The cluster for a test that replaces its data."""
+    with reusable.consume() as cluster:
+        yield cluster
 
 
 @pytest.fixture(scope="module")
@@ -127,38 +151,38 @@ def test_what_makes_no_sense_is_refused_by_name(cluster: LocalCluster) -> None:
 
 
 def test_a_new_cluster_from_the_file_alone_and_tasks_run_on(
-    cluster: LocalCluster, key_file: Path, tmp_path: Path
+    disposable: LocalCluster, key_file: Path, tmp_path: Path
 ) -> None:
-    file, process = tmp_path / "all.backup", cluster.processes[ONE]
-    must(run_cli(cluster, "cluster", "snapshot", "save", file, "--key-file", key_file))
-    before, cluster_id = running(cluster), cluster.status().header.cluster_id
-    old = Marker.read(cluster.datadir(ONE).marker)
-    cluster.kill(ONE, etcd=True)
+    file, process = tmp_path / "all.backup", disposable.processes[ONE]
+    must(run_cli(disposable, "cluster", "snapshot", "save", file, "--key-file", key_file))
+    before, cluster_id = running(disposable), disposable.status().header.cluster_id
+    old = Marker.read(disposable.datadir(ONE).marker)
+    disposable.kill(ONE, etcd=True)
 
     restore = ("cluster", "snapshot", "restore", file, "--key-file", key_file)
-    full = run_cli(cluster, *restore, of=ONE)
+    full = run_cli(disposable, *restore, of=ONE)
     assert full.code == REFUSED
     assert "not empty" in full.text
     shutil.rmtree(process.data_dir)
     for damaged in (file.read_bytes()[:-100], b"".join((file.read_bytes()[:-90], b"\1", file.read_bytes()[-89:]))):
         broken = tmp_path / "broken.backup"
         broken.write_bytes(damaged)
-        assert run_cli(cluster, *restore[:3], broken, *restore[4:], of=ONE).code == REFUSED
+        assert run_cli(disposable, *restore[:3], broken, *restore[4:], of=ONE).code == REFUSED
     (tmp_path / "other.key").write_text("not the passphrase")
-    wrong = run_cli(cluster, *restore[:4], "--key-file", tmp_path / "other.key", of=ONE)
+    wrong = run_cli(disposable, *restore[:4], "--key-file", tmp_path / "other.key", of=ONE)
     assert wrong.code == REFUSED
     assert "not the key" in wrong.text
     assert [path.name for path in process.data_dir.iterdir()] in ([], ["lock"]), "nothing was left there"
 
-    must(run_cli(cluster, *restore, of=ONE))
-    cluster.start(ONE)
-    cluster.wait_ready()
-    assert cluster.status().header.cluster_id == cluster_id
-    marker = Marker.read(cluster.datadir(ONE).marker)
+    must(run_cli(disposable, *restore, of=ONE))
+    disposable.start(ONE)
+    disposable.wait_ready()
+    assert disposable.status().header.cluster_id == cluster_id
+    marker = Marker.read(disposable.datadir(ONE).marker)
     assert marker.supersedes == (old.cluster_id,)
     assert marker.cluster_id != old.cluster_id
-    assert cluster.call(GET_DIGEST, GetDigestRequest()).revision > REVISION_RAISE
-    cluster.until(lambda: running(cluster) == before, "the tasks are told to run as they did")
-    cluster.apply(manifest_of("steady", replicas=3))
-    cluster.until(lambda: len(running(cluster)) == 3, "a third task runs")
-    assert before.items() <= running(cluster).items(), "the tasks of before run on in their processes"
+    assert disposable.call(GET_DIGEST, GetDigestRequest()).revision > REVISION_RAISE
+    disposable.until(lambda: running(disposable) == before, "the tasks are told to run as they did")
+    disposable.apply(manifest_of("steady", replicas=3))
+    disposable.until(lambda: len(running(disposable)) == 3, "a third task runs")
+    assert before.items() <= running(disposable).items(), "the tasks of before run on in their processes"

@@ -13,6 +13,7 @@ import sys
 import time
 import urllib.request
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +26,7 @@ from cloudless.cli.dev.layout import build_layout
 from cloudless.cli.dev.processes import ProcessTable
 from tests.architecture.tree import ROOT
 from tests.claims import claim
+from tests.integration.reusable import Reusable
 from tests.preloaded import run
 from tests.waiting import DEADLINE_S
 
@@ -123,9 +125,9 @@ def keep_lines(lines: Iterable[str], kept: list[str]) -> Iterator[str]:
         yield line
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cli]:
-    """A running cluster with hello. The last test that uses it ends it."""
+@contextmanager
+def run_dev_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cli]:
+    """Run a cluster with the hello workload."""
     cli = Cli(tmp_path_factory.mktemp("cluster") / "dev")
     done = cli.run("dev", "up", "--detach", "--port-offset", str(cli.offset), "--apply", str(HELLO), timeout_s=200)
     try:
@@ -133,6 +135,24 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cli]:
         yield cli
     finally:
         cli.run("dev", "down", timeout_s=120)
+
+
+@pytest.fixture(scope="module")
+def reusable(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reusable[Cli]]:
+    with closing(Reusable(lambda: run_dev_cluster(tmp_path_factory))) as clusters:
+        yield clusters
+
+
+@pytest.fixture
+def cluster(reusable: Reusable[Cli]) -> Cli:
+    return reusable.acquire()
+
+
+@pytest.fixture
+def disposable(reusable: Reusable[Cli]) -> Iterator[Cli]:
+    """The cluster for a test that deletes it."""
+    with reusable.consume() as cluster:
+        yield cluster
 
 
 def test_up_gives_one_cluster_of_three_voters_and_three_nodes(cluster: Cli) -> None:
@@ -242,6 +262,7 @@ def test_down_and_up_again_keeps_what_was_asked_for(cluster: Cli) -> None:
     again = cluster.run("dev", "up", "--detach", "--port-offset", str(cluster.offset), timeout_s=200)
     assert again.returncode == 0, again.stderr
     eventually(lambda: cluster.json("workload", "list")[0]["summary"]["running"] == 2)
+    assert cluster.run("workload", "scale", "hello", "3", "--wait").returncode == 0
 
 
 def test_a_drill_of_every_kind_finds_nothing(cluster: Cli, tmp_path: Path) -> None:
@@ -257,12 +278,12 @@ def test_a_drill_of_every_kind_finds_nothing(cluster: Cli, tmp_path: Path) -> No
     assert [r["kind"] for r in document["rounds"]] == kinds
 
 
-def test_down_leaves_nothing(cluster: Cli) -> None:
-    down = cluster.run("dev", "down", "--purge", timeout_s=120)
+def test_down_leaves_nothing(disposable: Cli) -> None:
+    down = disposable.run("dev", "down", "--purge", timeout_s=120)
     assert down.returncode == 0, down.stderr
-    assert leftovers(cluster.state_dir) == []
-    assert ports_in_use(cluster.offset) == []
-    assert not cluster.state_dir.exists()
+    assert leftovers(disposable.state_dir) == []
+    assert ports_in_use(disposable.offset) == []
+    assert not disposable.state_dir.exists()
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, pytest.param(signal.SIGTERM, marks=pytest.mark.slow)])

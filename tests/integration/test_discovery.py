@@ -6,6 +6,7 @@ import json
 import socket
 import subprocess
 from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -20,6 +21,7 @@ from tests import preloaded
 from tests.free_ports import free_ports
 from tests.integration.cluster import COORDINATORS, HOST, LocalCluster, Loopback, Process
 from tests.integration.dns_server import DnsServer
+from tests.integration.reusable import Reusable
 
 pytestmark = pytest.mark.integration
 
@@ -60,8 +62,8 @@ def cluster(tmp_path: Path, binary: Found) -> Iterator[LocalCluster]:
     made.close()
 
 
-@pytest.fixture(scope="module")
-def formed(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[LocalCluster]:
+@contextmanager
+def run_formed(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[LocalCluster]:
     """Three coordinators found by the SRV records of one name, and an agent that knows the first of them only."""
     server = DnsServer(ttl_s=0)
     server.start()
@@ -82,6 +84,29 @@ def formed(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[
     finally:
         server.stop()
         made.close()
+
+
+@pytest.fixture(scope="module")
+def reusable(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[Reusable[LocalCluster]]:
+    with closing(Reusable(lambda: run_formed(tmp_path_factory, binary))) as clusters:
+        yield clusters
+
+
+@pytest.fixture
+def formed(reusable: Reusable[LocalCluster]) -> Iterator[LocalCluster]:
+    """The running cluster. The settings of its processes are restored after the test."""
+    cluster = reusable.acquire()
+    settings = {name: dict(process.settings) for name, process in cluster.processes.items()}
+    yield cluster
+    for name, original in settings.items():
+        cluster.processes[name].settings = original
+
+
+@pytest.fixture
+def disposable(reusable: Reusable[LocalCluster]) -> Iterator[LocalCluster]:
+    """The cluster for a test that changes its members."""
+    with reusable.consume() as cluster:
+        yield cluster
 
 
 def publish(dns: DnsServer, *processes: Process) -> None:
@@ -242,27 +267,29 @@ def test_a_node_that_reaches_only_itself_neither_joins_nor_founds_and_says_so(
 # --- what was learned ---
 
 
-def test_an_agent_survives_the_replacement_of_all_its_seeds(formed: LocalCluster) -> None:
-    everybody = {process.name: process.address() for process in formed.coordinators}
-    formed.until(lambda: learned(formed, "agent-1") == everybody, "the agent knows all")
-    formed.add_coordinators(["coordinator-4"])
-    fourth = formed.processes["coordinator-4"]
-    fourth.settings["RAFT_JOIN_ADDR"] = formed.processes[SECOND].address()
-    formed.start("coordinator-4")
-    says(formed, "coordinator-4", "a learner, ready to vote")
-    formed.call(REMOVE_MEMBER, RemoveMemberRequest(coordinator_id=FIRST), SECOND, THIRD)
-    assert formed.exit_of(FIRST)[0] == outcome_of(MemberRemoved).exit_code
+def test_an_agent_survives_the_replacement_of_all_its_seeds(disposable: LocalCluster) -> None:
+    everybody = {process.name: process.address() for process in disposable.coordinators}
+    disposable.until(lambda: learned(disposable, "agent-1") == everybody, "the agent knows all")
+    disposable.add_coordinators(["coordinator-4"])
+    fourth = disposable.processes["coordinator-4"]
+    fourth.settings["RAFT_JOIN_ADDR"] = disposable.processes[SECOND].address()
+    disposable.start("coordinator-4")
+    says(disposable, "coordinator-4", "a learner, ready to vote")
+    disposable.call(REMOVE_MEMBER, RemoveMemberRequest(coordinator_id=FIRST), SECOND, THIRD)
+    assert disposable.exit_of(FIRST)[0] == outcome_of(MemberRemoved).exit_code
     del everybody[FIRST]
     everybody["coordinator-4"] = fourth.address()
-    formed.until(lambda: learned(formed, "agent-1") == everybody, "the agent knows the new one, not the removed")
-    seed = formed.processes.pop(FIRST)
+    disposable.until(
+        lambda: learned(disposable, "agent-1") == everybody, "the agent knows the new one, not the removed"
+    )
+    seed = disposable.processes.pop(FIRST)
     for name in (SECOND, THIRD):
-        path = formed.datadir(name).coordinators
-        formed.until(lambda: f'"{FIRST}"' not in path.read_text(), "so have the others")  # noqa: B023
-    formed.kill("agent-1")
-    assert formed.processes["agent-1"].settings["COORDINATOR_ADDR"] == seed.address()
-    formed.restart_agents("agent-1")
-    formed.wait_ready()
+        path = disposable.datadir(name).coordinators
+        disposable.until(lambda: f'"{FIRST}"' not in path.read_text(), "so have the others")  # noqa: B023
+    disposable.kill("agent-1")
+    assert disposable.processes["agent-1"].settings["COORDINATOR_ADDR"] == seed.address()
+    disposable.restart_agents("agent-1")
+    disposable.wait_ready()
 
 
 @pytest.mark.slow

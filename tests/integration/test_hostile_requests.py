@@ -107,6 +107,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator
     try:
         made.wait_ready()
         made.apply(manifest_of("calm"))
+        made.until(lambda: [task.state for task in made.tasks("calm")] == ["RUNNING"], "the workload runs")
         yield made
     finally:
         made.close()

@@ -6,6 +6,7 @@ import asyncio
 import json
 import ssl
 from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import grpc
@@ -22,6 +23,7 @@ from etcd.find import Found
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
 from tests.integration.http_caller import HttpCaller, context_of
+from tests.integration.reusable import Reusable
 from tests.integration.trusted import Trusted, identity_dir
 from tests.waiting import DEADLINE_S
 
@@ -31,8 +33,8 @@ NODE_SPEC = "nodes/agent-1/spec"
 AGENT = "agent-1"
 
 
-@pytest.fixture(scope="module")
-def trusted(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[LocalCluster]:
+@contextmanager
+def run_trusted(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[LocalCluster]:
     root = tmp_path_factory.mktemp("http")
     cluster = LocalCluster(root, binary.path, trust=Trusted(root))
     cluster.add_coordinators()
@@ -47,6 +49,24 @@ def trusted(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator
         yield cluster
     finally:
         cluster.close()
+
+
+@pytest.fixture(scope="module")
+def reusable(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[Reusable[LocalCluster]]:
+    with closing(Reusable(lambda: run_trusted(tmp_path_factory, binary))) as clusters:
+        yield clusters
+
+
+@pytest.fixture
+def trusted(reusable: Reusable[LocalCluster]) -> LocalCluster:
+    return reusable.acquire()
+
+
+@pytest.fixture
+def disposable(reusable: Reusable[LocalCluster]) -> Iterator[LocalCluster]:
+    """The cluster for a test that revokes a coordinator, which cannot be undone."""
+    with reusable.consume() as cluster:
+        yield cluster
 
 
 def caller(cluster: LocalCluster, name: str, tls: ssl.SSLContext | None = None) -> HttpCaller:
@@ -171,23 +191,23 @@ async def ask_agent(cluster: LocalCluster, who: str) -> grpc.StatusCode:
         return await call.code()
 
 
-async def test_a_revocation_closes_every_door(trusted: LocalCluster, tmp_path: Path) -> None:
-    """Last here, because a coordinator does not come back from it: those of agents, and the pages about health."""
+async def test_a_revocation_closes_every_door(disposable: LocalCluster, tmp_path: Path) -> None:
+    """A revocation also applies to the API of agents and to the health endpoints."""
     first, second, third = COORDINATORS
-    token = json.loads(must(run_cli(trusted, "token", "create", "--role", "viewer", "-o", "json")))["token"]
+    token = json.loads(must(run_cli(disposable, "token", "create", "--role", "viewer", "-o", "json")))["token"]
     await enrol(
-        IdentityDir(tmp_path), token, "eve", None, [trusted.processes[first].address("enrol")], ask_identity_service
+        IdentityDir(tmp_path), token, "eve", None, [disposable.processes[first].address("enrol")], ask_identity_service
     )
-    eve = caller(trusted, first, context_of(tmp_path))
+    eve = caller(disposable, first, context_of(tmp_path))
     pages = ("/healthz", "/metrics", "/openapi.json")
     assert [eve.ask("GET", path).status for path in pages] == [200] * 3
-    assert await ask_agent(trusted, third) is grpc.StatusCode.NOT_FOUND
+    assert await ask_agent(disposable, third) is grpc.StatusCode.NOT_FOUND
     for kind, name in (("person", "eve"), ("coordinator", third)):
-        must(run_cli(trusted, "identity", "revoke", kind, name))
+        must(run_cli(disposable, "identity", "revoke", kind, name))
     async with asyncio.timeout(DEADLINE_S):
         while [eve.ask("GET", path).status for path in pages] != [401] * 3:
             await asyncio.sleep(0.05)
-        while await ask_agent(trusted, third) is not grpc.StatusCode.UNAUTHENTICATED:
+        while await ask_agent(disposable, third) is not grpc.StatusCode.UNAUTHENTICATED:
             await asyncio.sleep(0.05)
-    assert await ask_agent(trusted, second) is grpc.StatusCode.NOT_FOUND
+    assert await ask_agent(disposable, second) is grpc.StatusCode.NOT_FOUND
     assert eve.ask("GET", "/livez").status == 200

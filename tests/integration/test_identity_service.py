@@ -37,7 +37,7 @@ FIRST, SECOND, THIRD = COORDINATORS
 TURNS = 3
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[LocalCluster]:
     """Three coordinators that were given the same cluster key and authorities before they first started."""
     made = LocalCluster(tmp_path_factory.mktemp("trust"), binary.path)

@@ -13,6 +13,7 @@ import subprocess
 import urllib.parse
 import urllib.request
 from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -31,6 +32,7 @@ from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
 from etcd.find import Found
 from tests.free_ports import free_ports
 from tests.integration.cluster import HOST, LocalCluster, manifest_of
+from tests.integration.reusable import Reusable
 from tests.integration.trusted import CONTEXT, Trusted
 from tests.prometheus_expressions import EMPTY, HOLDS_AT_FIRST, QUIET, dashboard_expressions, rules, selectors_of
 from tests.prometheus_tools import COMPOSE, RULES, promtool, require
@@ -38,6 +40,8 @@ from tests.prometheus_tools import COMPOSE, RULES, promtool, require
 pytestmark = pytest.mark.integration
 
 AGENTS = ("agent-1", "agent-2", "agent-3")
+TARGETS = 9
+"""Three coordinators, their etcd members and three agents."""
 SCRAPE_S = "2s"
 MOUNTED = "/etc/cloudless/contexts/monitor"
 
@@ -62,8 +66,8 @@ class Watched:
         return found
 
 
-@pytest.fixture(scope="module")
-def watched(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[Watched]:
+@contextmanager
+def run_watched(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[Watched]:
     require("prometheus")
     root = tmp_path_factory.mktemp("watched")
     cluster = LocalCluster(root, binary.path, trust=Trusted(root))
@@ -81,13 +85,31 @@ def watched(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator
         (port,) = free_ports(1)
         with_prometheus = start_prometheus(cluster, root, port)
         watched = Watched(cluster, f"{HOST}:{port}")
-        cluster.until(lambda: watched.ask("targets")["activeTargets"], "Prometheus answers")
+        cluster.until(lambda: len(watched.query("up == 1")) == TARGETS, "Prometheus has scraped every target")
         yield watched
     finally:
         if with_prometheus is not None:
             with_prometheus.kill()
             with_prometheus.wait()
         cluster.close()
+
+
+@pytest.fixture(scope="module")
+def reusable(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[Reusable[Watched]]:
+    with closing(Reusable(lambda: run_watched(tmp_path_factory, binary))) as clusters:
+        yield clusters
+
+
+@pytest.fixture
+def watched(reusable: Reusable[Watched]) -> Watched:
+    return reusable.acquire()
+
+
+@pytest.fixture
+def disposable(reusable: Reusable[Watched]) -> Iterator[Watched]:
+    """The cluster for a test that causes a failure, which stays in the history of Prometheus."""
+    with reusable.consume() as cluster:
+        yield cluster
 
 
 def give_work(cluster: LocalCluster) -> None:
@@ -208,17 +230,16 @@ def test_every_alert_reads_what_there_is_and_none_fires(watched: Watched) -> Non
     assert not firing
 
 
-def test_what_goes_wrong_is_what_the_alerts_see(watched: Watched) -> None:
-    """Last: it kills a coordinator."""
-    cluster, told = watched.cluster, rules()
+def test_what_goes_wrong_is_what_the_alerts_see(disposable: Watched) -> None:
+    cluster, told = disposable.cluster, rules()
     for alert in ("CloudlessTasksUnplaced", "CloudlessCrashLoop"):
-        cluster.until(partial(watched.query, told[alert]), alert)
-    (unplaced,) = watched.query(told["CloudlessTasksUnplaced"])
+        cluster.until(partial(disposable.query, told[alert]), alert)
+    (unplaced,) = disposable.query(told["CloudlessTasksUnplaced"])
     assert (unplaced["metric"]["reason"], float(unplaced["value"][1])) == ("capacity", 1.0)
     victim = cluster.followers()[0]
     cluster.signal(victim, signal.SIGKILL)
     for alert in ("CloudlessTargetDown", "CloudlessMemberDown", "CloudlessQuorumAtRisk"):
-        cluster.until(partial(watched.query, told[alert]), alert)
-    (down,) = watched.query(told["CloudlessMemberDown"])
+        cluster.until(partial(disposable.query, told[alert]), alert)
+    (down,) = disposable.query(told["CloudlessMemberDown"])
     assert down["metric"] == {"member": victim}
-    assert not watched.query(told["CloudlessNoLeader"])
+    assert not disposable.query(told["CloudlessNoLeader"])

@@ -43,7 +43,7 @@ STALE_MAX_S = 3.0
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[LocalCluster]:
+def names_cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator[LocalCluster]:
     made = LocalCluster(tmp_path_factory.mktemp("names"), binary.path, timers=FAST_NODE_TIMEOUT)
     made.add_coordinators()
     made.found_together()
@@ -59,16 +59,32 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator
     made.start(*made.processes)
     try:
         made.wait_ready()
-        made.apply(
+        applied = made.apply(
             manifest_of(
                 "web", replicas=4, command=SERVE, ports=[{"name": "http"}], placement={"spreadTopology": "node"},
                 restartPolicy={"policy": "ALWAYS", "backoff": "10s"},
+                lostAfter="10m",  # the tasks stay on their nodes when a test kills an agent
             )
         )  # fmt: skip
-        made.until(lambda: len(listed(made)) == 4, "four endpoints")
+        for name in COORDINATORS:
+            made.call(LIST_ENDPOINTS, ListEndpointsRequest(workload="web", read=stale(applied.header.revision)), name)
         yield made
     finally:
         made.close()
+
+
+@pytest.fixture
+def cluster(names_cluster: LocalCluster) -> LocalCluster:
+    """The cluster once all processes run and every coordinator serves the four endpoints of web."""
+    names_cluster.start(*(name for name, process in names_cluster.processes.items() if not process.lives))
+    names_cluster.wait_ready()
+
+    def serves_all(name: str) -> bool:
+        doubtful = [endpoint.doubtful for endpoint in listed(names_cluster, "", name)]
+        return doubtful == [False] * 4 and len(services(names_cluster, name)) == 4
+
+    names_cluster.until(lambda: all(map(serves_all, COORDINATORS)), "every coordinator serves four endpoints")
+    return names_cluster
 
 
 def listed(cluster: LocalCluster, near: str = "", *via: str) -> list[Endpoint]:

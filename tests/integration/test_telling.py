@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
@@ -48,12 +49,18 @@ def living(tmp_path_factory: pytest.TempPathFactory, receiver: Receiver) -> Iter
 
 @pytest.fixture
 def cluster(living: LocalCluster) -> LocalCluster:
-    """Return the cluster, so that a failed test shows its logs."""
+    """The cluster, with any processes that an earlier test stopped running again."""
+    living.start(*(name for name, process in living.processes.items() if not process.lives))
+    living.wait_ready()
     return living
 
 
 def lines_of(cluster: LocalCluster, name: str) -> list[dict[str, Any]]:
     return [json.loads(line) for line in cluster.processes[name].log.read_text().splitlines()]
+
+
+def has_etcd_lines(cluster: LocalCluster, names: list[str]) -> bool:
+    return any(line.get("source") == "etcd" for name in names for line in lines_of(cluster, name))
 
 
 def find_span(trace: list[Seen], name: str, kind: str) -> Seen | None:
@@ -66,11 +73,17 @@ def apply_by_command(cluster: LocalCluster, tmp_path: Path, receiver: Receiver, 
     must(run_cli(cluster, "workload", "apply", "-f", file, OTLP_ENDPOINT=receiver.url))
 
 
+def spans_since(receiver: Receiver, name: str, since_ns: int) -> list[Seen]:
+    """Filter by time, because the spans of an earlier test can arrive late."""
+    return [span for span in receiver.named(name) if span.end_ns >= since_ns]
+
+
 def test_a_change_is_one_trace_from_the_command_to_the_running_task(
     cluster: LocalCluster, receiver: Receiver, tmp_path: Path
 ) -> None:
+    started_ns = time.time_ns()
     apply_by_command(cluster, tmp_path, receiver, manifest_of("traced", env={"DB_PASSWORD": PASSWORD}))
-    (root,) = cluster.until(lambda: receiver.named("cloudless workload apply"), "the command's span")
+    (root,) = cluster.until(lambda: spans_since(receiver, "cloudless workload apply", started_ns), "the command's span")
 
     leader = cluster.leader()
     steps = {
@@ -113,7 +126,7 @@ def test_a_change_is_one_trace_from_the_command_to_the_running_task(
 def test_a_secret_in_a_workloads_environment_is_not_told_to_anybody(
     cluster: LocalCluster, receiver: Receiver, tmp_path: Path
 ) -> None:
-    """Not even where a failure quotes it; that no log has it is seen at the end."""
+    """The secret is redacted even in an error message that quotes it."""
     broken = manifest_of("broken", env={"DB_PASSWORD": PASSWORD}, command=[f"/no/such/{PASSWORD}"])
     apply_by_command(cluster, tmp_path, receiver, broken)
 
@@ -134,10 +147,10 @@ def test_a_secret_in_a_workloads_environment_is_not_told_to_anybody(
 
 def test_a_failover_is_one_trace_of_the_new_leader(cluster: LocalCluster, receiver: Receiver) -> None:
     before = cluster.leader()
-    known = set(receiver.named("failover"))
     others = cluster.followers()
+    killed_ns = time.time_ns()
     cluster.kill(before, etcd=True)
-    (whole,) = cluster.until(lambda: set(receiver.named("failover")) - known, "the failover's trace")
+    (whole,) = cluster.until(lambda: spans_since(receiver, "failover", killed_ns), "the failover's trace")
     assert whole.attributes["cloudless.leader_before"] == before
     assert whole.attributes["cloudless.lost"] is True
     assert whole.service == ("coordinator", whole.attributes["cloudless.leader"])
@@ -146,16 +159,22 @@ def test_a_failover_is_one_trace_of_the_new_leader(cluster: LocalCluster, receiv
     assert [span.name for span in parts] == ["depose", "elect", "barrier", "start controllers"]
     assert [part.start_ns for part in parts[1:]] == [part.end_ns for part in parts[:-1]]
     assert (parts[0].start_ns, parts[-1].end_ns) == (whole.start_ns, whole.end_ns)
-
-    def etcd_is_heard() -> bool:
-        return any(line.get("source") == "etcd" for name in others for line in lines_of(cluster, name))
-
-    cluster.until(etcd_is_heard, "etcd's own word for it")
+    cluster.until(lambda: has_etcd_lines(cluster, others), "etcd's own word for it")
     cluster.start(before)
     cluster.wait_ready()
 
 
 def test_every_line_is_json_with_the_documented_fields_and_no_secret(cluster: LocalCluster) -> None:
+    """The logs cover at least a running task, a failed start that quotes a secret, a failover and a shutdown."""
+    cluster.apply(manifest_of("logged", env={"DB_PASSWORD": PASSWORD}))
+    cluster.apply(manifest_of("failing", env={"DB_PASSWORD": PASSWORD}, command=[f"/no/such/{PASSWORD}"]))
+    cluster.until(lambda: any(task.state == "RUNNING" for task in cluster.tasks("logged")), "a task runs")
+    cluster.until(lambda: any(task.observed.message for task in cluster.tasks("failing", all=True)), "a start fails")
+    leader, followers = cluster.leader(), cluster.followers()
+    cluster.kill(leader, etcd=True)
+    cluster.until(lambda: has_etcd_lines(cluster, followers), "etcd logs the failure")
+    cluster.start(leader)
+    cluster.wait_ready()
     cluster.stop(*cluster.processes)
     secrets = cluster.trust.secrets(list(cluster.processes.values()))
     assert len(secrets) > 10
