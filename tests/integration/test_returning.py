@@ -41,6 +41,14 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, binary: Found) -> Iterator
         made.close()
 
 
+@pytest.fixture(autouse=True)
+def _remove_outdated_data(cluster: LocalCluster) -> None:
+    """Remove the data that earlier tests caused to be set aside, because it would satisfy `assert_replaced`."""
+    for process in cluster.coordinators:
+        for directory in process.data_dir.glob("etcd.outdated-*"):
+            shutil.rmtree(directory)
+
+
 def write(cluster: LocalCluster, count: int, *via: str) -> str:
     """Write workloads one after the other; return the last one's name."""
     for _ in range(count):
@@ -139,7 +147,7 @@ def test_where_too_many_are_old_copies_none_is_put_aside(cluster: LocalCluster, 
 def test_a_log_cut_short_is_not_started_again(cluster: LocalCluster) -> None:
     before, datadir = ids(cluster), cluster.datadir(SECOND)
     newest = write(cluster, 20)
-    wait_witnessed(cluster, SECOND, 0)
+    wait_witnessed(cluster, SECOND, last_index(datadir.etcd_dir) - 1)  # an older note would not reveal the cut
     cluster.kill(SECOND, etcd=True)
     segment = max((datadir.etcd_dir / "member" / "wal").glob("*.wal"))
     content = segment.read_bytes().rstrip(b"\0")
