@@ -1,5 +1,9 @@
-"""Compose projects that release 0.3 deployed keep their data with the new client, before and after the upgrade."""
+"""Compose projects that release 0.3 deployed keep their volumes, secrets, routes and pushed images.
 
+The current client is used both before and after the cluster is upgraded.
+"""
+
+import json
 import subprocess
 from dataclasses import replace
 
@@ -11,7 +15,7 @@ from tests.architecture.tree import ROOT
 from tests.docker_engine import IMAGE, find_lack
 from tests.integration.cluster import LocalCluster
 from tests.integration.earlier_release import unpack
-from tests.integration.test_compose_commands import QUICK, TIMEOUT_S, shell  # noqa: F401
+from tests.integration.test_compose_commands import TIMEOUT_S, shell  # noqa: F401
 from tests.integration.trusted import Trusted
 
 pytestmark = [
@@ -20,14 +24,24 @@ pytestmark = [
     pytest.mark.skipif(bool(find_lack()), reason=find_lack() or "runs here"),
 ]
 PROCESSES = ("coordinator-1", "agent-1")
-COMPOSE_FILE = f"""
+COMPOSE_FILE = """
     services:
-      db: {{image: "{IMAGE}", command: sleep 999, volumes: ["db:/named", "plain:/plain"], {QUICK}}}
-    volumes: {{db: {{name: "app_${{STAGE:-prod}}"}}, plain: }}
+      db:
+        build: app
+        command: sleep 999
+        init: true
+        stop_grace_period: 1s
+        volumes: ["db:/named", "plain:/plain"]
+        x-cloudless:
+          rollout: {minReady: 1s}
+          ports: [{name: http, containerPort: 8000}]
+          ingress: [{host: shop.localhost}]
+    volumes: {db: {name: "app_${STAGE:-prod}"}, plain: }
 """
+SECRET_OVERRIDE = "{services: {db: {secrets: [password]}}, secrets: {password: {file: password}}}"
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def old_release(tmp_path_factory):
     return unpack(tmp_path_factory.mktemp("release"), "0.3.0")
 
@@ -61,6 +75,7 @@ def wait_for_docker(cluster):
 
 
 def run(user, *words, given=""):
+    """Run a command in a new process. Unlike `Shell.compose`, this uses the release on the user's PYTHONPATH."""
     with user.start(*words, stdin=subprocess.PIPE) as process:
         output, errors = process.communicate(given, TIMEOUT_S)
     assert process.returncode == 0, errors + output
@@ -88,9 +103,16 @@ def test_shop_keeps_its_data(shell, cluster, old_release, is_upgraded):  # noqa:
         return shell.compose("exec", "db", "cat", "/named/rows", "/plain/rows").stdout.split()
 
     shell.write("compose.yaml", COMPOSE_FILE)
+    shell.write("app/Dockerfile", f"FROM {IMAGE}\nCOPY version /version\n")
+    shell.write("app/version", "built\n")
+    if is_upgraded:  # A 0.3 cluster cannot compare secrets, so `compose plan` would report a possible change.
+        shell.write("compose.override.yaml", SECRET_OVERRIDE)
+        shell.write("password", "first\n")
     old_client = replace(shell, environment=shell.environment | {"PYTHONPATH": str(old_release)})
-    old_client.compose("up", "-d")
-    old_client.compose("exec", "db", "sh", "-c", "echo named > /named/rows; echo plain > /plain/rows")
+    assert "0.3.0" in run(old_client, "--version")
+    run(old_client, "network", "set", "--proxy-labels", "edge=true")  # No node has this label, so no proxy starts.
+    run(old_client, "compose", "up", "-d")
+    run(old_client, "compose", "exec", "db", "sh", "-c", "echo named > /named/rows; echo plain > /plain/rows")
     tasks = shell.tasks()
     if is_upgraded:
         upgrade(cluster, shell)
@@ -98,10 +120,18 @@ def test_shop_keeps_its_data(shell, cluster, old_release, is_upgraded):  # noqa:
     shell.compose("plan")
     assert "unchanged" in run(shell, "workload", "apply", "-", given=shell.compose("convert").stdout)
     shell.compose("up", "-d")
-    old_client.compose("up", "-d")
+    run(old_client, "compose", "up", "-d")
     assert shell.tasks() == tasks
+    if is_upgraded:
+        assert shell.compose("exec", "db", "cat", "/run/secrets/password").stdout == "first\n"
+    assert [route["host"] for route in json.loads(run(shell, "ingress", "list", "-o", "json"))] == ["shop.localhost"]
+
+    # Without the image in Docker, the agent has to load the copy that the old release stored.
+    image_id = shell.docker("image", "inspect", "--format", "{{.Id}}", "shop-db")
     shell.compose("down")
-    shell.compose("up", "-d")
+    shell.docker("image", "rm", "--force", image_id)
+    shell.compose("up", "-d", "--no-build")
+    assert shell.compose("exec", "db", "cat", "/version").stdout == "built\n"
     assert (read_rows(), shell.volumes()) == (["named", "plain"], ["db", "plain"])
 
     assert ("volume undelete" in shell.compose("down", "-v").stderr) == is_upgraded
