@@ -25,6 +25,7 @@ from loguru import logger
 
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.faults import Refused, Unanswered
+from cloudless.adapters.host import procfs
 from cloudless.errors import NotFound
 from cloudless.ports import ExecRequest, LogChunk, TerminalSize
 
@@ -261,7 +262,7 @@ def _kill_marked(mark: bytes, group: tuple[Path, ...]) -> bool:
             if fields[0] in (b"Z", b"X"):
                 continue
             family.setdefault(int(fields[1]), []).append(pid)
-            if mark in (_PROC / str(pid) / "environ").read_bytes().split(b"\0"):
+            if mark in procfs.read_environment(pid).split(b"\0"):
                 found.append(pid)
     doomed = set(found)
     while found:

@@ -7,13 +7,18 @@ from __future__ import annotations
 
 import os
 import signal
+import time
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from cloudless.core.tasks.usage import Usage
 
 _PROC = Path("/proc")
 _LISTEN = "0A"
+_SCANS_MAX = 20
+_READS_MAX = 100
+_PAUSE_S = 0.01
 
 
 def boot_id() -> str:
@@ -73,35 +78,40 @@ def listener_of(port: int) -> int | None:
     return None
 
 
-def find_by_environment(entry: str, *, since_ticks: int) -> list[int]:
-    """Return the processes started at or after `since_ticks` whose environment holds `entry` (NAME=value)."""
-    needle = entry.encode()
-    found = []
-    for directory in _PROC.iterdir():
-        if not directory.name.isdigit():
-            continue
-        try:
-            environment = (directory / "environ").read_bytes().split(b"\0")
-        except OSError:
-            continue
-        ticks = start_ticks(int(directory.name))
-        if needle in environment and ticks is not None and ticks >= since_ticks:
-            found.append(int(directory.name))
-    return found
+def kill_by_environment(prefix: str, *, since_ticks: int = 0) -> None:
+    """Kill the processes that have an environment entry with this prefix and started at or after `since_ticks`.
+
+    End the prefix with a NUL character to match a whole entry. The scan repeats, because processes can fork during it.
+    """
+    needle = b"\0" + prefix.encode()
+    for _ in range(_SCANS_MAX):
+        candidates = [int(name) for name in os.listdir(_PROC) if name.isdigit()]
+        matches = [pid for pid in candidates if needle in b"\0" + read_environment(pid, since_ticks)]
+        if not matches:
+            return
+        for pid in matches:
+            with suppress(OSError):
+                os.kill(pid, signal.SIGKILL)
+        time.sleep(_PAUSE_S)
 
 
-def kill_marked(prefix: str) -> None:
-    """Kill every process that has an environment entry which begins with `prefix`."""
-    needle = prefix.encode()
-    for directory in _PROC.iterdir():
-        if not directory.name.isdigit():
-            continue
-        try:
-            entries = (directory / "environ").read_bytes().split(b"\0")
-            if any(entry.startswith(needle) for entry in entries):
-                os.kill(int(directory.name), signal.SIGKILL)
-        except OSError:
-            continue
+def read_environment(pid: int, since_ticks: int = 0) -> bytes:
+    """Return the environment of a process, or nothing if the process is too old, has ended or cannot be read.
+
+    The kernel reports an empty environment while a process is in execve(2), so wait for that call to finish.
+    """
+    directory = _PROC / str(pid)
+    with suppress(OSError):
+        for _ in range(_READS_MAX):
+            environment = (directory / "environ").read_bytes()
+            fields = (directory / "stat").read_bytes().rpartition(b")")[2].split()
+            started, memory, code_start, env_start, env_end = (int(fields[index]) for index in (19, 20, 23, 47, 48))
+            if started < since_ticks or not memory:  # Zombies and kernel threads have no memory.
+                break
+            if environment or (code_start and env_start == env_end):
+                return environment
+            time.sleep(_PAUSE_S)
+    return b""
 
 
 def sum_usage(roots: Iterable[int]) -> Mapping[int, Usage]:

@@ -23,7 +23,6 @@ import shutil
 import signal
 import time
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -32,8 +31,6 @@ from cloudless.adapters.host import procfs
 from cloudless.adapters.process.cgroups import TaskGroup
 from cloudless.core.model import Instance
 from cloudless.core.tasks.environment import TASK_ID_VARIABLE
-
-_LEFTOVER_ROUNDS_MAX = 20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -195,14 +192,7 @@ def end_leftovers(task_id: str, state: State) -> None:
     task's own, and nothing older than the shim is looked at. What has cleared its environment is only found in the
     task's control group.
     """
-    for _ in range(_LEFTOVER_ROUNDS_MAX):
-        left = procfs.find_by_environment(f"{TASK_ID_VARIABLE}={task_id}", since_ticks=state.shim_start_ticks)
-        if not left:
-            return
-        for pid in left:
-            with suppress(OSError):
-                os.kill(pid, signal.SIGKILL)
-        time.sleep(0.01)
+    procfs.kill_by_environment(f"{TASK_ID_VARIABLE}={task_id}\0", since_ticks=state.shim_start_ticks)
 
 
 def _read_json(path: Path) -> dict[str, Any] | None:

@@ -129,7 +129,7 @@ class Launches:
 
     def _spawn(self) -> socket.socket:
         """Start a launcher. What an earlier one left, having been killed, is killed first."""
-        procfs.kill_marked(f"{MARK_VARIABLE}={self._owner}-")
+        procfs.kill_by_environment(f"{MARK_VARIABLE}={self._owner}-")
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
             self._process = subprocess.Popen(
