@@ -177,7 +177,9 @@ class Cluster:
         before = replica.machine.candidates()
         if before and target == before[0].record.coordinator_id:
             return self._transferred()
-        await self._leadership.transfer(target, timeout_s=2.0)
+        await self._members.refresh()
+        available = {voter for voter in self._members.voters() if self._peers.linked(voter)}
+        await self._leadership.transfer(target, timeout_s=2.0, is_available=available.__contains__)
         ends_s = self._clock.monotonic_s() + deadline_s(context)
         while not self._moved(before[0].term if before else 0):
             if self._clock.monotonic_s() > ends_s:

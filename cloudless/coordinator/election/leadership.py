@@ -124,18 +124,23 @@ class Leadership:
     def wake(self) -> None:
         self._wake.set()
 
-    async def transfer(self, to_coordinator_id: str, *, timeout_s: float) -> None:
+    async def transfer(
+        self, to_coordinator_id: str, *, timeout_s: float, is_available: Callable[[str], bool] = lambda _: True
+    ) -> None:
         """Make `to_coordinator_id` ("": whoever is next) first in the queue; any coordinator may do it.
 
         Deletes the keys before the chosen one in one transaction; their owners queue again, and the fence ends
         the old term immediately. The transaction is idempotent, and is retried for up to `timeout_s`.
-        Raises Unavailable if the target is not a candidate, and CommitUncertain if the outcome is unknown.
+        `is_available` excludes coordinators that have stopped or left: their keys remain until their leases expire.
+        Raises Unavailable if the target is not an available candidate, and CommitUncertain if the outcome is unknown.
         """
         queue = self._replica.machine.candidates()
-        others = [candidate.record.coordinator_id for candidate in queue]
-        target = others.index(to_coordinator_id) if to_coordinator_id in others else (0 if to_coordinator_id else 1)
-        if not 0 < target < len(queue):
-            raise Unavailable(f"{to_coordinator_id or 'no other coordinator'} does not stand for election")
+        ids = [candidate.record.coordinator_id for candidate in queue]
+        eligible = (n for n in range(1, len(ids)) if to_coordinator_id in ("", ids[n]) and is_available(ids[n]))
+        target = next(eligible, None)
+        if target is None:
+            subject = f"{to_coordinator_id} does not stand" if to_coordinator_id else "no other coordinator stands"
+            raise Unavailable(f"{subject} for election", hint="see cloudless cluster members")
         leaving = queue[:target]
         compares = tuple(Compare(c.key, Target.CREATE, Relation.EQUAL, c.term) for c in queue[: target + 1])
         txn = Txn(compares=compares, then=tuple(Delete(candidate.key) for candidate in leaving))
@@ -166,7 +171,7 @@ class Leadership:
         """Let another coordinator lead, if this one does and another of them `answers`. Raises CloudlessError."""
         others = [id for id in self._replica.machine.coordinators if id != self._own_id]
         if self.leading_term and any(answers(id) for id in others):
-            await self.transfer("", timeout_s=RESIGN_TIMEOUT_S)
+            await self.transfer("", timeout_s=RESIGN_TIMEOUT_S, is_available=answers)
 
     async def step_down(self) -> None:
         """Give up the leadership and the place in the queue; wait for that no longer than others would."""

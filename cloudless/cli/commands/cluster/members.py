@@ -146,6 +146,8 @@ def leave(coordinator_id: str, yes: bool, force: bool) -> None:
                 except CloudlessError:  # the failed check must not hide that the outcome may be unknown
                     raise error from None
             if remains:
+                if isinstance(error, Unavailable):
+                    error.hint = f"try again, or run `cloudless cluster remove {coordinator_id}` if it no longer runs"
                 raise
     show_done(options, "coordinator", coordinator_id, "has left")
     with Client(others or options.addresses(), options.timeout_s, options.credentials()) as asked:

@@ -68,6 +68,21 @@ async def test_leave_succeeds_when_the_handover_fails_at_first(fault):
 
 
 @virtually
+async def test_leadership_is_not_transferred_to_a_coordinator_that_has_left():
+    async with leaving_cluster() as cluster:
+        _, gone, remaining = (c.record.coordinator_id for c in cluster.leaver.replica.machine.candidates())
+        transfer = cluster.leaver.leadership.transfer
+        with pytest.raises(Unavailable, match=f"{gone} does not stand for election"):
+            await transfer(gone, timeout_s=1, is_available=lambda name: name != gone)
+        with pytest.raises(Unavailable, match="no other coordinator stands for election"):
+            await transfer("", timeout_s=1, is_available=lambda name: name == "c0")
+        assert cluster.leader_id == "c0"
+        await transfer("", timeout_s=1, is_available=lambda name: name != gone)
+        await eventually(lambda: cluster.leader_id != "c0")
+        assert cluster.leader_id == remaining
+
+
+@virtually
 async def test_an_unanswered_handover_is_reported_as_safe_to_repeat():
     async with leaving_cluster() as cluster:
         cluster.leaver.store.choose = always(REQUEST_LOST)
