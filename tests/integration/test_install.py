@@ -7,12 +7,10 @@ import signal
 
 import pytest
 
-from cloudless.cli.client.methods import LIST_NODES
 from cloudless.cli.install import joining, setting_up
 from cloudless.cli.install.choices import Choices
 from cloudless.cli.install.layout import Layout
 from cloudless.cli.install.setting_up import Installer
-from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from tests.free_ports import free_ports
 from tests.integration.cluster import LocalCluster
 from tests.systemd_stand_in import SystemdStandIn
@@ -37,8 +35,8 @@ def test_a_host_joins_by_one_command_and_is_upgraded_by_the_same(cluster: LocalC
     installer = Installer(Layout(tmp_path / "etc", systemd.units, tmp_path / "bin", systemd.booted))
     try:
         assert installer.install(choices).changed
-        nodes = {node.id: node.phase for node in cluster.call(LIST_NODES, ListNodesRequest()).nodes}
-        assert nodes["installed"] == "READY"
+        assert "installed" in cluster.phases()
+        cluster.until(lambda: cluster.phases()["installed"] == "READY", "the leader has marked the node as ready")
         assert not installer.install(Choices(role="agent")).changed
 
         before = systemd.pid("cloudless-agent.service")
