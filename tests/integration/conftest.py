@@ -7,9 +7,12 @@ with the ``with_timers`` decorator.
 
 from __future__ import annotations
 
+import os
+import shutil
 from collections.abc import Generator, Iterator
 from contextlib import closing
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -42,14 +45,26 @@ def cluster(running_cluster: SharedCluster, timers: Timers) -> LocalCluster:
     return running_cluster.acquire(timers)
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
-    """Stop the shared cluster if the next test does not need it: an idle cluster uses a third of a core."""
-    shared = getattr(item, "funcargs", {}).get("running_cluster")
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None, None, None]:
+    """Release what the next test does not need: an idle cluster uses a third of a core and 370 MB of disk space."""
+    fixtures = dict(getattr(item, "funcargs", {}))
+    shared = fixtures.get("running_cluster")
     next_fixtures = set(getattr(nextitem, "fixturenames", ()))
     next_has_own = "own_cluster" in next_fixtures and nextitem.path != item.path
     if shared is not None and ("running_cluster" not in next_fixtures or next_has_own):
         shared.close()
+    yield
+    file_has_ended = nextitem is None or nextitem.path != item.path
+    if file_has_ended and ("running_cluster" not in next_fixtures or next_has_own) and "tmp_path_factory" in fixtures:
+        _delete_etcd_logs(fixtures["tmp_path_factory"].getbasetemp())
+
+
+def _delete_etcd_logs(root: Path) -> None:
+    """Delete the preallocated write-ahead logs of stopped clusters. pytest would keep them until the run ends."""
+    for directory, _, _ in os.walk(root):
+        if directory.endswith("/member/wal"):
+            shutil.rmtree(directory, ignore_errors=True)
 
 
 @pytest.hookimpl(wrapper=True)

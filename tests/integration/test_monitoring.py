@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 import signal
 import subprocess
 import urllib.parse
@@ -216,6 +217,8 @@ def test_every_expression_of_the_dashboards_returns_data(watched: Watched) -> No
 
 
 def test_every_alert_reads_what_there_is_and_none_fires(watched: Watched) -> None:
+    disk = shutil.disk_usage(watched.cluster.root)
+    of_the_host = {"CloudlessDiskFilling"} if disk.free < 0.12 * disk.total else set()  # The disk really is filling.
     for alert, expression in rules().items():
         selectors = selectors_of(expression)
         assert selectors, alert
@@ -225,9 +228,9 @@ def test_every_alert_reads_what_there_is_and_none_fires(watched: Watched) -> Non
             else:
                 watched.cluster.until(partial(watched.query, selector), f"{alert}: data for {selector}")
         holds = bool(watched.query(expression))
-        assert not holds or alert in HOLDS_AT_FIRST, f"{alert} holds: {expression}"
+        assert not holds or alert in {*HOLDS_AT_FIRST, *of_the_host}, f"{alert} holds: {expression}"
     firing = [one["labels"]["alertname"] for one in watched.ask("alerts")["alerts"] if one["state"] == "firing"]
-    assert not firing
+    assert set(firing) <= of_the_host
 
 
 def test_what_goes_wrong_is_what_the_alerts_see(disposable: Watched) -> None:

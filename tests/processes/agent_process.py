@@ -23,11 +23,13 @@ class AgentProcess:
     `alone`: it is started as users do, with this process's limits and no more memory than it needs itself.
     `release`: the unpacked earlier release to run instead of this one.
     `patient`: the agent never drops a silent coordinator; see `patient_agent`. Ignored with `alone` or `release`.
+    `wrapper`: a command that runs the agent. Used only with `alone` or `release`.
     """
 
     def __init__(self, data_dir: Path) -> None:
         self.alone = False
         self.patient = True
+        self.wrapper: list[str] = []
         self.release: Path | None = None
         self.data_dir = data_dir
         self.log = data_dir.with_name("agent.log")
@@ -48,7 +50,7 @@ class AgentProcess:
         }
         with self.log.open("ab") as log:
             if self.alone or self.release:
-                command = [sys.executable, "-m", "cloudless.agent.main"]
+                command = [*self.wrapper, sys.executable, "-m", "cloudless.agent.main"]
                 self.process = subprocess.Popen(
                     command, env=variables, cwd=self.release or ROOT, stdout=log, stderr=log
                 )

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import os
 import re
-import resource
 import signal
 import time
 import urllib.request
@@ -74,12 +73,8 @@ async def test_an_agent_holds_more_tasks_than_the_usual_limit_of_open_files_and_
     agent.alone = True
     tasks = [build_task(f"t{number}", "sh", "-c", "ulimit -Sn; exec sleep 600") for number in range(50)]
     assign_all(pair, *tasks)
-    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (90, limits[1]))
-    try:
-        agent.start(pair[0].address)
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+    agent.wrapper = ["sh", "-c", 'ulimit -Sn 90; exec "$@"', "sh"]
+    agent.start(pair[0].address)
     await until(lambda: any(one.has_primary for one in pair))
     await until(lambda: all(primary_of(pair).state(task.id) == "RUNNING" for task in tasks))
     log = agent.data_dir / "tasks/t0/1/stdout.log"
