@@ -68,6 +68,40 @@ def test_a_question_that_was_left_tells_that_it_failed_and_closes_no_other(brows
         page.context.close()
 
 
+def test_a_dialog_that_is_reopened_immediately_keeps_its_form(browser: Any) -> None:
+    with crowd(tasks_count=FEW) as (_, address):
+        page = open_page(browser, address)
+        go(page, "workloads/default/work-1")
+        begin_scaling(page)
+        page.evaluate(
+            """() => new Promise((resolve) => {
+              const dialog = document.querySelector('dialog');
+              dialog.addEventListener('close', () => resolve(), {once: true});
+              dialog.close();
+              document.querySelector('[data-action=scale]').click();
+            })"""
+        )
+        assert page.locator("dialog[open] input:focus").count() == 1
+        page.context.close()
+
+
+def test_a_request_that_fails_while_its_dialog_closes_shows_the_error(browser: Any) -> None:
+    with crowd(tasks_count=FEW) as (_, address):
+        page = open_page(browser, address)
+        page.evaluate(
+            """async () => {
+              const {ask} = await import('/console/dialog.js');
+              const dialog = document.querySelector('dialog');
+              ask({title: 'Test', verb: 'Run', run: async () => { dialog.close(); throw new Error(); }});
+              const closed = new Promise((resolve) => dialog.addEventListener('close', resolve, {once: true}));
+              dialog.querySelector('[type=submit]').click();
+              await closed;
+            }"""
+        )
+        assert page.locator("dialog[open] .problem >> text=No coordinator answered").count() == 1
+        page.context.close()
+
+
 def test_a_part_that_got_no_answer_is_asked_for_again_and_keeps_what_it_had(browser: Any) -> None:
     with crowd(tasks_count=FEW) as (_, address):
         page = open_page(browser, address)

@@ -33,7 +33,7 @@ export function ask({ title, text, fields = [], verb, danger = false, run }) {
       say(go, verb);
       go.disabled = false;
       // Left before the answer came: that it failed has to be seen all the same.
-      if (!form.isConnected) show(dialog, form, opener, cancel);
+      if (!dialog.open || !form.isConnected) show(dialog, form, opener, cancel);
     }
   }
 
@@ -51,6 +51,8 @@ export function tell(title, ...content) {
 function show(dialog, content, opener, first) {
   fill(dialog, content);
   dialog.onclose = () => {
+    // The browser fires `close` asynchronously, so the event may belong to the previous content.
+    if (dialog.open) return;
     fill(dialog);
     const back = opener?.isConnected && !opener.disabled ? opener : document.getElementById("main");
     back.focus({ preventScroll: true });
