@@ -23,7 +23,7 @@ from cloudless.rpc.v1 import cluster_pb2 as pb
 REMOVED_HINT = (
     "to join again as a new member, start it with CLOUDLESS_REJOIN=true and CLOUDLESS_RAFT_JOIN_ADDR, which puts its "
     "old data aside, or start with an empty CLOUDLESS_DATA_DIR and CLOUDLESS_RAFT_JOIN_ADDR; with "
-    "`cloudless node add`, pass `--set REJOIN=true`"
+    "`cloudless node add`, pass `--set REJOIN=true`. To remove its service, run `cloudless coordinator uninstall`"
 )
 HAND_OVER_S = 3.0
 LOOK_PERIOD_S = 0.02

@@ -190,13 +190,19 @@ class Members:
     def check_removal(self, member: Member, *, force: bool = False) -> None:
         """Raise Conflict if the quorum would be endangered without `member`."""
         danger = check_removal(self.views(), member.id)
-        if danger and not force:
-            raise Conflict(
-                f"removing {member.name or f'{member.id:x}'} would endanger the quorum: {danger}",
-                hint="bring the others back first; if they are gone for good and there is no quorum any more, the way "
-                "is `cloudless cluster recover`. --force leaves the judgement to etcd, which still refuses what "
-                "would lose the quorum at once",
+        if not danger or force:
+            return
+        if any(not other.is_learner and other.id != member.id for other in self.list):
+            hint = (
+                "start the other coordinators first. If they are permanently lost and there is no quorum, run "
+                "`cloudless cluster recover`. --force skips this check, but etcd still refuses to lose its quorum"
             )
+        else:
+            hint = (
+                "add another coordinator and make it a voter first. To shut down the whole cluster, stop this "
+                "coordinator, or run `cloudless coordinator uninstall --force` on its host"
+            )
+        raise Conflict(f"removing {member.name or f'{member.id:x}'} would endanger the quorum: {danger}", hint=hint)
 
     async def promote(self, coordinator_id: str) -> int:
         """Make a learner a voter; return the number of voters.

@@ -682,6 +682,16 @@ def test_leave_reports_an_unknown_outcome_when_the_member_list_is_unavailable(co
     assert (result.exit_code, "it may have taken effect" in result.stderr) == (3, True)
 
 
+def test_leave_suggests_remove_for_a_stopped_coordinator(coordinator, monkeypatch):
+    monkeypatch.setattr("cloudless.cli.commands.cluster.members.LEAVE_TIMEOUT_S", 1.0)
+    statuses = [{"record": {"id": name, "api_address": coordinator.address}} for name in ("c1", "c2")]
+    coordinator.answer(methods.GET_STATUS, cluster_pb2.GetStatusResponse(coordinators=statuses))
+    coordinator.answer(methods.LIST_MEMBERS, cluster_pb2.ListMembersResponse(members=[{"name": "c1"}, {"name": "c2"}]))
+    coordinator.answer(methods.LEAVE_CLUSTER, lambda _: Unavailable("stopped"))
+    result = run(coordinator, "cluster", "leave", "c2", "--yes", "--timeout", "1")
+    assert (result.exit_code, "`cloudless cluster remove c2`" in result.stderr) == (3, True)
+
+
 def test_remove_waits_for_an_election_that_outlasts_the_general_timeout(coordinator: FakeCoordinator) -> None:
     answers = iter([Unavailable("no leader")] * 2)  # the client pauses for 0.15 s in total
     coordinator.answer(methods.LIST_MEMBERS, lambda _: next(answers, cluster_pb2.ListMembersResponse()))
@@ -791,8 +801,12 @@ def test_leave_asks_the_one_that_is_to_leave(coordinator: FakeCoordinator) -> No
         result = run(coordinator, "cluster", "leave", "coordinator-2", "--yes")
         assert result.exit_code == 0
         assert [request.coordinator_id for request in leaver.requests] == ["coordinator-2"]
+        learner = cluster_pb2.Member(name="coordinator-9", learner=True)
+        coordinator.answer(methods.LIST_MEMBERS, cluster_pb2.ListMembersResponse(members=[learner]))
         spare = run(coordinator, "cluster", "leave", "coordinator-9", "--yes")
-        assert (spare.exit_code, "`cloudless cluster remove`" in spare.stderr) == (4, True)
+        assert (spare.exit_code, "`cloudless cluster remove coordinator-9`" in spare.stderr) == (4, True)
+        unknown = run(coordinator, "cluster", "leave", "typo", "--yes")
+        assert (unknown.exit_code, "the cluster has no member named typo" in unknown.stderr) == (4, True)
     finally:
         leaver.stop()
 

@@ -13,6 +13,7 @@ from cloudless.cli.options.names import COORDINATOR
 
 if TYPE_CHECKING:
     from cloudless.cli.client.sync_client import Client
+    from cloudless.errors import NotFound
     from cloudless.rpc.v1.cluster_pb2 import GetAutopilotResponse, GetStatusResponse
 
 # Longer than coordinators wait for members that have just connected, and for a leader's office to move.
@@ -120,7 +121,7 @@ def leave(coordinator_id: str, yes: bool, force: bool) -> None:
     from cloudless.cli.client.methods import LEAVE_CLUSTER
     from cloudless.cli.client.sync_client import Client
     from cloudless.cli.output.formats import show_done
-    from cloudless.errors import CloudlessError, CommitUncertain, NotFound, Unavailable
+    from cloudless.errors import CloudlessError, CommitUncertain, Unavailable
     from cloudless.rpc.v1.cluster_pb2 import LeaveClusterRequest
 
     options = current()
@@ -128,8 +129,7 @@ def leave(coordinator_id: str, yes: bool, force: bool) -> None:
         status = _status(client)
         addresses = {c.record.id: c.record.api_address for c in status.coordinators}
         if coordinator_id not in addresses:
-            hint = "a spare or a dead one: `cloudless cluster remove`; `cloudless cluster members` lists all"
-            raise NotFound(f"{coordinator_id} is no voting coordinator; only those can leave by themselves", hint=hint)
+            raise _explain_missing_voter(client, coordinator_id)
         if not yes:
             click.confirm(
                 f"Permanently remove {coordinator_id} from cluster {describe_cluster()}?", abort=True, err=True
@@ -152,6 +152,19 @@ def leave(coordinator_id: str, yes: bool, force: bool) -> None:
     show_done(options, "coordinator", coordinator_id, "has left")
     with Client(others or options.addresses(), options.timeout_s, options.credentials()) as asked:
         _tell_voters(asked, coordinator_id)
+
+
+def _explain_missing_voter(client: Client, coordinator_id: str) -> NotFound:
+    from cloudless.errors import NotFound
+
+    if _is_member(client, coordinator_id, client.timeout_s):
+        return NotFound(
+            f"{coordinator_id} is not a running voter, so it cannot leave by itself",
+            hint=f"run `cloudless cluster remove {coordinator_id}`",
+        )
+    return NotFound(
+        f"the cluster has no member named {coordinator_id}", hint="run `cloudless cluster members` to list the members"
+    )
 
 
 @click.command("remove", cls=Command)

@@ -83,6 +83,15 @@ async def test_leadership_is_not_transferred_to_a_coordinator_that_has_left():
 
 
 @virtually
+async def test_the_last_voter_cannot_leave():
+    async with leaving_cluster(1) as cluster:
+        with pytest.raises(Conflict, match="it is the last voter") as raised:
+            await cluster.departure.leave()
+        assert raised.value.hint.startswith("add another coordinator")
+        assert cluster.etcd.changes == []
+
+
+@virtually
 async def test_an_unanswered_handover_is_reported_as_safe_to_repeat():
     async with leaving_cluster() as cluster:
         cluster.leaver.store.choose = always(REQUEST_LOST)
