@@ -507,7 +507,9 @@ def test_a_cluster_made_from_a_backup_opens_its_secrets_and_logins_and_has_its_f
     kinds = ("secret", "registry", "config", "certificate")
     before = {kind: told(cluster, kind, "list") for kind in kinds}
     assert all(before.values())
-    must(run_cli(cluster, "cluster", "snapshot", "save", tmp_path / "backup", "--unencrypted", "--quick"))
+    must(
+        run_cli(cluster, "cluster", "snapshot", "save", tmp_path / "backup", "--unencrypted", "--quick", *LONG_TIMEOUT)
+    )
     cluster.kill(FIRST, etcd=True)
     cluster.empty(FIRST)
     must(run_cli(cluster, "cluster", "snapshot", "restore", tmp_path / "backup", of=FIRST))

@@ -239,6 +239,18 @@ async def test_a_removed_member_stays_down(binary: Found, datadirs: DataDirs) ->
         assert len(await leader.admin.members()) == 1
 
 
+async def test_the_last_member_keeps_its_quorum_if_it_is_killed_right_after_a_removal(binary, datadirs):
+    async with cluster(binary, datadirs, size=2) as nodes:
+        leader, (removed,) = await leader_of(nodes)
+        member_id = (await removed.admin.status()).member_id
+        await patiently(lambda: leader.admin.remove(member_id))
+        os.kill(leader.supervisor.state.pid, signal.SIGKILL)
+        await until(lambda: removed.supervisor.state.phase is Phase.REMOVED)
+        await until(lambda: leader.supervisor.state.restarts == 1)
+        await leader.supervisor.wait_ready(DEADLINE_S)
+        assert [member.peer_urls for member in await leader.admin.members()] == [(leader.peer_url,)]
+
+
 async def test_a_member_removed_while_it_was_down_learns_it_and_stays_down(binary: Found, datadirs: DataDirs) -> None:
     async with cluster(binary, datadirs) as nodes:
         leader, followers = await leader_of(nodes)

@@ -13,6 +13,7 @@ out with CommitUncertain, so callers must be able to repeat it.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import re
 import threading
@@ -222,7 +223,19 @@ class EtcdAdmin:
     async def remove(self, member_id: int) -> None:
         """Remove a member. Raises MemberNotFound, ReconfigurationUnsafe (the rest would have no quorum, or
         ConnectedTooShortly)."""
-        await self._change_members("remove", {"ID": str(member_id)})
+        answer = await self._change_members("remove", {"ID": str(member_id)})
+        if _int(answer.get("header", {}), "member_id") != member_id:  # a removed member cannot propose entries
+            await self.persist_commit_index()
+
+    async def persist_commit_index(self) -> None:
+        """Try to make the members write their commit index to disk. Failures are ignored.
+
+        etcd writes the commit index only together with the next log entry. If the last member is killed between a
+        removal and that entry, it restarts with the old member list and waits forever for the removed member's vote.
+        Listing the alarms appends an entry that changes nothing, and works even if the store is full.
+        """
+        with contextlib.suppress(CloudlessError):
+            await self._call("maintenance/alarm", {"action": "GET"}, read_timeout_s=self._member_change_timeout_s)
 
     async def update_peer_urls(self, member_id: int, peer_urls: Iterable[str]) -> None:
         """Tell the cluster a member's new peer URLs, before that member is restarted with them."""

@@ -158,6 +158,11 @@ class Members:
         with contextlib.suppress(NotRaftLeader):  # the leadership has moved since the refresh
             await self._admin.move_leader(target.id)
 
+    async def prepare_restart(self) -> None:
+        """Prepare the local member for a restart that may end in SIGKILL."""
+        await self._admin.persist_commit_index()
+        await self.hand_raft_leadership_over()
+
     # --- changes on request ---
 
     async def remove(self, coordinator_id: str, *, force: bool = False) -> None:
