@@ -45,15 +45,23 @@ from cloudless.cli.client.methods import (
     APPLY_WORKLOAD,
     GET_DIGEST,
     GET_STATUS,
+    LIST_MEMBERS,
     LIST_NODES,
     LIST_TASKS,
+    REMOVE_MEMBER,
     Method,
 )
 from cloudless.cli.client.sync_client import Client
 from cloudless.cli.dev.processes import rss_mb, send
-from cloudless.errors import CloudlessError, Unauthenticated
+from cloudless.errors import CloudlessError, NotFound, Unauthenticated
 from cloudless.ports import Credentials, Delete, Get, Got, Put, Txn
-from cloudless.rpc.v1.cluster_pb2 import GetDigestRequest, GetStatusRequest, GetStatusResponse
+from cloudless.rpc.v1.cluster_pb2 import (
+    GetDigestRequest,
+    GetStatusRequest,
+    GetStatusResponse,
+    ListMembersRequest,
+    RemoveMemberRequest,
+)
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE, ReadOptions
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, ApplyWorkloadResponse, ListTasksRequest, Task
@@ -487,6 +495,15 @@ class LocalCluster:
 
     def call(self, method: Method[Q, A], request: Q, *via: str, timeout_s: float | None = None) -> A:
         return self.client(*via).call(method, request, timeout_s=timeout_s or self.timers.rpc_timeout_s)
+
+    def remove_member(self, name_or_id: str, *via: str) -> None:
+        """Remove an existing member. If a successful attempt is answered late, the retry raises NotFound."""
+        members = self.call(LIST_MEMBERS, ListMembersRequest(), *via).members
+        assert any(name_or_id in (member.name, f"{member.id:x}") for member in members)
+        with suppress(NotFound):
+            self.call(REMOVE_MEMBER, RemoveMemberRequest(coordinator_id=name_or_id), *via)
+        members = self.call(LIST_MEMBERS, ListMembersRequest(), *via).members
+        assert all(name_or_id not in (member.name, f"{member.id:x}") for member in members)
 
     def apply(self, manifest: str, *via: str) -> ApplyWorkloadResponse:
         return self.call(APPLY_WORKLOAD, ApplyWorkloadRequest(manifest=manifest), *via)

@@ -12,12 +12,13 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
-from cloudless.cli.client.methods import DELETE_WORKLOAD, LIST_NODES, LIST_WORKLOADS
+from cloudless.cli.client.methods import DELETE_WORKLOAD, LIST_MEMBERS, LIST_NODES, LIST_WORKLOADS
 from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.model import NodeInfo, NodeStatus
 from cloudless.ports import Delete, Put
 from cloudless.rpc.codec import decode_record
+from cloudless.rpc.v1.cluster_pb2 import ListMembersRequest
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest, ListWorkloadsRequest
 from tests.integration.cluster import LocalCluster, stale
@@ -75,6 +76,9 @@ class SharedCluster:
         if not all(process.lives for process in cluster.agents):
             return False
         cluster.start(*(process.name for process in cluster.coordinators if not process.lives))
+        members = cluster.call(LIST_MEMBERS, ListMembersRequest()).members
+        if {member.name for member in members} != {process.name for process in cluster.coordinators}:
+            return False
         cluster.wait_formed()
         if cluster.phases().keys() != AGENTS.keys():
             return False

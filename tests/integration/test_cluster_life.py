@@ -31,7 +31,6 @@ from cloudless.cli.client.methods import (
     GET_WORKLOAD,
     LIST_EVENTS,
     LIST_WORKLOADS,
-    REMOVE_MEMBER,
     SCALE_WORKLOAD,
     UPDATE_NODE,
     WATCH,
@@ -41,7 +40,7 @@ from cloudless.cli.doctor.coordinators import gather_cluster
 from cloudless.core import keys
 from cloudless.errors import CloudlessError, Conflict, MemberRemoved, NotFound, outcome_of
 from cloudless.ports import Delete, Put
-from cloudless.rpc.v1.cluster_pb2 import GetDigestRequest, RemoveMemberRequest
+from cloudless.rpc.v1.cluster_pb2 import GetDigestRequest
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_LINEARIZABLE, ReadOptions, WriteOptions
 from cloudless.rpc.v1.event_pb2 import Change, ListEventsRequest, WatchRequest
 from cloudless.rpc.v1.node_pb2 import UpdateNodeRequest
@@ -624,7 +623,7 @@ def kill_all(cluster: LocalCluster) -> None:
 def test_a_removed_member_ends_with_a_clear_message_and_can_join_anew(cluster: LocalCluster) -> None:
     victim = cluster.followers()[0]
     others = tuple(name for name in COORDINATORS if name != victim)
-    cluster.call(REMOVE_MEMBER, RemoveMemberRequest(coordinator_id=victim), *others)
+    cluster.remove_member(victim, *others)
     code, said = cluster.exit_of(victim)
     assert code == outcome_of(MemberRemoved).exit_code
     assert f"the cluster has removed the member of {victim}" in said

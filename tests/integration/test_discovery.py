@@ -12,10 +12,8 @@ from pathlib import Path
 import pytest
 
 from cloudless.adapters.etcd_process.learned import Learned
-from cloudless.cli.client.methods import REMOVE_MEMBER
 from cloudless.errors import FormationRefused, MemberRemoved, outcome_of
 from cloudless.rpc.v1.agent_pb2 import JournalHead
-from cloudless.rpc.v1.cluster_pb2 import RemoveMemberRequest
 from etcd.find import Found
 from tests import preloaded
 from tests.free_ports import free_ports
@@ -275,7 +273,7 @@ def test_an_agent_survives_the_replacement_of_all_its_seeds(disposable: LocalClu
     fourth.settings["RAFT_JOIN_ADDR"] = disposable.processes[SECOND].address()
     disposable.start("coordinator-4")
     says(disposable, "coordinator-4", "a learner, ready to vote")
-    disposable.call(REMOVE_MEMBER, RemoveMemberRequest(coordinator_id=FIRST), SECOND, THIRD)
+    disposable.remove_member(FIRST, SECOND, THIRD)
     assert disposable.exit_of(FIRST)[0] == outcome_of(MemberRemoved).exit_code
     del everybody[FIRST]
     everybody["coordinator-4"] = fourth.address()

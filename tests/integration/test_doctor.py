@@ -50,7 +50,7 @@ from cloudless.adapters.etcd.admin import EtcdAdmin
 from cloudless.adapters.etcd_process.progress import LogProgress
 from cloudless.adapters.etcd_process.wal import last_index
 from cloudless.adapters.host.disk import measure_fsync
-from cloudless.cli.client.methods import INSPECT_COORDINATOR, MAKE_ROOM, REMOVE_MEMBER
+from cloudless.cli.client.methods import INSPECT_COORDINATOR, MAKE_ROOM
 from cloudless.cli.dev.processes import send
 from cloudless.cli.doctor import host
 from cloudless.cli.doctor.coordinators import gather_cluster
@@ -58,7 +58,6 @@ from cloudless.cli.doctor.examine import examine
 from cloudless.core import keys
 from cloudless.core.diagnosis import Facts, Finding, diagnose
 from cloudless.ports import Delete, Put
-from cloudless.rpc.v1.cluster_pb2 import RemoveMemberRequest
 from cloudless.rpc.v1.maintenance_pb2 import InspectCoordinatorRequest, MakeRoomRequest
 from etcd.find import Found
 from tests.free_ports import free_ports
@@ -211,7 +210,7 @@ def an_unstarted_member(cluster: LocalCluster) -> None:
     name = f"{member.id:x}"
     seen = cluster.until(lambda: found(*cluster.api_addresses()).get("member-unstarted"), "it is named")
     assert f"cloudless cluster remove {name}" in seen.cure
-    cluster.call(REMOVE_MEMBER, RemoveMemberRequest(coordinator_id=name))
+    cluster.remove_member(name)
 
 
 def its_directory_in_every_state(cluster: LocalCluster, name: str, other: str) -> None:

@@ -12,13 +12,12 @@ from pathlib import Path
 import pytest
 
 from cloudless.adapters.etcd_process.marker import DataState, judge_data
-from cloudless.cli.client.methods import GET_FORMATION, GET_WORKLOAD, LIST_MEMBERS, REMOVE_MEMBER
+from cloudless.cli.client.methods import GET_FORMATION, GET_WORKLOAD, LIST_MEMBERS
 from cloudless.errors import BadSettings, FormationRefused, MemberFailed, outcome_of
 from cloudless.rpc.v1.cluster_pb2 import (
     GetFormationRequest,
     ListMembersRequest,
     Member,
-    RemoveMemberRequest,
 )
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
 from etcd.find import Found
@@ -301,7 +300,7 @@ def test_a_joiner_whose_place_was_taken_away_before_its_etcd_started_gets_anothe
     cluster.start(name)
     cluster.until(lambda: "started etcd" in cluster.tail(name, 1000), "it has a place, and its etcd is on its way")
     (place,) = (member for member in members_of(cluster) if not member.started)
-    cluster.call(REMOVE_MEMBER, RemoveMemberRequest(coordinator_id=f"{place.id:x}"), FIRST)
+    cluster.remove_member(f"{place.id:x}", FIRST)
     gate.touch()
     cluster.until(
         lambda: any(m.name == name and m.started and m.id != place.id for m in members_of(cluster)),

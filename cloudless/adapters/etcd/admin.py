@@ -224,7 +224,8 @@ class EtcdAdmin:
         """Remove a member. Raises MemberNotFound, ReconfigurationUnsafe (the rest would have no quorum, or
         ConnectedTooShortly)."""
         answer = await self._change_members("remove", {"ID": str(member_id)})
-        if _int(answer.get("header", {}), "member_id") != member_id:  # a removed member cannot propose entries
+        voter_ids = [member.id for member in _members(answer) if not member.is_learner]
+        if voter_ids == [_int(answer.get("header", {}), "member_id")]:  # the local member is the last voter
             await self.persist_commit_index()
 
     async def persist_commit_index(self) -> None:
