@@ -22,6 +22,8 @@ from cloudless.ports import LogChunk, LogQuery
 
 CHUNK_BYTES = 64 * 1024
 STREAMS = ("stdout", "stderr")
+SEEK_ATTEMPTS = 3
+"""If a log rotates during every attempt to find the start position, its current file is read from the start."""
 
 
 class LogReader:
@@ -52,7 +54,15 @@ class _Tail:
         self._handle: int | None = None
         self._times: Times | None = None
         self._position = 0
-        older = _older(path)
+        for _ in range(SEEK_ATTEMPTS):
+            inode = _find_inode(path)
+            self._seek(query)
+            if _find_inode(path) == inode:
+                break
+            self.close()  # The log has rotated, so the position may belong to another file.
+
+    def _seek(self, query: LogQuery) -> None:
+        path, older = self._path, _older(self._path)
         begin = max(_seek_tail(path, older, query.tail_lines), _seek_since(path, older, query.since_ms))
         file_number, start = begin
         if file_number == 0:
@@ -108,10 +118,14 @@ class _Tail:
 
     def _rotated(self) -> bool:
         assert self._handle is not None
-        try:
-            return self._path.stat().st_ino != os.fstat(self._handle).st_ino
-        except OSError:
-            return False
+        return _find_inode(self._path) not in (None, os.fstat(self._handle).st_ino)
+
+
+def _find_inode(path: Path) -> int | None:
+    try:
+        return path.stat().st_ino
+    except OSError:
+        return None
 
 
 def _older(path: Path) -> Path:
@@ -184,14 +198,15 @@ def _seek_since(path: Path, older: Path, since_ms: int) -> Place:
 def _seek_lines(path: Path, lines: int) -> tuple[int, int]:
     """Return (lines still missing, offset) so that the last `lines` lines of `path` start at offset; -1: all."""
     try:
-        size = path.stat().st_size
+        file = path.open("rb")
     except OSError:
         return lines, 0
-    if lines < 0:
-        return -1, 0
-    if lines == 0:
-        return 0, size
-    with path.open("rb") as file:
+    with file:
+        size = os.fstat(file.fileno()).st_size
+        if lines < 0:
+            return -1, 0
+        if lines == 0:
+            return 0, size
         return _scan_back(size, lines, lambda offset, count: os.pread(file.fileno(), count, offset))
 
 
