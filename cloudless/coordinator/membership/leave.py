@@ -49,7 +49,7 @@ class Departure:
         """
         await self._members.refresh()
         own = self._members.find(self._own_id)
-        self._members.check_removal(own, force=force)
+        await self._members.check_removal(own, force=force)
         others = self._others()
         if not others:
             raise Conflict(

@@ -36,6 +36,8 @@ REFRESH_PERIOD_S = 1.0
 SETTLING_S = CONNECTED_LEAST_S + 2.0
 """How long a removal waits for members that have just connected. Who asks for one has to wait longer than that."""
 SETTLING_PERIOD_S = 0.25
+RECOVERY_S = 3.0
+"""After an etcd election, coordinators need up to a few seconds to report that they are healthy again."""
 
 
 class Members:
@@ -175,7 +177,7 @@ class Members:
         async with self._changing:
             await self.refresh()
             member = self.find(coordinator_id)
-            self.check_removal(member, force=force)
+            await self.check_removal(member, force=force)
             try:
                 await self._remove_once_settled(member.id)
             except MemberNotFound:
@@ -192,10 +194,14 @@ class Members:
                     raise
             await self._clock.sleep(SETTLING_PERIOD_S)
 
-    def check_removal(self, member: Member, *, force: bool = False) -> None:
-        """Raise Conflict if the quorum would be endangered without `member`."""
-        danger = check_removal(self.views(), member.id)
-        if not danger or force:
+    async def check_removal(self, member: Member, *, force: bool = False) -> None:
+        """Raise Conflict if the quorum would be endangered without `member` and that lasts for `RECOVERY_S`."""
+        if force:
+            return
+        deadline_s = self._clock.monotonic_s() + RECOVERY_S
+        while (danger := check_removal(self.views(), member.id)) and self._clock.monotonic_s() < deadline_s:
+            await self._clock.sleep(SETTLING_PERIOD_S)
+        if not danger:
             return
         if any(not other.is_learner and other.id != member.id for other in self.list):
             hint = (

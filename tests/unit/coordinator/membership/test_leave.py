@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from typing import cast
 
 import pytest
@@ -80,6 +80,19 @@ async def test_leadership_is_not_transferred_to_a_coordinator_that_has_left():
         await transfer("", timeout_s=1, is_available=lambda name: name != gone)
         await eventually(lambda: cluster.leader_id != "c0")
         assert cluster.leader_id == remaining
+
+
+@pytest.mark.parametrize(("unhealthy_s", "changes"), [(2, ["remove c2"]), (60, [])])
+@virtually
+async def test_a_removal_waits_briefly_for_the_remaining_voters_to_recover(unhealthy_s, changes):
+    async with leaving_cluster() as cluster:
+        recovers_s = CLOCK.monotonic_s() + unhealthy_s
+        members = Members(
+            cluster.etcd, cluster.leaver.replica, CLOCK, lambda name: name != "c1" or CLOCK.monotonic_s() > recovers_s
+        )
+        with nullcontext() if changes else pytest.raises(Conflict, match="only 1 answer"):
+            await members.remove("c2")
+        assert cluster.etcd.changes == changes
 
 
 @virtually
