@@ -33,15 +33,42 @@ async def wait_on_call(waited_for: Awaitable[T]) -> T:
         raise CallEnded("it was cancelled on this side") from error
 
 
+def preserve_status(call: T) -> T:
+    """Make a failed write on a streaming call raise InvalidStateError and leave the call's status unchanged.
+
+    If the server ends a call during a write, grpc.aio replaces the server's status with INTERNAL, and unread responses
+    are lost (https://github.com/grpc/grpc/issues/36066). The library has no public way to prevent this.
+    """
+    if core_call := getattr(call, "_cython_call", None):
+        vars(call)["_cython_call"] = _StatusGuard(core_call)
+    return call
+
+
+class _StatusGuard:
+    """Wraps the low-level call of grpc.aio, which calls `set_internal_error` only after a failed write."""
+
+    def __init__(self, core_call: Any) -> None:
+        self._core_call = core_call
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._core_call, name)
+
+    def __repr__(self) -> str:
+        return repr(self._core_call)
+
+    def set_internal_error(self, message: str) -> None:
+        raise asyncio.InvalidStateError(message)
+
+
 class TwoWayCall:
     """A call that is written to and read from. Both raise CallEnded or AioRpcError once it has ended, whoever ended it.
 
-    One task may read while another writes; grpc breaks the call if two write at once, or if a task is cancelled as it
-    writes.
+    One task may read while another writes; a second concurrent write fails, and cancelling a task during its write
+    cancels the call.
     """
 
     def __init__(self, call: Any) -> None:
-        self._call = call
+        self._call = preserve_status(call)
         self._connected = False
         self.ended = asyncio.Event()
         call.add_done_callback(lambda _: self.ended.set())

@@ -30,6 +30,7 @@ from cloudless.core.identity.privileges import judge_exec
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.state import Task, View
 from cloudless.errors import CloudlessError, Conflict, InvalidSpec, Problem, Unavailable
+from cloudless.rpc.client_calls import preserve_status
 from cloudless.rpc.v1 import exec_pb2 as pb
 from cloudless.rpc.v1.agent_pb2_grpc import AgentExecServiceStub
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -66,7 +67,7 @@ class Execs:
         try:
             async with open_agent(self._access.view, task, self._dialler) as channel:
                 await self._record(task, first.start.command, context)
-                call = AgentExecServiceStub(channel).ExecTask()  # type: ignore[no-untyped-call]
+                call = preserve_status(AgentExecServiceStub(channel).ExecTask())  # type: ignore[no-untyped-call]
                 async for answer in _relay(first, requests, call):
                     yield answer
         finally:

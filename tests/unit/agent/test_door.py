@@ -23,7 +23,8 @@ from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.identity.enrolled import EnrolledCoordinators
 from cloudless.core.identity.names import Identity, IdentityKind, server_name
 from cloudless.core.model import AuthorityPurpose, IdentityRecord, Role, TaskDesired, TaskState
-from cloudless.errors import CloudlessError, Denied, Unauthenticated, Unavailable
+from cloudless.errors import Denied, Unauthenticated, Unavailable
+from cloudless.rpc.client_calls import preserve_status
 from cloudless.rpc.v1 import exec_pb2
 from cloudless.rpc.v1.agent_pb2_grpc import AgentExecServiceStub
 from cloudless.settings import AgentSettings
@@ -31,8 +32,6 @@ from tests.harness.builders import build_task_template
 from tests.harness.fake_executor import FakeExecutor, FakeMachine
 from tests.waiting import DEADLINE_S
 
-FROM_CORE = "Internal error from Core"
-"""What gRPC may say in place of a refusal, if that comes while the first message is being sent."""
 OURS = found("ours", int(time.time() * 1000))
 
 
@@ -81,18 +80,9 @@ async def agent(folder, door):
 
 async def run(address, caller, *command):
     """Run a command beside t1 and return its exit code, or raise what it was refused or ended by."""
-    while True:
-        try:
-            return await run_once(address, caller, *command)
-        except CloudlessError as error:
-            if error.message != FROM_CORE:
-                raise
-
-
-async def run_once(address, caller, *command):
     channel = Dialler(lambda: caller).open(address, server_name(IdentityKind.AGENT, "n1"))
     async with channel:
-        call = AgentExecServiceStub(channel).ExecTask()
+        call = preserve_status(AgentExecServiceStub(channel).ExecTask())
         try:
             await call.write(exec_pb2.ExecTaskRequest(start=exec_pb2.ExecStart(task_id="t1", command=command)))
             async for answer in call:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -32,6 +33,7 @@ from cloudless.core import keys
 from cloudless.core.model import EventRecord, TaskDesired, TaskState
 from cloudless.core.plan import PutRecord
 from cloudless.errors import AgentUnreachable, CloudlessError, Conflict, InvalidSpec, NotFound, Unavailable
+from cloudless.rpc.client_calls import preserve_status
 from cloudless.rpc.v1 import exec_pb2 as pb
 from cloudless.rpc.v1 import workload_pb2
 from cloudless.rpc.v1.workload_pb2_grpc import TaskServiceStub
@@ -85,17 +87,18 @@ class World:
     agent: GrpcServer
     channel: grpc.aio.Channel
 
-    def call(self, *requests: pb.ExecTaskRequest) -> Any:
-        """Open a call that says `requests` and no more."""
-
-        async def say() -> AsyncIterator[pb.ExecTaskRequest]:
+    async def call(self, *requests: pb.ExecTaskRequest) -> AsyncIterator[pb.ExecTaskResponse]:
+        """Send `requests`, close the input and yield the responses."""
+        call = self.open()
+        with suppress(asyncio.InvalidStateError, grpc.aio.AioRpcError):  # reading raises the reason
             for request in requests:
-                yield request
-
-        return TaskServiceStub(self.channel).ExecTask(say())
+                await call.write(request)
+            await call.done_writing()
+        async for response in call:
+            yield response
 
     def open(self) -> Any:
-        return TaskServiceStub(self.channel).ExecTask()
+        return preserve_status(TaskServiceStub(self.channel).ExecTask())
 
 
 def start(*command: str, task_id: str = "web-0", **fields: Any) -> pb.ExecTaskRequest:

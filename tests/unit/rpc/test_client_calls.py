@@ -65,3 +65,37 @@ async def test_who_is_cancelled_while_it_waits_ends_as_cancelled(silent: grpc.ai
         waiting.cancel()
         await asyncio.wait({waiting}, timeout=DEADLINE_S)
         assert waiting.cancelled()
+
+
+@pytest.fixture
+async def ends_early() -> AsyncIterator[grpc.aio.Channel]:
+    """A channel to a server that responds to the first message and then rejects the call."""
+
+    async def respond_and_reject(requests, context):
+        await context.read()
+        await context.write(b"response")
+        await context.abort(grpc.StatusCode.INVALID_ARGUMENT, "rejected")
+
+    handlers = {"Thing": grpc.stream_stream_rpc_method_handler(respond_and_reject)}
+    server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("any", handlers)])
+    port = server.add_insecure_port("127.0.0.1:0")
+    await server.start()
+    async with grpc.aio.insecure_channel(f"127.0.0.1:{port}", options=[("grpc.enable_http_proxy", 0)]) as channel:
+        yield channel
+    await server.stop(None)
+
+
+async def test_a_failed_write_keeps_the_response_and_the_status_of_the_server(ends_early):
+    async def write_forever(call):
+        while True:
+            await call.write(bytes(65536))
+
+    async with asyncio.timeout(DEADLINE_S):
+        for _ in range(20):
+            call = TwoWayCall(ends_early.stream_stream("/any/Thing")())
+            with pytest.raises(CallEnded):
+                await write_forever(call)
+            assert await call.read() == b"response"
+            with pytest.raises(grpc.aio.AioRpcError) as raised:
+                await call.read()
+            assert (raised.value.code(), raised.value.details()) == (grpc.StatusCode.INVALID_ARGUMENT, "rejected")

@@ -21,6 +21,7 @@ from cloudless.core.state import View
 from cloudless.core.volumes.moves import Transfer
 from cloudless.errors import Unavailable
 from cloudless.rpc import codec
+from cloudless.rpc.client_calls import preserve_status
 from cloudless.rpc.v1 import agent_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1.agent_pb2_grpc import AgentVolumeServiceStub
@@ -66,7 +67,7 @@ class VolumeTransfers:
             id=move.id, namespace=transfer.namespace, name=transfer.name, created_at_ms=move.ordered_at_ms
         )
         async with open_node(self._view, move.node_id, self._dialler) as target:
-            receiving = AgentVolumeServiceStub(target).ReceiveVolume()  # type: ignore[no-untyped-call]
+            receiving = preserve_status(AgentVolumeServiceStub(target).ReceiveVolume())  # type: ignore[no-untyped-call]
             try:
                 async with open_node(self._view, transfer.source_node, self._dialler) as source:
                     sending = AgentVolumeServiceStub(source).SendVolume(  # type: ignore[no-untyped-call]
@@ -81,7 +82,7 @@ class VolumeTransfers:
     async def hand_in(self, node_id: str, held: HeldVolume, parts: AsyncIterator[pb.VolumePart]) -> None:
         """Return when a node's agent has all of a person's archive on its disk. Raises what the agent says."""
         async with open_node(self._view, node_id, self._dialler) as channel:
-            receiving = AgentVolumeServiceStub(channel).ReceiveVolume()  # type: ignore[no-untyped-call]
+            receiving = preserve_status(AgentVolumeServiceStub(channel).ReceiveVolume())  # type: ignore[no-untyped-call]
             try:
                 with suppress(asyncio.InvalidStateError):
                     begin = codec.to_message(held, objects_pb2.HeldVolume)
