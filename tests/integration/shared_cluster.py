@@ -76,7 +76,7 @@ class SharedCluster:
         if not all(process.lives for process in cluster.agents):
             return False
         cluster.start(*(process.name for process in cluster.coordinators if not process.lives))
-        members = cluster.call(LIST_MEMBERS, ListMembersRequest()).members
+        members = cluster.until(lambda: cluster.call(LIST_MEMBERS, ListMembersRequest()).members, "members are listed")
         if {member.name for member in members} != {process.name for process in cluster.coordinators}:
             return False
         cluster.wait_formed()

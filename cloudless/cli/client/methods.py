@@ -29,7 +29,7 @@ LIST_MEMBERS: Method[_c.ListMembersRequest, _c.ListMembersResponse] = Method(
 )
 GET_DIGEST: Method[_c.GetDigestRequest, _c.GetDigestResponse] = Method("ClusterService/GetDigest")
 REMOVE_MEMBER: Method[_c.RemoveMemberRequest, _c.RemoveMemberResponse] = Method(
-    "ClusterService/RemoveMember", attempt_s=5.0
+    "ClusterService/RemoveMember", attempt_s=8.0
 )
 UPDATE_MEMBER: Method[_c.UpdateMemberRequest, _c.UpdateMemberResponse] = Method(
     "ClusterService/UpdateMember", attempt_s=5.0

@@ -12,7 +12,7 @@ raises Unavailable, which clients retry, and the removal is retried here until i
 from __future__ import annotations
 
 from cloudless.coordinator.election.leadership import Leadership
-from cloudless.coordinator.membership.members import SETTLING_S, Members
+from cloudless.coordinator.membership.members import RECOVERY_S, SETTLING_S, Members
 from cloudless.coordinator.peers.calls import call_once
 from cloudless.coordinator.state.replica import Replica
 from cloudless.coordinator.state.retry import retry_change
@@ -27,7 +27,7 @@ REMOVED_HINT = (
 )
 HAND_OVER_S = 3.0
 LOOK_PERIOD_S = 0.02
-REMOVE_TIMEOUT_S = SETTLING_S + 5.0
+REMOVE_TIMEOUT_S = RECOVERY_S + SETTLING_S + 5.0
 
 
 class Departure:

@@ -80,7 +80,7 @@ class MemberRestart:
         return ", ".join(view.name or f"{view.id:x}" for view in others if not view.healthy)
 
     async def _step_aside(self) -> None:
-        for give_away in (self._hand_over, self._members.prepare_restart):
+        for give_away in (self._hand_over, self._members.hand_raft_leadership_over):
             with contextlib.suppress(CloudlessError, TimeoutError):
                 async with asyncio.timeout(HAND_OVER_S):
                     await give_away()

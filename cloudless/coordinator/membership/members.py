@@ -126,7 +126,10 @@ class Members:
         """Ask etcd now. Raises Unavailable; the list stays as it was."""
         self.status = await self._admin.status()
         self._answered_s = self._clock.monotonic_s()
-        self.list = await self._admin.members()
+        previous, self.list = self.list, await self._admin.members()
+        if _count_voters(self.list) == 1 < _count_voters(previous):
+            # Another coordinator may have served the removal, or its answer may have been lost.
+            await self._admin.persist_commit_index()
 
     def find(self, coordinator_id: str) -> Member:
         """Return a coordinator's member, or one by its id in hex (it may never have got a name). Raises NotFound."""
@@ -159,11 +162,6 @@ class Members:
         target = min(others, key=lambda view: (view.name == leader_name, view.id))
         with contextlib.suppress(NotRaftLeader):  # the leadership has moved since the refresh
             await self._admin.move_leader(target.id)
-
-    async def prepare_restart(self) -> None:
-        """Prepare the local member for a restart that may end in SIGKILL."""
-        await self._admin.persist_commit_index()
-        await self.hand_raft_leadership_over()
 
     # --- changes on request ---
 
@@ -228,7 +226,7 @@ class Members:
                     await self._admin.promote(member.id)
                     logger.warning("learner {:x} of {member} promoted by hand", member.id, member=coordinator_id)
                 await self.refresh()
-            return sum(not member.is_learner for member in self.list)
+            return _count_voters(self.list)
 
     async def move(self, coordinator_id: str, raft_address: str) -> None:
         """Tell the cluster where a coordinator's member will listen; repeating it changes nothing.
@@ -259,3 +257,7 @@ class Members:
             await self._admin.update_peer_urls(member.id, [peer_url])
             logger.warning("member {:x} of {member} moves to {}", member.id, raft_address, member=coordinator_id)
             await self.refresh()
+
+
+def _count_voters(members: tuple[Member, ...]) -> int:
+    return sum(not member.is_learner for member in members)

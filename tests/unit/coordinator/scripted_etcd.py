@@ -30,6 +30,7 @@ class ScriptedEtcd:
         self.index = 5_000
         self.leader_id = 2 if len(names) > 1 else 1
         self.changes: list[str] = []
+        self.persist_calls = 0
         self.lose_next = False
         self.failures: list[CloudlessError] = []
         """The errors that the next removals and leadership transfers raise without taking effect."""
@@ -77,6 +78,9 @@ class ScriptedEtcd:
             raise ConnectedTooShortly("unhealthy cluster")
         del self.members_now[member_id]
         self._note(f"remove {member.name or member.peer_urls[0]}")
+
+    async def persist_commit_index(self) -> None:
+        self.persist_calls += 1
 
     async def move_leader(self, target_id: int) -> None:
         self._raise_next_failure()

@@ -45,6 +45,9 @@ class SimAdmin:
     async def remove(self, member_id: int) -> None:
         await self._change("member-remove", lambda: self._cluster.remove(self._host, member_id))
 
+    async def persist_commit_index(self) -> None:
+        """The simulated members never lose their commit index."""
+
     async def move_leader(self, target_id: int) -> None:
         await self._change("move-leader", lambda: self._cluster.move_leader(self._host, target_id))
 

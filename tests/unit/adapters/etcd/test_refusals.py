@@ -83,3 +83,18 @@ async def test_a_failed_membership_change_is_uncertain_if_etcd_may_have_proposed
     errors = await asyncio.gather(*changes, admin.move_leader(1), admin.members(), return_exceptions=True)
     admin.close()
     assert [type(error) for error in errors] == [change_error] * 5 + [read_error]
+
+
+@pytest.mark.parametrize(("voter_ids", "persists"), [(["1"], True), (["2"], False), (["1", "2"], False)])
+async def test_only_the_last_voter_waits_for_a_log_entry_after_a_removal(voter_ids, persists):
+    paths = []
+
+    def post(path, *_):
+        paths.append(path)
+        return {"header": {"member_id": "1"}, "members": [{"ID": voter_id} for voter_id in voter_ids]}
+
+    admin = EtcdAdmin("http://127.0.0.1:1")
+    admin._post = post
+    await admin.remove(3)
+    admin.close()
+    assert paths == ["cluster/member/remove"] + ["maintenance/alarm"] * persists

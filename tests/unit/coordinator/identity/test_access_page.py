@@ -5,7 +5,7 @@ import asyncio
 import json
 import re
 import ssl
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 
 import aiohttp
@@ -34,11 +34,11 @@ from cloudless.core.identity.enrolled import EnrolledCoordinators, list_coordina
 from cloudless.core.identity.names import IdentityKind, server_name
 from cloudless.core.identity.rules import PACKAGE
 from cloudless.core.model import Role
+from cloudless.rpc.client_calls import preserve_status
 from cloudless.rpc.v1 import agent_pb2, artifact_pb2
 from cloudless.settings import CoordinatorSettings
 from tests.architecture.tree import ROOT
 from tests.harness.builders import TestCluster
-from tests.unit.agent.test_door import FROM_CORE
 from tests.unit.coordinator.httpapi.serving import free_port
 from tests.unit.coordinator.identity.test_guard import NOW_MS, OURS, THEIRS, build, enrol
 from tests.waiting import DEADLINE_S
@@ -228,11 +228,13 @@ async def is_let_in(channel, service, method, request):
     make = getattr(channel, kinds[method.client_streaming, method.server_streaming])
     path = f"/{service.full_name}/{method.name}"
     call = make(path, lambda message: message.SerializeToString(), lambda raw: raw)
-
-    async def say():
-        yield request
-
-    started = call(say() if method.client_streaming else request, timeout=DEADLINE_S)
+    if method.client_streaming:
+        started = preserve_status(call(timeout=DEADLINE_S))
+        with suppress(asyncio.InvalidStateError, grpc.aio.AioRpcError):  # reading raises the reason
+            await started.write(request)
+            await started.done_writing()
+    else:
+        started = call(request, timeout=DEADLINE_S)
     try:
         if method.server_streaming:
             await started.read()
@@ -240,8 +242,6 @@ async def is_let_in(channel, service, method, request):
         else:
             await started
     except grpc.aio.AioRpcError as error:
-        if error.details() == FROM_CORE:
-            return await is_let_in(channel, service, method, request)
         if error.code() not in {*REFUSED, grpc.StatusCode.UNIMPLEMENTED}:  # gRPC's health service lists nothing
             raise
         return error.code() not in REFUSED

@@ -95,6 +95,17 @@ async def test_a_removal_waits_briefly_for_the_remaining_voters_to_recover(unhea
         assert cluster.etcd.changes == changes
 
 
+@pytest.mark.parametrize(("size", "persist_calls"), [(2, 1), (3, 0)])
+@virtually
+async def test_the_last_voter_persists_a_removal_that_another_coordinator_served(size, persist_calls):
+    async with leaving_cluster(size) as cluster:
+        await cluster.members.refresh()
+        await cluster.etcd.remove(2)
+        await cluster.members.refresh()
+        await cluster.members.refresh()
+        assert cluster.etcd.persist_calls == persist_calls
+
+
 @virtually
 async def test_the_last_voter_cannot_leave():
     async with leaving_cluster(1) as cluster:
