@@ -14,6 +14,7 @@ from cloudless.adapters.docker import Engine
 from cloudless.adapters.docker.images import image_loader
 from cloudless.adapters.docker.images.pushed_images import PushedImages, list_tags, pushed_image_tag, remove_tags
 from cloudless.client.operations.artifacts import docker_save, image_push, layer_export, loopback_registry
+from cloudless.client.operations.artifacts.artifact_push import list_pushed
 from cloudless.client.operations.artifacts.docker_socket import DockerSocket
 from cloudless.client.operations.artifacts.image_push import ImagePusher, push_image
 from cloudless.client.operations.artifacts.loopback_registry import LoopbackRegistry
@@ -131,6 +132,25 @@ async def test_names_of_one_image_share_one_export(laptop, no_docker_save, tmp_p
     async with serving(tmp_path, n1=0, n2=0, n3=0) as cluster:
         web, worker = await asyncio.to_thread(push_all, cluster.client)
     assert (len(laptop.exported_bytes), worker.sent_bytes, worker.digest) == (1, 0, web.digest)
+
+
+@pytest.mark.parametrize("is_first_pushed", [True, False])
+async def test_background_exports_share_their_base_layer(laptop, no_docker_save, tmp_path, is_first_pushed):
+    names = [laptop.build("1"), laptop.build("2")]
+
+    def push_all(client):
+        with ImagePusher(client, "default") as pusher:
+            for name in names:
+                pusher.start_export(name)
+            pusher.wait_for_exports()
+            assert (len(laptop.exported_bytes), list_pushed(client, "default")) == (2, ())
+            return [pusher.push(name) for name in (names if is_first_pushed else names[1:])]
+
+    async with serving(tmp_path, n1=0, n2=0, n3=0) as cluster:
+        pushed = await asyncio.to_thread(push_all, cluster.client)
+    assert laptop.exported_bytes[1] < SMALL_BYTES
+    assert len(laptop.exported_bytes) == (2 if is_first_pushed else 3)
+    assert (pushed[-1].sent_bytes < SMALL_BYTES) is is_first_pushed
 
 
 @pytest.mark.parametrize(("allowed", "is_reused"), [((), True), (("shop", "staging"), True), (("staging",), False)])

@@ -40,6 +40,7 @@ from cloudless.client.compose.project_resources import (
 )
 from cloudless.client.compose.service_lifecycle import describe_offline_nodes
 from cloudless.client.compose.stopwatch import Stopwatch
+from cloudless.client.operations.artifacts.image_push import ImagePusher
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import LIST_NODES
 from cloudless.client.transport.sync_client import Client
@@ -266,14 +267,9 @@ class Deployment:
         # before the build, which may also fail.
         new = {key: value for key, value in values.items() if not self.inventory.has_value(*key)}
         store_values(self.client, self.namespace, new, self.inventory)
-        with self.stopwatch.measure("build"):
-            built = build_images(self.builds, self.project.variables, self.hooks)
-        if built:
-            self._convert_with_images(unbuilt=())
-        images = (*built, *list_local_images(self.conversion))
+        images = self._build_and_push_images()
         folders = [folder for name, folder in self.conversion.prerequisites.folders.items() if name not in later]
         with self.stopwatch.measure("push"):
-            push_images(self.client, self.namespace, images)
             report_shadowed_images(self.conversion, self.inventory, images)
             push_folders(self.client, self.namespace, folders, self.inventory)
         create_bound_directories(self.conversion)
@@ -285,6 +281,23 @@ class Deployment:
         return convert(
             project, replace(self._facts, paths=conversion_inputs.collect_file_facts(self._choice, project).paths)
         )
+
+    def _build_and_push_images(self) -> Sequence[str]:
+        """Export each image during the next build, push all images, and return their names.
+
+        The uploads start only after all builds have succeeded. Otherwise, a later `up` without `--build` would deploy
+        a mix of old and new images.
+        """
+        with ImagePusher(self.client, self.namespace) as pusher:
+            with self.stopwatch.measure("build"):
+                built = build_images(self.builds, self.project.variables, self.hooks, (), pusher.start_export)
+            if built:
+                self._convert_with_images(unbuilt=())
+            with self.stopwatch.measure("push"):
+                pusher.wait_for_exports()
+                images = (*built, *list_local_images(self.conversion))
+                push_images(pusher, images)
+        return images
 
     def _needs_build(self, build: Build) -> bool:
         is_requested = self.selection.build if self.selection.build is not None else build.always

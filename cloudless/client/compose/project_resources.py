@@ -7,7 +7,7 @@ is written anywhere.
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -124,14 +124,21 @@ def has_unreadable_files(folder: Folder) -> bool:
 
 
 def build_images(
-    builds: Iterable[Build], variables: Mapping[str, str], hooks: Hooks, options: Sequence[str] = ()
+    builds: Iterable[Build],
+    variables: Mapping[str, str],
+    hooks: Hooks,
+    options: Sequence[str] = (),
+    before_next_build: Callable[[str], None] = lambda image: None,
 ) -> list[str]:
     """Build the images sequentially and return their names. `options` is passed to `docker build`.
 
-    Services whose builds differ only in the image name share one build.
+    Services whose builds differ only in the image name share one build. Between two builds, `before_next_build`
+    receives the name of the image that was just built.
     """
-    images = []
+    images: list[str] = []
     for group in group_builds(builds):
+        if images:
+            before_next_build(images[-1])
         services, names = ", ".join(build.service for build in group), [build.image for build in group]
         report(f"building {services}")
         *arguments, dashes, context = group[0].arguments
@@ -159,12 +166,11 @@ def report_shadowed_images(conversion: Conversion, inventory: Inventory, supplie
             report(f"note: the service uses the copy of image {image} that was pushed to the cluster; {hint}")
 
 
-def push_images(client: Client, namespace: str, images: Iterable[str]) -> None:
-    with ImagePusher(client, namespace) as pusher:
-        for image in images:
-            with report_step(f"push {image}"):
-                pushed = pusher.push(image)
-            report_push_warnings(pushed)
+def push_images(pusher: ImagePusher, images: Iterable[str]) -> None:
+    for image in images:
+        with report_step(f"push {image}"):
+            pushed = pusher.push(image)
+        report_push_warnings(pushed)
 
 
 def _list_unpulled(conversion: Conversion) -> list[str]:

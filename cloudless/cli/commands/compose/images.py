@@ -42,6 +42,7 @@ def build(services: tuple[str, ...], arguments: tuple[str, ...], push: bool, **p
     from cloudless.client.compose.identity.project_name_conflicts import open_project
     from cloudless.client.compose.image_conversion import convert_images
     from cloudless.client.compose.project_resources import build_images, push_images
+    from cloudless.client.operations.artifacts.image_push import ImagePusher
 
     project, conversion = convert_images(get_project_selection(), services)
     options = [
@@ -56,7 +57,8 @@ def build(services: tuple[str, ...], arguments: tuple[str, ...], push: bool, **p
     if push:
         with current().client() as client:
             open_project(client, get_project_selection(), project)
-            push_images(client, conversion.namespace, images)
+            with ImagePusher(client, conversion.namespace) as pusher:
+                push_images(pusher, images)
     for image in images:
         show_done(current(), "image", image, "built and pushed" if push else "built")
 

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import shutil
 import tempfile
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from cloudless.client.operations.artifacts.artifact_index import Tree
 from cloudless.client.operations.artifacts.artifact_push import BlobNotExported, PushedArtifact, push_tree, to_pushed
 from cloudless.client.operations.artifacts.image_export import (
+    ExportedImage,
     KnownLayers,
     LocalImage,
     build_image_tree,
@@ -22,14 +25,20 @@ from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import FIND_IMAGE_LAYERS, LIST_ARTIFACTS, LIST_NODES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.cpu_architectures import ARCH_LABEL, list_incompatible_nodes
-from cloudless.core.artifacts.docker_save_archive import LAYERS_MAX
+from cloudless.core.artifacts.docker_save_archive import LAYERS_MAX, SavedImage
 from cloudless.core.artifacts.index_encoding import Blob, digest_of, encode_index
 from cloudless.core.artifacts.names import parse_artifact_name
 from cloudless.core.model import ArtifactKind, ExecutorKind
-from cloudless.errors import MethodNotAllowed
+from cloudless.errors import CloudlessError, MethodNotAllowed
 from cloudless.rpc.v1 import artifact_pb2 as pb
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.objects_pb2 import ARTIFACT_KIND_IMAGE
+
+if TYPE_CHECKING:
+    from cloudless.client.operations.artifacts.background_worker import BackgroundWorker
+
+PREPARED_BYTES_MAX = 1024**3
+"""No further background export starts while the exports that await their upload use this much disk space."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,8 +47,9 @@ class _Export:
 
     image_id: str
     tree: Tree
-    architecture: str
+    image: SavedImage
     node_id: str
+    spool: Path
 
 
 def push_image(client: Client, namespace: str, image: str) -> PushedArtifact:
@@ -52,16 +62,41 @@ class ImagePusher:
     """Pushes images to one namespace. Consecutive names of the same image share one export from Docker."""
 
     def __init__(self, client: Client, namespace: str) -> None:
-        self._spools = ExitStack()
+        self._spools: list[Path] = []
         self._client = client
         self._namespace = namespace
         self._export: _Export | None = None
+        self._prepared: dict[str, _Export] = {}
+        self._worker: BackgroundWorker | None = None
 
     def __enter__(self) -> ImagePusher:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._spools.close()
+        try:
+            if self._worker is not None:
+                self._worker.close()
+        finally:
+            self._prepared.clear()
+            self._delete_unused_spools()
+
+    def start_export(self, image: str) -> None:
+        """Export an image from Docker in the background. Call `wait_for_exports` before the first `push`.
+
+        The cluster does not change. Errors are ignored, because `push` then repeats the export and reports them.
+        """
+        from cloudless.client.operations.artifacts.background_worker import BackgroundWorker
+
+        with suppress(CloudlessError):
+            name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
+            local = inspect_local_image(name)
+            if (name, local.id) not in self._list_images() and (found := self._find_layers(name, local)) is not None:
+                self._worker = self._worker or BackgroundWorker()
+                self._worker.submit(f"export {image}", lambda: self._prepare_export(local, found))
+
+    def wait_for_exports(self) -> None:
+        if self._worker is not None:
+            self._worker.wait()
 
     def push(self, image: str) -> PushedArtifact:
         """Push an image from the local Docker engine to the cluster. The image keeps its name.
@@ -74,7 +109,9 @@ class ImagePusher:
         if existing is not None and existing.replicated:
             return to_pushed(existing)
         if self._export is None or self._export.image_id != local.id:
-            self._export = self._export_image(local, self._find_layers(name, local))
+            found = self._find_layers(name, local)
+            self._export = self._take_prepared(local, found) or self._export_image(local, found)
+            self._delete_unused_spools(keep=self._export.spool)
         if existing is not None and existing.digest != digest_of(encode_index(self._export.tree.index)):
             # The stored layers may be uncompressed. Another digest would start a rollout of an unchanged image.
             self._export = self._export_image(local, None)
@@ -91,32 +128,65 @@ class ImagePusher:
             return self._client.call(FIND_IMAGE_LAYERS, request)
         return None
 
+    def _prepare_export(self, image: LocalImage, found: pb.FindImageLayersResponse) -> None:
+        """Export the layers that are neither in `found` nor in an earlier export, which will be uploaded first."""
+        earlier = self._prepared.values()
+        with suppress(CloudlessError, OSError):
+            used_bytes = sum(path.stat().st_size for export in earlier for path in export.spool.iterdir())
+            if image.id in self._prepared or used_bytes >= PREPARED_BYTES_MAX:
+                return
+            for export in earlier:
+                for blob, diff_id in zip(export.image.layers, export.image.diff_ids, strict=True):
+                    if diff_id in image.diff_ids:
+                        found.layers.add(
+                            namespace=self._namespace, diff_id=diff_id, sha256=blob.sha256, size_bytes=blob.size_bytes
+                        )
+            self._prepared[image.id] = self._export_image(image, found)
+            return
+        self._prepared.clear()  # The disk may be full.
+        self._delete_unused_spools()
+
+    def _take_prepared(self, image: LocalImage, found: pb.FindImageLayersResponse | None) -> _Export | None:
+        """Return the background export of an image, if the cluster now has all layers that the export omits."""
+        export = self._prepared.pop(image.id, None)
+        if export is None or found is None:
+            return None
+        available = {*export.tree.paths, *(layer.sha256 for layer in found.layers)}
+        is_complete = all(layer.sha256 in available for layer in export.image.layers)
+        return replace(export, node_id=found.node_id) if is_complete else None
+
+    def _delete_unused_spools(self, keep: Path | None = None) -> None:
+        for spool in set(self._spools) - {keep, *(export.spool for export in self._prepared.values())}:
+            shutil.rmtree(spool, ignore_errors=True)
+            self._spools.remove(spool)
+
     def _export_image(self, image: LocalImage, found: pb.FindImageLayersResponse | None) -> _Export:
         """Export the layers that are not in `found`. If `found` is None, export all with `docker save`."""
+        self._export = None
+        self._delete_unused_spools()
+        self._spools.append(spool := Path(tempfile.mkdtemp(prefix="cloudless-push-")))
+        exported = self._read_layers(image, found, spool)
+        node_id = "" if found is None else found.node_id
+        return _Export(image.id, build_image_tree(exported, spool), exported.image, node_id, spool)
+
+    def _read_layers(self, image: LocalImage, found: pb.FindImageLayersResponse | None, spool: Path) -> ExportedImage:
         from cloudless.client.operations.artifacts.layer_export import LayerExportError, export_missing_layers
 
-        self._spools.close()  # Delete the files of the previous export.
-        self._export = None
-        spool = Path(self._spools.enter_context(tempfile.TemporaryDirectory(prefix="cloudless-push-")))
-        known = KnownLayers() if found is None else _to_known_layers(found, self._namespace)
-        exported, reason = None, ""
+        known, reason = KnownLayers() if found is None else _to_known_layers(found, self._namespace), ""
         if found is not None:
             report_detail("reading the image from Docker")
             try:
-                exported = export_missing_layers(image, known, spool, self._node_architectures)
+                return export_missing_layers(image, known, spool, self._node_architectures)
             except LayerExportError as error:
                 reason = f" ({error})"
-        if exported is None:
-            from cloudless.client.operations.artifacts.docker_save import export_whole_image
+        from cloudless.client.operations.artifacts.docker_save import export_whole_image
 
-            report_detail(f"reading the whole image with `docker save`{reason}")
-            exported = export_whole_image(image.id, known, spool, self._node_architectures)
-        node_id = "" if found is None else found.node_id
-        return _Export(image.id, build_image_tree(exported, spool), exported.image.architecture, node_id)
+        report_detail(f"reading the whole image with `docker save`{reason}")
+        return export_whole_image(image.id, known, spool, self._node_architectures)
 
     def _upload(self, begin: pb.PushArtifactRequest.Begin, export: _Export) -> PushedArtifact:
-        warning = describe_platform_mismatch(export.architecture, self._node_architectures)
-        fits_no_node = len(list_incompatible_nodes(export.architecture, self._node_architectures)) == len(
+        warning = describe_platform_mismatch(export.image.architecture, self._node_architectures)
+        fits_no_node = len(list_incompatible_nodes(export.image.architecture, self._node_architectures)) == len(
             self._node_architectures
         )
         # All platforms of an image can share one ID, so the next push must not be skipped because of that ID.
@@ -128,6 +198,9 @@ class ImagePusher:
     @cached_property
     def _existing_images(self) -> dict[tuple[str, str], pb.Artifact]:
         """The images of the namespace before the first push, by name and image ID."""
+        return self._list_images()
+
+    def _list_images(self) -> dict[tuple[str, str], pb.Artifact]:
         request = pb.ListArtifactsRequest(namespace=self._namespace, kind=ARTIFACT_KIND_IMAGE)
         return {(image.name, image.image_id): image for image in self._client.call(LIST_ARTIFACTS, request).artifacts}
 

@@ -24,7 +24,9 @@ def test_builds_that_differ_only_in_the_image_name_are_combined(monkeypatch):
         plan("cron", image="shop-worker"),
         plan("inline", dockerfile="FROM scratch"),
     ]
-    images = build_images(builds, {}, SimpleNamespace(build_output_fd=None), ["--pull"])
+    exported = []
+    images = build_images(builds, {}, SimpleNamespace(build_output_fd=None), ["--pull"], exported.append)
+    assert exported == ["shop-worker", "shop-tests"]
     assert images == ["shop-web", "shop-worker", "shop-tests", "shop-inline"]
     assert commands == [
         ("web, worker, cron", ("--tag", "shop-web", "--tag=shop-worker", "--pull", "--", "/app")),

@@ -2,6 +2,7 @@
 
 import os
 import socket
+import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -9,13 +10,14 @@ import grpc
 import pytest
 
 from cloudless.client.operations.artifacts.artifact_push import push_folder, report_push_warnings
-from cloudless.client.operations.artifacts.image_push import push_image
+from cloudless.client.operations.artifacts.image_push import ImagePusher, push_image
 from cloudless.client.operations.volumes import volume_import
 from cloudless.client.operations.volumes.volume_archive import read_archive
 from cloudless.client.progress import ProgressEvent, ProgressKind, report_step, reporting_to
 from cloudless.client.transport import rpc_catalog
 from cloudless.client.transport.cancellation import Canceled, CancelScope
 from cloudless.client.transport.sync_client import Client
+from cloudless.errors import UserError
 from cloudless.rpc.v1 import artifact_pb2, volume_pb2
 from tests.unit.cli.test_saved_images import save
 
@@ -100,6 +102,33 @@ def test_canceling_a_push_stops_docker_save(client, install_docker, tmp_path):
     threading.Thread(target=lambda: (started.read_bytes(), scope.cancel()), daemon=True).start()
     with scope.activate(), pytest.raises(Canceled):
         push_image(client, "default", "web")
+
+
+@pytest.mark.parametrize("is_canceled", [False, True])
+def test_an_abandoned_background_export_is_stopped_and_deleted(
+    client, events, install_docker, tmp_path, monkeypatch, is_canceled
+):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    os.mkfifo(started := tmp_path / "started")
+    install_docker(f"echo > {started}; exec sleep 1000")
+    with (scope := CancelScope()).activate(), ImagePusher(client, "default") as pusher:
+        pusher.start_export("web")
+        started.read_bytes()
+        assert (len(list(tmp_path.glob("cloudless-push-*"))), events) == (1, [])
+        if is_canceled:
+            scope.cancel()
+            with pytest.raises(Canceled):
+                pusher.wait_for_exports()
+    assert not list(tmp_path.glob("cloudless-push-*"))
+
+
+def test_the_push_reports_the_error_of_a_background_export(client, install_docker):
+    install_docker("echo broken >&2; exit 1")
+    with ImagePusher(client, "default") as pusher:
+        pusher.start_export("web")
+        pusher.wait_for_exports()
+        with pytest.raises(UserError, match="`docker save` failed: broken"):
+            pusher.push("web")
 
 
 def test_an_upload_updates_the_step_of_its_caller(client, events, tmp_path):

@@ -1,0 +1,49 @@
+"""Run jobs one at a time in a thread, while the calling operation continues."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import nullcontext
+from contextvars import copy_context
+
+from cloudless.client.progress import ProgressEvent, ProgressHandler, get_handler, report_step, reporting_to
+from cloudless.client.transport.cancellation import CancelScope, on_cancel, raise_if_canceled
+
+
+class BackgroundWorker:
+    """A queue of jobs. Their progress is reported only during `wait`, so it does not mix with the caller's output."""
+
+    def __init__(self) -> None:
+        self._executor = ThreadPoolExecutor(1, thread_name_prefix="cloudless-worker")
+        self._scope = CancelScope()
+        self._jobs: list[tuple[str, Future[None]]] = []
+        self._handler: ProgressHandler | None = None
+
+    def submit(self, goal: str, job: Callable[[], None]) -> None:
+        with self._scope.activate(), reporting_to(self._forward_event):
+            context = copy_context()
+        self._jobs.append((goal, self._executor.submit(context.run, job)))
+
+    def wait(self) -> None:
+        """Wait for all jobs, and report each unfinished job as a step. Raises the exception of a failed job."""
+        while self._jobs:
+            goal, future = self._jobs.pop(0)
+            with on_cancel(self._scope.cancel), nullcontext() if future.done() else report_step(goal):
+                self._handler = None if future.done() else get_handler()
+                try:
+                    future.result()
+                finally:
+                    self._handler = None
+            raise_if_canceled()
+
+    def close(self) -> None:
+        """Cancel the remaining jobs, and wait until the running job has cleaned up."""
+        self._executor.shutdown(wait=False, cancel_futures=True)
+        self._scope.cancel()
+        self._executor.shutdown()
+
+    def _forward_event(self, event: ProgressEvent) -> None:
+        if (handler := self._handler) is not None:
+            with reporting_to(handler):
+                handler(event)
