@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from cloudless.client.progress import ProgressKind, report
 from cloudless.client.transport import cancellation
-from cloudless.errors import NotFound, Unavailable, WaitTimeout
+from cloudless.errors import CommitUncertain, NotFound, Unavailable, WaitTimeout
 
 if TYPE_CHECKING:
     from cloudless.client.transport.sync_client import Client
@@ -28,18 +28,26 @@ TRANSFER_REPORT_PERIOD_S = 30.0
 _AMOUNT = re.compile(r":? [\d.]+(?: ?[kKMGT]?i?B)? of [\d.]+ ?[kKMGT]?i?B\b")
 
 
-def wait_for(poll: Callable[[], tuple[bool, T, str]], timeout_s: float, goal: str) -> T:
+def wait_for(
+    poll: Callable[[], tuple[bool, T, str]],
+    timeout_s: float,
+    goal: str,
+    get_blocked_s: Callable[[], float] = lambda: 0.0,
+) -> T:
     """Call `poll` repeatedly until it reports completion, and return the value from the last call.
 
     `poll` returns (done, value, pending reason). The reason is reported whenever it changes, but the
-    progress of a transfer is rate-limited. An unavailable cluster counts as a pending reason. Raises WaitTimeout with
-    the goal and the last reason.
+    progress of a transfer is rate-limited. An unavailable cluster or a write with an unknown outcome counts as a
+    pending reason. Raises WaitTimeout with the goal and the last reason.
+
+    If `poll` is a long poll, `get_blocked_s` returns how long its last call waited for a change. That time counts
+    toward the poll interval, which then only limits the request rate while changes are frequent.
     """
     started_s, last_reported, reported_after_s = time.monotonic(), "", 0.0
     while True:
         try:
             done, value, missing = poll()
-        except Unavailable as error:
+        except (Unavailable, CommitUncertain) as error:
             done, missing = False, error.message
         if done:
             return value
@@ -55,7 +63,8 @@ def wait_for(poll: Callable[[], tuple[bool, T, str]], timeout_s: float, goal: st
         if is_new or (missing != last_reported and waited_s - reported_after_s >= TRANSFER_REPORT_PERIOD_S):
             report(missing, ProgressKind.WAITING)
             last_reported, reported_after_s = missing, waited_s
-        cancellation.sleep(min(_POLL_INTERVAL_S_MAX, max(_POLL_INTERVAL_S_MIN, waited_s * _POLL_INTERVAL_FRACTION)))
+        interval_s = min(_POLL_INTERVAL_S_MAX, max(_POLL_INTERVAL_S_MIN, waited_s * _POLL_INTERVAL_FRACTION))
+        cancellation.sleep(max(0.0, interval_s - get_blocked_s()))
 
 
 def wait_deleted(client: Client, namespace: str, name: str, timeout_s: float) -> None:

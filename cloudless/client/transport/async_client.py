@@ -49,7 +49,8 @@ class AsyncClient:
     async def call(self, method: Method[Q, A], request: Q, *, timeout_s: float | None = None) -> A:
         """Call a unary RPC and return the response.
 
-        Raises the coordinator's typed error, or Unavailable if no coordinator responded.
+        Raises the coordinator's typed error, or Unavailable if no coordinator responded. Raises CommitUncertain if a
+        failed request may have taken effect.
         """
         request = with_request_id(method, request)
         limits = build_limits(method, timeout_s or self.timeout_s)
@@ -62,7 +63,7 @@ class AsyncClient:
                 timeout = attempts.attempt_timeout_s(time.monotonic())
                 response: A = await call(request, timeout=timeout, metadata=tracing.metadata())
             except grpc.aio.AioRpcError as error:
-                failure = to_failure(error, attempts.address, method.writes)
+                failure = to_failure(error, attempts.address, method.has_side_effects)
                 await asyncio.sleep(attempts.next_retry_delay(failure, time.monotonic()))
             else:
                 self._preferred = attempts.index

@@ -12,6 +12,10 @@ STATUS_CODES = (
 )  # fmt: skip
 """The names of the gRPC status codes, indexed by their numbers."""
 
+STREAM_REFUSED = "the server refused the call"
+_UNDELIVERED_PHRASES = ("failed to connect", "errors resolving", "resolution failed", "empty address", STREAM_REFUSED)
+"""gRPC reports both a failure to connect and a broken connection as UNAVAILABLE. Only the details differ."""
+
 
 class CallStatus(NamedTuple):
     """`code` is one of `STATUS_CODES`, and `metadata` contains the trailing metadata."""
@@ -19,6 +23,11 @@ class CallStatus(NamedTuple):
     code: str
     details: str
     metadata: Mapping[str, Any]
+
+    @property
+    def is_connection_lost(self) -> bool:
+        """Whether the connection failed after the request may have been sent. This is assumed for unknown details."""
+        return self.code == "UNAVAILABLE" and not any(phrase in self.details for phrase in _UNDELIVERED_PHRASES)
 
 
 def read_status(call: Any) -> CallStatus:

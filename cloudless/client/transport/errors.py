@@ -51,6 +51,9 @@ def classify_status(status: CallStatus, address: str, writes: bool) -> Failure:
     if detail is not None:
         typed = to_error(detail)
         return Failure(typed, detail.retryable, answered=True, uncertain=isinstance(typed, CommitUncertain))
+    if writes and status.is_connection_lost:
+        error = Unavailable(f"the connection to {address} was lost ({_first_line(status.details)})")
+        return Failure(error, retryable=True, answered=False, uncertain=True)
     code = status.code
     return Failure(
         _error_from_status(code, status.details, address, writes),

@@ -9,6 +9,8 @@
                  └──► otherwise try the next address, with exponential backoff after each full round
 
 A write uses the same request ID for all attempts, so it takes effect once even if several coordinators receive it.
+If any attempt of a write may have taken effect, the final error is CommitUncertain. The exception is a permanent
+rejection by a coordinator, such as a conflict, which is the cluster's response to that request ID.
 
 The fallbacks are the addresses that the coordinators have after they freed the common ports
 (`core.discovery.common_ports`). While no configured address responds, they are probed in the background, and a fallback
@@ -47,8 +49,8 @@ _MAX_BACKOFF_S = 0.5
 class Failure:
     """The classification of a failed attempt.
 
-    `again` is true if a retry, later or on another coordinator, may succeed. `answered` is true if the error came from
-    a coordinator. `uncertain` is true if the request may have taken effect.
+    `retryable` is true if a retry, later or on another coordinator, may succeed. `answered` is true if the error came
+    from a coordinator. `uncertain` is true if the request may have taken effect.
     """
 
     error: CloudlessError
@@ -70,6 +72,7 @@ class Limits:
     attempt_s: float
     unreachable_s: float = 1.5
     repeatable: bool = True
+    writes: bool = False
 
 
 class Failover:
@@ -95,6 +98,7 @@ class Failover:
         self._tried: set[str] = set()
         self._answered: CloudlessError | None = None
         self._last_failure: Failure | None = None
+        self._uncertain_write: CloudlessError | None = None
         self._is_configured_alive = False
 
     @property
@@ -124,6 +128,17 @@ class Failover:
         """Switch to the next coordinator address and return the retry delay in seconds. Raise if the call must not be
         retried.
         """
+        if failure.uncertain and self._limits.writes:
+            self._uncertain_write = failure.error
+        try:
+            return self._schedule_retry(failure, now_s)
+        except CloudlessError as error:
+            is_rejected = failure.answered and not failure.retryable
+            if self._uncertain_write is None or is_rejected or isinstance(error, CommitUncertain):
+                raise
+            raise _build_uncertain_error(self._uncertain_write, error) from error
+
+    def _schedule_retry(self, failure: Failure, now_s: float) -> float:
         is_configured = self.address in self._configured
         if failure.answered:
             self._answered = failure.error
@@ -131,7 +146,7 @@ class Failover:
         if not failure.retryable:
             raise failure.error
         if failure.uncertain and not self._limits.repeatable:
-            raise CommitUncertain(failure.error.message, hint="check whether the request took effect before you retry")
+            raise _build_uncertain_error(failure.error, failure.error)
         waited_s = now_s - self._started_s
         if is_configured or self._last_failure is None:
             self._last_failure = failure
@@ -174,3 +189,12 @@ class Failover:
                 delay_s = min(_MAX_BACKOFF_S, _INITIAL_BACKOFF_S * 2 ** (rounds - 1))
             if self.address in usable:
                 return delay_s
+
+
+def _build_uncertain_error(cause: CloudlessError, last_error: CloudlessError) -> CommitUncertain:
+    message = cause.message
+    if not isinstance(cause, CommitUncertain):
+        message += "; the request may or may not have taken effect"
+    if last_error is not cause:
+        message += f". Another attempt failed: {last_error.message}"
+    return CommitUncertain(message, hint="check whether the request took effect before you retry")

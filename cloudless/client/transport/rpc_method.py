@@ -52,6 +52,11 @@ class Method(Generic[Q, A]):
         kind = options.message_type if options else None
         return kind is not None and kind.name == "WriteOptions"
 
+    @property
+    def has_side_effects(self) -> bool:
+        """Whether the RPC is a write or another action, such as sending a signal to a task."""
+        return self.writes or not self.repeatable
+
 
 @functools.cache
 def _load_messages(name: str, proto_file: str) -> tuple[Any, Any]:

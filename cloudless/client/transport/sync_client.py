@@ -77,7 +77,7 @@ def with_request_id(method: Method[Q, Any], request: Q) -> Q:
 
 
 def build_limits(method: Method[Any, Any], timeout_s: float) -> Limits:
-    return Limits(timeout_s=timeout_s, attempt_s=method.attempt_s, repeatable=method.repeatable)
+    return Limits(timeout_s=timeout_s, attempt_s=method.attempt_s, repeatable=method.repeatable, writes=method.writes)
 
 
 class KnownCoordinators(Protocol):
@@ -153,7 +153,8 @@ class Client:
     def call(self, method: Method[Q, A], request: Q, *, timeout_s: float | None = None) -> A:
         """Call a unary RPC and return the response.
 
-        Raises the coordinator's typed error, or Unavailable if no coordinator responded.
+        Raises the coordinator's typed error, or Unavailable if no coordinator responded. Raises CommitUncertain if a
+        failed request may have taken effect.
         """
         request = with_request_id(method, request)
         attempts = self._attempts(method, timeout_s or self.timeout_s)
@@ -164,7 +165,7 @@ class Client:
                 self._preferred = attempts.index
                 self._update_known_coordinators(attempts.address, response, status)
                 return cast("A", response)
-            self._wait_before_retry(classify_status(status, attempts.address, method.writes), attempts)
+            self._wait_before_retry(classify_status(status, attempts.address, method.has_side_effects), attempts)
 
     def _call_lightweight(self, method: Method[Q, A], request: Q, attempts: Failover) -> tuple[CallStatus, Any] | None:
         """Make one attempt without the gRPC library. Return None if the attempt needs the library."""
@@ -247,10 +248,9 @@ class Client:
                     yield response
                 return
             except RpcError as error:
-                failure = to_failure(error, attempts.address, method.writes)
                 if started:
-                    raise failure.error from error
-                self._wait_before_retry(failure, attempts)
+                    raise to_failure(error, attempts.address, method.writes).error from error
+                self._wait_before_retry(to_failure(error, attempts.address, method.has_side_effects), attempts)
             finally:
                 call.cancel()
 

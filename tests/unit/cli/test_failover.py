@@ -154,3 +154,18 @@ def test_the_probe_finds_only_addresses_that_accept_connections() -> None:
         while probe.is_pending:
             time.sleep(0.01)
     assert probe.open_addresses == {addresses[0]}
+
+
+@pytest.mark.parametrize(
+    ("last", "expected"),
+    [
+        (REFUSED, CommitUncertain),
+        (NO_QUORUM, CommitUncertain),
+        (Failure(NotFound("no such node"), retryable=False, answered=True, uncertain=False), NotFound),
+    ],
+)
+def test_a_write_stays_uncertain_unless_a_coordinator_rejects_it_permanently(last, expected) -> None:
+    failover = Failover(ADDRESSES, Limits(timeout_s=10.0, attempt_s=2.0, writes=True), now_s=100.0)
+    failover.next_retry_delay(SILENT, 102.0)
+    with pytest.raises(expected, match=last.error.message):
+        failover.next_retry_delay(last, 110.0)

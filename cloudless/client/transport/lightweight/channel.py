@@ -18,7 +18,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from cloudless.client.transport.call_status import STATUS_CODES, CallStatus
+from cloudless.client.transport.call_status import STATUS_CODES, STREAM_REFUSED, CallStatus
 from cloudless.client.transport.lightweight.dialer import open_connection
 from cloudless.client.transport.lightweight.hpack import Header
 from cloudless.client.transport.lightweight.http2 import FRAME_BYTES_MAX, REFUSED_STREAM, Http2Connection, Response
@@ -113,9 +113,10 @@ def _parse_response(response: Response | None) -> tuple[CallStatus, bytes]:
     """Return the status and the message of a response. Raises ValueError if it is not a gRPC response."""
     if response is None:
         return CallStatus("DEADLINE_EXCEEDED", "Deadline Exceeded", {}), b""
+    if response.reset_code == REFUSED_STREAM:
+        return CallStatus("UNAVAILABLE", STREAM_REFUSED, {}), b""
     if response.reset_code is not None:
-        code = "UNAVAILABLE" if response.reset_code == REFUSED_STREAM else "CANCELLED"
-        return CallStatus(code, "the server aborted the call", {}), b""
+        return CallStatus("CANCELLED", "the server aborted the call", {}), b""
     if "grpc-status" not in response.headers:
         raise ValueError("the response has no gRPC status")
     code = _CODE_NAMES.get(response.headers["grpc-status"], "UNKNOWN")
