@@ -96,7 +96,7 @@ _WORKLOADS = (
         "Too few replicas are ready, because a node has failed, a readiness probe has started to fail, or a replica "
         "has not become ready within five minutes."),
     ProblemKind("workload-image-unavailable", ERROR,
-        "An update cannot continue, because a node cannot fetch the new image. The old task keeps running."),
+        "An update cannot continue, because a node cannot fetch the new image. The old task is not stopped."),
     ProblemKind("tasks-unplaced", ERROR,
         "No node fits some tasks, and the affected workloads are too large or too many to analyze individually."),
 )

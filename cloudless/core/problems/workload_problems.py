@@ -12,7 +12,7 @@ from cloudless.core.cluster_problem import CRITICAL, ERROR, ClusterProblem
 from cloudless.core.model import ExecutorKind, TaskState, VolumeRecord, WorkloadMode
 from cloudless.core.model.node_condition import RUNTIME_FAILURES
 from cloudless.core.orchestration.per_node_planner import count_desired_tasks
-from cloudless.core.orchestration.prefetch.prefetch_status import has_prefetch_failed, list_prefetch_failures
+from cloudless.core.orchestration.prefetch.prefetch_status import describe_prefetch_failure, list_blocking_occupants
 from cloudless.core.orchestration.restart_backoff import describe_exit
 from cloudless.core.orchestration.slot_selection import choose_slots, vacant_slots
 from cloudless.core.orchestration.task_inventory import Slot, build_task_inventory, tasks_of
@@ -23,6 +23,7 @@ from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.orchestration.workload_planner import WorkloadPlan
 from cloudless.core.problems.catalog import OBJECTS_MAX, build_problem, join_names
 from cloudless.core.state.cluster_view import Task, View, Workload
+from cloudless.core.state.releases import is_compose_service
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.image_volumes import build_image_volume_name
 from cloudless.core.volumes.names import build_volume_name
@@ -217,15 +218,20 @@ class WorkloadAnalysis:
         )
 
     def _find_unavailable_image(self) -> ClusterProblem | None:
-        if not (errors := list_prefetch_failures(self._view, self._inventory)):
+        if not (blocking := list_blocking_occupants(self._view, self._inventory)):
             return None
+        is_running = any(occupant.running and not occupant.unknown for occupant in blocking)
+        state = "still runs its old version" if is_running else "cannot be updated"
+        undo = f"workload rollout undo {self._argument}"
+        if is_compose_service(self._record):
+            undo = f"compose rollback -n {self._record.namespace}"
         return self._report(
             "workload-image-unavailable",
-            f"{self._name} still runs its old version, because the new image cannot be fetched {errors[0]}",
+            f"{self._name} {state}, because the new image cannot be fetched {describe_prefetch_failure(blocking[0])}",
             "Check the image name, and push the image or run `cloudless registry login`. To cancel the update, run "
-            f"`cloudless workload rollout undo {self._argument}`.",
+            f"`cloudless {undo}`.",
             self._record.updated_at_ms,
-            tasks=[o.task for slot in self._slots for o in slot.occupants if has_prefetch_failed(o)],
+            tasks=[occupant.task for occupant in blocking],
         )
 
     def _report(

@@ -54,9 +54,17 @@ def describe_prefetch(occupant: Occupant) -> str:
 
 
 def list_prefetch_failures(view: View, inventory: TaskInventory) -> list[str]:
-    """Return an error for each old task that keeps running because its node cannot fetch the new image."""
+    return [describe_prefetch_failure(occupant) for occupant in list_blocking_occupants(view, inventory)]
+
+
+def describe_prefetch_failure(occupant: Occupant) -> str:
+    return f"on node {occupant.task.desired.node_id}: {describe_prefetch(occupant)}"
+
+
+def list_blocking_occupants(view: View, inventory: TaskInventory) -> list[Occupant]:
+    """Return the old tasks that block an update because their nodes cannot fetch the new image."""
     return [
-        f"on node {o.task.desired.node_id}: {describe_prefetch(o)}"
+        o
         for slot in inventory.slots.values()
         for o in slot.occupants
         if o.task.desired.prefetch and has_prefetch_failed(o) and is_worth_keeping(o)

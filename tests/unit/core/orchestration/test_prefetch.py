@@ -6,6 +6,7 @@ import pytest
 
 from cloudless.core import keys
 from cloudless.core.artifacts.references import may_fetch
+from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.model import (
     ClusterRecord,
     ExecutorKind,
@@ -55,6 +56,10 @@ class Update(Groups):
 
     def explain(self):
         return explain_workload(self.cluster.machine, "default", "web", self.now_ms)
+
+    def list_problems(self):
+        view = self.cluster.machine
+        return find_workload_problems(view, find_suspects(view), self.now_ms).problems
 
     def images(self):
         return {task.desired.slot: (task.desired.node_id, task.desired.spec.image) for task in self.active()}
@@ -147,19 +152,44 @@ def test_progress_and_failure_are_explained_and_a_later_success_continues_the_ro
 
 
 def test_a_failed_fetch_is_a_cluster_problem_until_a_fetch_succeeds():
-    def list_problems():
-        view = update.cluster.machine
-        return find_workload_problems(view, find_suspects(view), update.now_ms).problems
-
     update = Update(on="n1").begin()
-    assert not list_problems()
+    assert not update.list_problems()
     update.answer(failed=True, message=ERROR)
-    (problem,) = list_problems()
+    (problem,) = update.list_problems()
     assert (problem.id, problem.severity) == ("workload-image-unavailable/default/web", "error")
     assert problem.message.endswith(f"the new image cannot be fetched on node n1: {ERROR}")
     update.answer(done=True)
     update.go_on()
-    assert not list_problems()
+    assert not update.list_problems()
+
+
+@pytest.mark.parametrize(
+    ("labels", "command"),
+    [({}, "workload rollout undo web"), ({PROJECT_LABEL: "default"}, "compose rollback -n default")],
+)
+def test_the_problem_suggests_the_matching_rollback_command(labels, command):
+    update = Update().begin()
+    update.answer(failed=True, message=ERROR)
+    record = update.cluster.machine.workloads["default", "web"].record
+    update.cluster.add_workload(replace(record, labels=labels))
+    assert f"`cloudless {command}`" in update.list_problems()[0].fix
+
+
+def test_the_problem_lists_only_the_blocking_tasks():
+    update = Update(replicas=2).begin()
+    blocking, replaced = update.requested()
+    update.answer(failed=True, message=ERROR)
+    update.cluster.report(replaced.id, TaskState.STARTING)
+    update.cluster.set_node_spec(replaced.desired.node_id, draining=True)
+    assert update.list_problems()[0].tasks == (blocking.id,)
+
+
+def test_the_problem_mentions_the_old_version_only_while_it_runs():
+    update = Update().begin()
+    update.answer(failed=True, message=ERROR)
+    assert "web still runs its old version, because" in update.list_problems()[0].message
+    update.cluster.report(update.requested()[0].id, TaskState.STARTING)
+    assert "web cannot be updated, because" in update.list_problems()[0].message
 
 
 @pytest.mark.parametrize("rollout", [STOP_FIRST, RECREATE])
