@@ -3,22 +3,25 @@
 - name: start-order
   compose:
     services:
-      # The dependencies take 15 seconds, so that an application that does not wait for them starts first.
+      # The dependencies wait until the application has started, which a correct start order prevents. They therefore
+      # give up after POLLS_MAX polls. The control has no such limit, so its application starts first under any load.
       migration:
-        command: [sh, -c, "sleep 15; touch /state/migrated"]
+        command: [sh, -c, 'until [ -e /state/.started ] || [ $$((polls += 1)) = "$$POLLS_MAX" ]; do sleep 1; done; touch /state/migrated']
+        environment: {POLLS_MAX: "15"}
         volumes: ["order:/state"]
       database:
-        command: [sh, -c, "sleep 15; touch /state/healthy; exec serve"]
+        command: [sh, -c, 'until [ -e /state/.started ] || [ $$((polls += 1)) = "$$POLLS_MAX" ]; do sleep 1; done; touch /state/healthy; exec serve']
+        environment: {POLLS_MAX: "15"}
         healthcheck: {test: test -e /state/healthy, interval: 1s, retries: 100}
         volumes: ["order:/state"]
       application:
-        command: [sh, -c, "ls /state >/tmp/at-start; echo start >>/tmp/starts; exec serve"]
+        command: [sh, -c, "ls /state >/tmp/at-start; touch /state/.started; echo start >>/tmp/starts; exec serve"]
         depends_on:
           migration: {condition: service_completed_successfully}
           database: {condition: service_healthy, restart: true}
         volumes: ["order:/state"]
     volumes: {order: }
-  control_omits: [depends_on]
+  control_omits: [depends_on, environment]
   probes:
     - {keys: [depends_on.condition], service: application, run: cat /tmp/at-start, expect: "healthy\nmigrated"}
     - {at: host, run: "compose restart database >/dev/null 2>&1 && echo done", expect: done}
