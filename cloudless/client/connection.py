@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from cloudless.client.environment import CREDENTIAL_VARIABLE
-from cloudless.errors import BadCredentials, Unavailable, UserError
+from cloudless.errors import BadCredentials, Unauthenticated, Unavailable, UserError
 
 if TYPE_CHECKING:
     from cloudless.client.identity.ci_session import CiSession
@@ -69,7 +69,10 @@ class ConnectionSettings:
         def explain(silence: NoCoordinatorReachable) -> CloudlessError:
             from cloudless.client.transport import connection_diagnosis as reasons
 
-            return reasons.diagnose_unreachable(silence, credentials)
+            error = reasons.diagnose_unreachable(silence, credentials)
+            if credentials is None and (isinstance(error, Unauthenticated) or not self.coordinators_given):
+                error.hint += f". In a CI job, set {CREDENTIAL_VARIABLE} (see `cloudless credential create`)"
+            return error
 
         addresses = self.addresses()
         if known is not None and not self.coordinators_given:

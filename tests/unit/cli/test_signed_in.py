@@ -12,10 +12,12 @@ from cloudless.adapters.grpc.server import GrpcServer
 from cloudless.adapters.pki.certificate import pin_of, read_certificates
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.cli.main import cli
+from cloudless.client.connection import ConnectionSettings
 from cloudless.client.identity.context_detection import detect_context
 from cloudless.client.identity.contexts import Context, ContextConfig, ContextFile
 from cloudless.client.identity.coordinator_cache import CoordinatorAddresses, KnownCoordinators
 from cloudless.client.identity.login import find_api_addresses
+from cloudless.client.transport.rpc_catalog import LIST_NODES
 from cloudless.coordinator.identity.authorizer import Authorizer
 from cloudless.core.discovery.grpc_address_metadata import (
     build_address_update,
@@ -26,6 +28,7 @@ from cloudless.core.discovery.grpc_address_metadata import (
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.identity.join_tokens import Token
 from cloudless.core.model import Role
+from cloudless.errors import Unavailable
 from cloudless.rpc.v1 import common_pb2, node_pb2
 from tests.harness.builders import TestCluster
 from tests.unit.coordinator.identity.test_authorizer import THEIRS, build, enrol
@@ -119,6 +122,13 @@ async def test_a_user_who_is_not_signed_in_gets_an_error_that_says_so(file, clus
     assert answer.exit_code == 6
     assert f"not signed in to the cluster at address {address}" in answer.stderr
     assert "cloudless login" in answer.stderr
+    assert "set CLOUDLESS_CREDENTIAL" in answer.stderr
+
+
+def test_the_hint_mentions_the_ci_credential_if_nothing_selects_a_cluster(file):
+    with ConnectionSettings(coordinators=(CLOSED,)).client() as client, pytest.raises(Unavailable) as caught:
+        client.call(LIST_NODES, LIST_NODES.request())
+    assert "set CLOUDLESS_CREDENTIAL" in caught.value.hint
 
 
 async def test_signing_in_at_the_api_port_reports_the_wrong_port(file, cluster):
