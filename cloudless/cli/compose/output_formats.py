@@ -124,11 +124,12 @@ def list_prerequisites(conversion: Conversion) -> Iterator[str]:
     for image in dict.fromkeys(build.image for build in needs.builds.values()):
         yield f"build image {image}, then run `cloudless image push {namespace_option} {image}`"
     for folder in needs.folders.values():
-        prefix = f"create the missing directory {folder.path}. Then, " if folder.missing else ""
-        yield (
-            f"{prefix}to upload the folder to the cluster, run `cloudless folder push {namespace_option} "
-            f"{folder.name} {shlex.quote(folder.path)}`"
-        )
+        path = shlex.quote(folder.path)
+        push = f"cloudless folder push {namespace_option} {folder.name} {path}"
+        if folder.missing:
+            yield f"to provide the empty directory that is mounted, run `mkdir -p {path} && {push}`"
+        else:
+            yield f"to upload the folder to the cluster, run `{push}`"
     contents: Mapping[str, Mapping[str, SecretOrConfig]] = {"secret": needs.secrets, "config": needs.configs}
     for kind, named in contents.items():
         for content in named.values():

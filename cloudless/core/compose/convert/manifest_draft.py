@@ -8,6 +8,9 @@ from typing import Any
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.names import to_object_name
 
+DOCKER_VOLUME_PREFIX = "Docker volume "
+"""Distinguishes a Docker volume from a host path in `ManifestDraft.node_mounts`."""
+
 
 class ManifestDraft:
     """A partially built workload manifest for a Compose service.

@@ -32,7 +32,7 @@ from cloudless.core.compose.convert.local_paths import (
     find_bound_path,
     is_system_path,
 )
-from cloudless.core.compose.convert.manifest_draft import ManifestDraft
+from cloudless.core.compose.convert.manifest_draft import DOCKER_VOLUME_PREFIX, ManifestDraft
 from cloudless.core.compose.convert.tmpfs import convert_tmpfs_mount, convert_tmpfs_volume, is_tmpfs_volume
 from cloudless.core.compose.names import PART_LENGTH_MAX, to_hashed_name, to_object_name
 from cloudless.core.compose.volume_claims import assign_claims
@@ -102,7 +102,7 @@ class MountConverter:
         if path := find_bound_path(declared.value):
             return self._convert_path(draft, mount, normpath(path))
         if external.value:
-            draft.node_mounts.append((mount["source"], f"Docker volume {name.value}"))
+            draft.node_mounts.append((mount["source"], f"{DOCKER_VOLUME_PREFIX}{name.value}"))
             return {"volumeName": name.value or declared.key, "shared": True}
         if is_tmpfs_volume(declared):
             convert_tmpfs_volume(draft, mount, declared)

@@ -71,3 +71,18 @@ def test_the_merged_file_means_the_same_when_it_is_read_again(folder):
     (folder / "compose.yaml").write_text(printed)
     assert compose("config").stdout == printed
     assert compose("config", "--services").stdout == "web\n"
+
+
+def test_external_networks_and_volumes_are_explained_without_a_cluster():
+    external = {"data": {"external": True}}
+    write({"web": {"image": "x", "networks": ["data"], "volumes": ["data:/data"]}}, networks=external, volumes=external)
+    notes = compose("convert").stderr
+    assert "the network data connects only projects in the cluster" in notes
+    assert "the external Docker volume data is local to one node; `compose up` pins" in notes
+
+
+def test_the_note_and_the_step_for_a_missing_folder_agree(folder):
+    write({"web": {"image": "x", "volumes": ["./sites.d:/sites.d"]}})
+    notes = compose("convert").stderr
+    assert "is missing, so an empty directory is mounted" in notes
+    assert f"the empty directory that is mounted, run `mkdir -p {folder}/sites.d && cloudless folder push" in notes

@@ -8,7 +8,7 @@ from cloudless.core.compose.convert.colocation.groups import is_spread
 from cloudless.core.compose.convert.colocation.links import Drafts, list_gateway_names
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, ServiceGroup
 from cloudless.core.compose.convert.local_paths import is_within
-from cloudless.core.compose.convert.manifest_draft import ManifestDraft
+from cloudless.core.compose.convert.manifest_draft import DOCKER_VOLUME_PREFIX, ManifestDraft
 from cloudless.core.compose.convert.placement import (
     LEVEL,
     NODE_LABEL,
@@ -51,28 +51,26 @@ def _pin_to_mounts(draft: ManifestDraft, partners: Sequence[ManifestDraft], fact
     partner_pins = () if draft.service.key in facts.deployed else _list_pins(partners, facts)
     node = _find_deployed_pin(draft, facts) or bound or next(iter(partner_pins), default)
     for source, resource in draft.node_mounts:
+        is_volume = resource.startswith(DOCKER_VOLUME_PREFIX)
+        subject = f"the external {resource}" if is_volume else f"the host path {resource}"
+        limitation = f"{subject} is local to one node" if is_volume else f"{subject} is not uploaded"
         if facts.nodes is None:
-            source.mark_different(
-                f"the mount source {resource} is not uploaded; `compose up` pins the service to the node where the "
-                "source exists"
-            )
+            source.mark_different(f"{limitation}; `compose up` pins the service to the node where it exists")
         elif not node:
-            source.reject(
-                f"the host path {resource} is not uploaded, so the service must run on the node that has this path; "
-                f"{_PIN_NODE_HINT}"
-            )
+            kind = "volume" if is_volume else "path"
+            source.reject(f"{limitation}, so the service must run on the node that has this {kind}; {_PIN_NODE_HINT}")
         elif bound not in ("", node):
             source.reject(
-                f"the mount source {resource} is on node {node}, but the project's bind mounts are on node {bound}; "
+                f"{subject} is on node {node}, but the project's bind mounts are on node {bound}; "
                 f"copy the data to node {bound} and {_PIN_NODE_HINT}"
             )
         else:
             draft.put("placement.nodeSelector", {NODE_LABEL: node})
             source.mark_different(
-                f"the mount source {resource} is not uploaded and must exist on node {node}, to which the service is "
+                f"{limitation} and must exist on node {node}, to which the service is "
                 f"pinned; if your data is on another node, {_PIN_NODE_HINT}"
                 if node == chosen
-                else f"the service is pinned to node {node}, because the mount source {resource} is on that node"
+                else f"the service is pinned to node {node}, because {subject} is on that node"
             )
 
 

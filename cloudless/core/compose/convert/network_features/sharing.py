@@ -85,6 +85,11 @@ def _report_shared(network: ComposeSetting, entry: str, facts: DeploymentFacts, 
             f"no other project has joined the network {name.value} yet; deploy the project that provides it, and then "
             "this project again. Containers that run outside the cluster are not reachable through this network"
         )
+    elif foreign is None and facts.nodes is None and not leads_to_traefik:  # converting without a cluster
+        external.mark_different(
+            f"the network {name.value} connects only projects in the cluster, so deploy the project that provides it "
+            "first. Containers that run outside the cluster are not reachable through this network"
+        )
     unreached = next((other for other in _list_project_networks(entry) if other in (foreign or ())), "")
     if unreached and "/" not in entry:
         external.mark_different(
