@@ -16,12 +16,17 @@ from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.grpc.error_status import find_detail, from_rpc_error
 from cloudless.core.identity.identity_uri import IdentityKind, server_name
 from cloudless.core.state import Task, View
+from cloudless.core.tasks.node_features import BE_REACHED
 from cloudless.errors import AgentUnreachable
 
 CONNECT_TIMEOUT_S = 3.0
 _INBOUND_BLOCKED_HINT = (
     "the agent is running, but coordinators cannot connect to it; open the agent's port in the firewall, or set "
     "CLOUDLESS_ADVERTISE_ADDR on the node to an address that coordinators can reach"
+)
+_RECENT_FAILURE_HINT = (
+    "the node may have just failed; run `cloudless node list` in a minute. If the node is still online, check that "
+    "coordinators can reach this address"
 )
 
 
@@ -48,8 +53,9 @@ async def connect_to_node_agent(view: View, node_id: str, dialler: Dialer) -> As
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 await channel.channel_ready()
         except TimeoutError as error:
-            # The agent may still be running, because its session uses an outbound connection.
-            hint = _INBOUND_BLOCKED_HINT if node.reachable else "check that the agent is running on that node"
+            hint = "check that the agent is running on that node"
+            if node.reachable:  # A failed node also counts as reachable until its heartbeats time out.
+                hint = _INBOUND_BLOCKED_HINT if BE_REACHED in node.info.unable else _RECENT_FAILURE_HINT
             raise AgentUnreachable(f"node {node.id} does not respond at {node.info.address}", hint=hint) from error
         yield channel
     except grpc.aio.AioRpcError as error:

@@ -6,6 +6,7 @@ import pytest
 
 from cloudless.coordinator.api.agent_channels import connect_to_task_agent
 from cloudless.core.model import Resources
+from cloudless.core.tasks.node_features import BE_REACHED
 from cloudless.errors import AgentUnreachable
 from tests.harness.builders import TestCluster, build_workload
 from tests.harness.virtual_time import virtually
@@ -23,12 +24,17 @@ class Closed:
 
 
 @pytest.mark.parametrize(
-    ("runs", "cure"), [(True, "CLOUDLESS_ADVERTISE_ADDR"), (False, "check that the agent is running")]
+    ("runs", "unable", "cure"),
+    [
+        (True, {BE_REACHED: "timed out"}, "firewall"),
+        (True, {}, "may have just failed"),
+        (False, {}, "check that the agent is running"),
+    ],
 )
 @virtually
-async def test_an_agent_that_sends_heartbeats_is_not_reported_as_down(runs, cure):
+async def test_a_firewall_is_suggested_only_if_the_agent_has_reported_a_blocked_port(runs, unable, cure):
     cluster = TestCluster()
-    cluster.add_node("n1", capacity=Resources(1000, 1024), address="box:8090")
+    cluster.add_node("n1", capacity=Resources(1000, 1024), address="box:8090", unable=unable)
     cluster.add_workload(build_workload())
     add_task(cluster, "web-1", "n1")
     cluster.set_reachable("n1", runs)
