@@ -1,6 +1,6 @@
-"""Run a module that tells no metrics: `python untold.py MODULE ARGUMENTS…`. To measure beside it what telling costs.
+"""Run a module with metrics disabled, as the baseline for measuring their overhead.
 
-Everything that would be counted or timed as it happens is dropped at once.
+The arguments are the module's name and its arguments. All counters and timers are replaced with no-ops.
 """
 
 from __future__ import annotations
@@ -10,34 +10,34 @@ import sys
 from collections.abc import Callable
 
 
-def _drop(value: float) -> None:
+def _discard_value(value: float) -> None:
     return None
 
 
-def _dropper(*what: object) -> Callable[[float], None]:
-    return _drop
+def _build_noop_recorder(*args: object) -> Callable[[float], None]:
+    return _discard_value
 
 
-def _note_nothing(*what: object) -> None:
+def _noop(*args: object) -> None:
     return None
 
 
 def main() -> None:
-    sys.path.pop(0)  # this folder: its modules have common names
+    sys.path.pop(0)  # the modules in this directory could shadow other modules
     sys.argv = sys.argv[1:]
     from cloudless.coordinator.state.metric_counters import CommitCounters
     from cloudless.observability.metrics_registry import ProcessMetrics
     from cloudless.observability.request_metrics import RequestMetrics
 
-    replaced: list[tuple[type, str, Callable[..., object]]] = [
-        (ProcessMetrics, "observer", _dropper),
-        (ProcessMetrics, "counter", _dropper),
-        (RequestMetrics, "observe", _note_nothing),
-        (CommitCounters, "count", _note_nothing),
+    patches: list[tuple[type, str, Callable[..., object]]] = [
+        (ProcessMetrics, "observer", _build_noop_recorder),
+        (ProcessMetrics, "counter", _build_noop_recorder),
+        (RequestMetrics, "observe", _noop),
+        (CommitCounters, "count", _noop),
     ]
-    for owner, name, instead in replaced:
-        assert callable(getattr(owner, name)), "it is called otherwise now"
-        setattr(owner, name, instead)
+    for owner, name, replacement in patches:
+        assert callable(getattr(owner, name)), f"{owner.__name__}.{name} is no longer a method"
+        setattr(owner, name, replacement)
     runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)
 
 

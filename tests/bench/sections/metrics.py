@@ -1,12 +1,12 @@
-"""What metrics and the HTTP API cost the write path: the same writes to a cluster with them and to one without.
+"""Measure the overhead of metrics and the HTTP API on writes, by comparing clusters with and without metrics.
 
-Two clusters stand side by side and are written to in turns (apply, as in *writes*). The first is as installed, and the
-metrics of its coordinators and their etcds are scraped every few seconds. The coordinators of the second drop what they
-would count or time, and nobody asks their HTTP ports. Traces are off in both: a span is one function call then.
+Two clusters run side by side and alternately receive apply requests, as in the section *writes*. The first cluster has
+the default settings, and the metrics of its coordinators and etcd members are scraped every few seconds. The
+coordinators of the baseline cluster record no metrics and receive no HTTP requests. Tracing is disabled in both.
 
-*Processor time* is that of all coordinators together for one write; other load on the machine disturbs it less than it
-does rates. *All changes streamed*: afterwards, the first cluster with one reader of server-sent events at each
-coordinator, as a web page is.
+*CPU time* is the total of all coordinators per write. It is less sensitive than throughput to other load on the
+machine. *Change streaming* repeats the measurement with one reader of server-sent events, such as a web page, at each
+coordinator of the first cluster.
 """
 
 from __future__ import annotations
@@ -31,85 +31,87 @@ from tests.bench.load import Load, Step, run_load
 from tests.bench.objects import create_workloads, manifest
 from tests.bench.stage import Api, Cluster, dev_cluster
 
-MANY = 64
-SCRAPED_EVERY_S = 5.0
-_ASK_S = 10.0
+CLIENTS = 64
+SCRAPE_INTERVAL_S = 5.0
+_TIMEOUT_S = 10.0
 _READ_BYTES = 1 << 16
 
 
 @dataclass(frozen=True, slots=True)
-class Turn:
-    """One turn of load, and the coordinators' processor time for each write in it, in milliseconds."""
+class Sample:
+    """One load interval, and the coordinators' CPU time per write, in milliseconds."""
 
     load: Load
     cpu_ms: float
 
 
 async def measure(bench: Bench) -> list[Figure]:
-    with dev_cluster() as told, dev_cluster(untold=True) as untold, _scraped(told):
+    with dev_cluster() as instrumented, dev_cluster(untold=True) as baseline, _scrape_metrics(instrumented):
         async with AsyncExitStack() as stack:
-            as_it_is, silent = await _Side.start(stack, told), await _Side.start(stack, untold)
-            plain = await _take_turns(bench, 2 * bench.rounds, {"told": as_it_is, "untold": silent})
-            with _followed(told):
-                followed = await _take_turns(bench, bench.rounds, {"followed": as_it_is, "untold": silent})
-    return _figures(plain, followed)
+            enabled, disabled = await _Target.start(stack, instrumented), await _Target.start(stack, baseline)
+            plain = await _alternate_load(bench, 2 * bench.rounds, {"instrumented": enabled, "baseline": disabled})
+            with _stream_changes(instrumented):
+                streaming = await _alternate_load(bench, bench.rounds, {"streaming": enabled, "baseline": disabled})
+    return _figures(plain, streaming)
 
 
-async def _take_turns(bench: Bench, rounds: int, sides: dict[str, _Side]) -> dict[str, list[Turn]]:
-    """Write to each in turns, so that both have had as much at any time; the first round warms up."""
-    turns: dict[str, list[Turn]] = {name: [] for name in sides}
+async def _alternate_load(bench: Bench, rounds: int, targets: dict[str, _Target]) -> dict[str, list[Sample]]:
+    """Alternate the load between the clusters, so that both age equally. The first round is a warm-up."""
+    samples: dict[str, list[Sample]] = {name: [] for name in targets}
     for number in range(rounds + 1):
-        for name in list(sides) if number % 2 else list(sides)[::-1]:
-            turn = await sides[name].take(bench.slice_s)
+        for name in list(targets) if number % 2 else list(targets)[::-1]:
+            sample = await targets[name].measure(bench.slice_s)
             if number:
-                turns[name].append(turn)
+                samples[name].append(sample)
                 bench.say(
-                    f"round {number}: {name} {turn.load.rate_per_s:.0f}/s, {turn.cpu_ms:.2f} ms of CPU time per write"
+                    f"round {number}: {name} {sample.load.rate_per_s:.0f}/s, {sample.cpu_ms:.2f} ms CPU time per write"
                 )
-    return turns
+    return samples
 
 
-def _figures(plain: dict[str, list[Turn]], followed: dict[str, list[Turn]]) -> list[Figure]:
+def _figures(plain: dict[str, list[Sample]], streaming: dict[str, list[Sample]]) -> list[Figure]:
     figures = []
-    for name, turns, text in (
-        ("told", plain["told"], "with metrics"),
-        ("untold", plain["untold"], "without metrics"),
-        ("followed", followed["followed"], "with metrics and change streaming"),
+    for name, samples, text in (
+        ("instrumented", plain["instrumented"], "with metrics"),
+        ("baseline", plain["baseline"], "without metrics"),
+        ("streaming", streaming["streaming"], "with metrics and change streaming"),
     ):
         figures.append(
-            Figure(f"{name}_rate", f"apply requests from {MANY} concurrent clients, {text}", "1/s", _rates(turns))
+            Figure(f"{name}_rate", f"apply requests from {CLIENTS} concurrent clients, {text}", "1/s", _rates(samples))
         )
-        figures.append(Figure(f"{name}_cpu", f"CPU time per apply request, {text}", "ms", _costs(turns)))
-    rates, costs = _rates(plain["untold"]), _costs(plain["untold"])
+        figures.append(Figure(f"{name}_cpu", f"CPU time per apply request, {text}", "ms", _costs(samples)))
+    rates, costs = _rates(plain["baseline"]), _costs(plain["baseline"])
     return [
         *figures,
         ratio(
             "rate",
             "apply throughput with metrics, relative to no metrics",
-            _rates(plain["told"]),
+            _rates(plain["instrumented"]),
             rates,
             at_least(0.95),
         ),
-        ratio("cpu", "CPU time with metrics, relative to no metrics", _costs(plain["told"]), costs, at_most(1.05)),
         ratio(
-            "followed",
+            "cpu", "CPU time with metrics, relative to no metrics", _costs(plain["instrumented"]), costs, at_most(1.05)
+        ),
+        ratio(
+            "streaming",
             "apply throughput with metrics and change streaming, relative to no metrics",
-            _rates(followed["followed"]),
-            _rates(followed["untold"]),
+            _rates(streaming["streaming"]),
+            _rates(streaming["baseline"]),
         ),
     ]
 
 
-def _rates(turns: list[Turn]) -> tuple[float, ...]:
-    return tuple(turn.load.rate_per_s for turn in turns)
+def _rates(samples: list[Sample]) -> tuple[float, ...]:
+    return tuple(sample.load.rate_per_s for sample in samples)
 
 
-def _costs(turns: list[Turn]) -> tuple[float, ...]:
-    return tuple(turn.cpu_ms for turn in turns)
+def _costs(samples: list[Sample]) -> tuple[float, ...]:
+    return tuple(sample.cpu_ms for sample in samples)
 
 
-class _Side:
-    """One of the clusters, with what is written to it."""
+class _Target:
+    """A cluster under test, and the workloads that the benchmark updates in it."""
 
     def __init__(self, api: Api, names: list[str], coordinators: list[psutil.Process]) -> None:
         self._api = api
@@ -118,72 +120,72 @@ class _Side:
         self._number = count(1)
 
     @classmethod
-    async def start(cls, stack: AsyncExitStack, cluster: Cluster) -> _Side:
+    async def start(cls, stack: AsyncExitStack, cluster: Cluster) -> _Target:
         api = cluster.connect(stack)
-        names = await create_workloads(api, "bench", MANY)
-        living = cluster.table.list_running()
+        names = await create_workloads(api, "bench", CLIENTS)
+        running = cluster.table.list_running()
         plans = cluster.table.layout.coordinators
-        return cls(api, names, [psutil.Process(living[plan.name].pid) for plan in plans])
+        return cls(api, names, [psutil.Process(running[plan.name].pid) for plan in plans])
 
-    async def take(self, duration_s: float) -> Turn:
+    async def measure(self, duration_s: float) -> Sample:
         before_s = self._cpu_s()
-        load = await run_load(Step(self._apply, MANY), duration_s)  # type: ignore[arg-type]
-        return Turn(load, 1000 * (self._cpu_s() - before_s) / load.count)
+        load = await run_load(Step(self._apply, CLIENTS), duration_s)  # type: ignore[arg-type]
+        return Sample(load, 1000 * (self._cpu_s() - before_s) / load.count)
 
     def _apply(self, caller: int) -> object:
         request = ApplyWorkloadRequest(manifest=manifest(self._names[caller], next(self._number)))
         return self._api.call(caller, APPLY_WORKLOAD, request)
 
     def _cpu_s(self) -> float:
-        return sum(times.user + times.system for one in self._coordinators if (times := one.cpu_times()))
+        return sum(times.user + times.system for process in self._coordinators if (times := process.cpu_times()))
 
 
 @contextmanager
-def _scraped(cluster: Cluster) -> Iterator[None]:
-    """Ask for all metrics now and then, until the block is left."""
+def _scrape_metrics(cluster: Cluster) -> Iterator[None]:
+    """Scrape all metrics periodically while the context is active."""
     ended = threading.Event()
-    pages = [
+    urls = [
         f"http://{HOST}:{port}{path}"
         for plan in cluster.table.layout.coordinators
         for port, path in ((plan.metrics_port, "/metrics"), (plan.http_port, "/metrics/etcd"))
     ]
 
     def scrape() -> None:
-        while not ended.wait(SCRAPED_EVERY_S):
-            for page in pages:
-                with urllib.request.urlopen(page, timeout=_ASK_S) as answer:
-                    answer.read()
+        while not ended.wait(SCRAPE_INTERVAL_S):
+            for url in urls:
+                with urllib.request.urlopen(url, timeout=_TIMEOUT_S) as response:
+                    response.read()
 
     scraper = threading.Thread(target=scrape, daemon=True)
     scraper.start()
     try:
         yield
-        assert scraper.is_alive(), "the metrics could not be had"
+        assert scraper.is_alive(), "scraping the metrics failed"
     finally:
         ended.set()
-        scraper.join(_ASK_S)
+        scraper.join(_TIMEOUT_S)
 
 
 @contextmanager
-def _followed(cluster: Cluster) -> Iterator[None]:
-    """Read all changes at each coordinator's HTTP port until the block is left."""
+def _stream_changes(cluster: Cluster) -> Iterator[None]:
+    """Stream all changes from each coordinator's HTTP port while the context is active."""
     with contextlib.ExitStack() as stack:
         readers = []
         for plan in cluster.table.layout.coordinators:
-            stream = stack.enter_context(socket.create_connection((HOST, plan.http_port), _ASK_S))
+            stream = stack.enter_context(socket.create_connection((HOST, plan.http_port), _TIMEOUT_S))
             stream.sendall(f"GET /v1/watch HTTP/1.1\r\nHost: {HOST}:{plan.http_port}\r\n\r\n".encode())
-            assert b" 200 " in stream.recv(_READ_BYTES), "changes cannot be followed"
-            reader = threading.Thread(target=_read_on, args=(stream,), daemon=True)
+            assert b" 200 " in stream.recv(_READ_BYTES), "the coordinator rejected the watch request"
+            reader = threading.Thread(target=_drain_stream, args=(stream,), daemon=True)
             reader.start()
             readers.append((stream, reader))
         yield
         for stream, reader in readers:
-            assert reader.is_alive(), "a reader was sent away"
+            assert reader.is_alive(), "a coordinator closed the watch stream"
             stream.shutdown(socket.SHUT_RDWR)
-            reader.join(_ASK_S)
+            reader.join(_TIMEOUT_S)
 
 
-def _read_on(stream: socket.socket) -> None:
+def _drain_stream(stream: socket.socket) -> None:
     with contextlib.suppress(OSError):
         while stream.recv(_READ_BYTES):
             pass
