@@ -253,7 +253,11 @@ COORDINATOR: tuple[MetricDefinition, ...] = (
         recorded=True,
     ),
     histogram(
-        "request_seconds", "The duration of unary API calls by service.", _FAST_S, label="service", values=SERVICES
+        "request_seconds",
+        "The duration of unary API calls by service, except for the long poll `GetRollout`.",
+        _FAST_S,
+        label="service",
+        values=SERVICES,
     ),
     # --- nodes and agents ---
     gauge("agent_sessions", "The number of agents that are connected to this coordinator."),

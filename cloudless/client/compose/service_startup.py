@@ -16,6 +16,7 @@ from cloudless.client.compose.observation import to_observed_project, to_observe
 from cloudless.client.compose.service_lifecycle import restart_workload, start_workload
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.failed_task_logs import report_last_output
+from cloudless.client.operations.workloads.rollout_watch import RolloutWatch
 from cloudless.client.operations.workloads.rollouts import (
     RolloutTarget,
     check_rollout,
@@ -85,9 +86,9 @@ def run_services(client: Client, observed: ObservedProject, plan: StartupPlan, t
     Raises RolloutFailed or WaitTimeout.
     """
     services = {service: workload for service, workload in observed.services.items() if service in plan.awaited}
-    tracker = _StartupTracker(client, services, plan.starts)
+    tracker = _StartupTracker(client, services, plan.starts, timeout_s)
     try:
-        wait_for(tracker.poll, timeout_s, "running")
+        wait_for(tracker.poll, timeout_s, "running", lambda: tracker.watch.blocked_s)
     except WaitTimeout as error:
         tracker.accept_stopping()
         if pending := tracker.list_pending():
@@ -104,11 +105,15 @@ def run_services(client: Client, observed: ObservedProject, plan: StartupPlan, t
 class _StartupTracker:
     """Track the startup progress of services, keyed by workload name."""
 
-    def __init__(self, client: Client, services: Mapping[str, ObservedWorkload], starts: Collection[str]) -> None:
+    def __init__(
+        self, client: Client, services: Mapping[str, ObservedWorkload], starts: Collection[str], timeout_s: float
+    ) -> None:
         self._client = client
         self._starts = starts
         self.service_of = {workload.record.name: service for service, workload in services.items()}
         self.namespace = next((workload.record.namespace for workload in services.values()), "")
+        self.watch = RolloutWatch(client, self.namespace, timeout_s)
+        self._milestones: tuple[set[str], ...] = ()
         self.failed: dict[str, str] = {}
         self.crashing: dict[str, str] = {}
         self.blocked: dict[str, str] = {}
@@ -132,6 +137,7 @@ class _StartupTracker:
         return [name for name in self.service_of if name not in self._done and name not in self.failed]
 
     def poll(self) -> tuple[bool, None, str]:
+        self._start_round()
         missing = {name: self._advance(name) for name in self.list_pending()}
         self._fail_crashing_services()
         pending = self.list_pending()
@@ -143,6 +149,13 @@ class _StartupTracker:
             if name in self._stopping:
                 self._done.add(name)
                 warn_about_stopping(self._responses[name])
+
+    def _start_round(self) -> None:
+        """Wait for a change in the cluster, unless the previous round may have met or failed a dependency."""
+        pending = self.list_pending()
+        running = {name for name, workload in self._seen.items() if workload.summary.running}
+        previous, self._milestones = self._milestones, (set(pending), running, set(self._stopping))
+        self.watch.start_round(pending if self._milestones == previous else ())
 
     def _fail_crashing_services(self) -> None:
         """Fail the services whose crashes can no longer be caused by another service that is starting."""
@@ -164,7 +177,7 @@ class _StartupTracker:
         Return "" once the workload is ready, has completed or has failed.
         """
         generation = self._goals[name].awaited if name in self._goals else 0
-        response = poll_rollout(self._client, self.namespace, name, generation)
+        response = poll_rollout(self.watch, name, generation)
         workload, is_first_poll = response.workload, name not in self._seen
         self._seen[name] = workload
         self._responses[name] = response

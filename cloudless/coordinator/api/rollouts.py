@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
+from cloudless.coordinator.api.rollout_wait import find_available_in_s, wait_for_change
 from cloudless.coordinator.api.state_access import (
     StateAccess,
     WriteDecision,
@@ -61,6 +62,7 @@ class RolloutHandlers:
 
         if not 0 <= request.generation <= GENERATION_MAX:
             raise InvalidSpec([Problem("generation", "must be a generation number, or 0 for the latest rollout")])
+        waited_s = await wait_for_change(self._access, request, context)
         view = await self._access.read_view(request.read, context)
         record = find_workload(view, request.namespace, request.name).record
         ref, header, now_ms = (record.namespace, record.name), self._access.header(), self._access.clock.wall_ms()
@@ -70,6 +72,10 @@ class RolloutHandlers:
             response = _describe_rollout(view, find_workload(view, *ref), now_ms)
             response.header.CopyFrom(header)
             response.outcome.CopyFrom(build_outcome(response, "/".join(ref), request.generation))
+            if request.HasField("wait_s"):
+                response.waited_s = waited_s
+                if (delay_s := find_available_in_s(view, find_workload(view, *ref).record, now_ms)) is not None:
+                    response.available_in_s = delay_s
             return response
 
         return await self._make_plan(view, count_planned(view, *ref), current_actor(), describe)

@@ -977,14 +977,27 @@ class GetRolloutRequest(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     GENERATION_FIELD_NUMBER: _builtins.int
+    WAIT_S_FIELD_NUMBER: _builtins.int
+    WAIT_REVISION_FIELD_NUMBER: _builtins.int
+    WAIT_NAMES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     generation: _builtins.int
     """The workload generation that the caller waits for, such as `ApplyResult.generation`. It affects only `outcome`,
     which is a failure if a later rollout has replaced this generation. 0 selects the latest rollout.
     """
+    wait_s: _builtins.float
+    """Delay the response by up to this many seconds, until the workload, its rollout or one of its tasks has changed
+    after `wait_revision`. The wait is limited to 5 seconds and to half of the deadline. Older coordinators do not wait.
+    """
+    wait_revision: _builtins.int
+    """The `header.revision` of the previous response, which may be from another coordinator."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
+    @_builtins.property
+    def wait_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Up to 100 more workloads in the same namespace whose changes also end the wait."""
+
     def __init__(
         self,
         *,
@@ -992,12 +1005,17 @@ class GetRolloutRequest(_message.Message):
         namespace: _builtins.str = ...,
         name: _builtins.str = ...,
         generation: _builtins.int = ...,
+        wait_s: _builtins.float | None = ...,
+        wait_revision: _builtins.int = ...,
+        wait_names: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_wait_s", b"_wait_s", "read", b"read", "wait_s", b"wait_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["generation", b"generation", "name", b"name", "namespace", b"namespace", "read", b"read"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_wait_s", b"_wait_s", "generation", b"generation", "name", b"name", "namespace", b"namespace", "read", b"read", "wait_names", b"wait_names", "wait_revision", b"wait_revision", "wait_s", b"wait_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__wait_s: _TypeAlias = _typing.Literal["wait_s"]  # noqa: Y015
+    _WhichOneofArgType__wait_s: _TypeAlias = _typing.Literal["_wait_s", b"_wait_s"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__wait_s) -> _WhichOneofReturnType__wait_s | None: ...
 
 Global___GetRolloutRequest: _TypeAlias = GetRolloutRequest  # noqa: Y015
 
@@ -1058,6 +1076,8 @@ class GetRolloutResponse(_message.Message):
     CRASHES_FIELD_NUMBER: _builtins.int
     LAST_CRASH_FIELD_NUMBER: _builtins.int
     PREFETCH_ERROR_FIELD_NUMBER: _builtins.int
+    WAITED_S_FIELD_NUMBER: _builtins.int
+    AVAILABLE_IN_S_FIELD_NUMBER: _builtins.int
     available: _builtins.int
     """The number of replicas whose task uses the latest template and has either been ready for minReady or succeeded."""
     crashing: _builtins.str
@@ -1082,6 +1102,12 @@ class GetRolloutResponse(_message.Message):
     """Describes that task like `crashing`, but from its first crash on."""
     prefetch_error: _builtins.str
     """Why a node cannot fetch the new image, which an outdated task waits for. Absent if no prefetch has failed."""
+    waited_s: _builtins.float
+    """The seconds that the coordinator waited for a change. Absent if the request has no `wait_s`."""
+    available_in_s: _builtins.float
+    """The seconds until the next task has been ready for minReady. That does not end a wait, so limit the next `wait_s` to
+    this value. Absent if there is no such task, or if the request has no `wait_s`.
+    """
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -1122,13 +1148,17 @@ class GetRolloutResponse(_message.Message):
         crashes: _builtins.int | None = ...,
         last_crash: _builtins.str | None = ...,
         prefetch_error: _builtins.str | None = ...,
+        waited_s: _builtins.float | None = ...,
+        available_in_s: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_rollback_in_s", b"_rollback_in_s", "_surplus", b"_surplus", "available", b"available", "crashes", b"crashes", "header", b"header", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "surplus", b"surplus", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_rollback_in_s", b"_rollback_in_s", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "crashes", b"crashes", "header", b"header", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "surplus", b"surplus", "waited_s", b"waited_s", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_rollback_in_s", b"_rollback_in_s", "_surplus", b"_surplus", "available", b"available", "blocked_by", b"blocked_by", "crashes", b"crashes", "crashing", b"crashing", "header", b"header", "hindrances", b"hindrances", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "second_server", b"second_server", "surplus", b"surplus", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_rollback_in_s", b"_rollback_in_s", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "blocked_by", b"blocked_by", "crashes", b"crashes", "crashing", b"crashing", "header", b"header", "hindrances", b"hindrances", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "second_server", b"second_server", "surplus", b"surplus", "waited_s", b"waited_s", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__available: _TypeAlias = _typing.Literal["available"]  # noqa: Y015
     _WhichOneofArgType__available: _TypeAlias = _typing.Literal["_available", b"_available"]  # noqa: Y015
+    _WhichOneofReturnType__available_in_s: _TypeAlias = _typing.Literal["available_in_s"]  # noqa: Y015
+    _WhichOneofArgType__available_in_s: _TypeAlias = _typing.Literal["_available_in_s", b"_available_in_s"]  # noqa: Y015
     _WhichOneofReturnType__crashes: _TypeAlias = _typing.Literal["crashes"]  # noqa: Y015
     _WhichOneofArgType__crashes: _TypeAlias = _typing.Literal["_crashes", b"_crashes"]  # noqa: Y015
     _WhichOneofReturnType__last_crash: _TypeAlias = _typing.Literal["last_crash"]  # noqa: Y015
@@ -1139,8 +1169,12 @@ class GetRolloutResponse(_message.Message):
     _WhichOneofArgType__rollback_in_s: _TypeAlias = _typing.Literal["_rollback_in_s", b"_rollback_in_s"]  # noqa: Y015
     _WhichOneofReturnType__surplus: _TypeAlias = _typing.Literal["surplus"]  # noqa: Y015
     _WhichOneofArgType__surplus: _TypeAlias = _typing.Literal["_surplus", b"_surplus"]  # noqa: Y015
+    _WhichOneofReturnType__waited_s: _TypeAlias = _typing.Literal["waited_s"]  # noqa: Y015
+    _WhichOneofArgType__waited_s: _TypeAlias = _typing.Literal["_waited_s", b"_waited_s"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__available) -> _WhichOneofReturnType__available | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__available_in_s) -> _WhichOneofReturnType__available_in_s | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__crashes) -> _WhichOneofReturnType__crashes | None: ...
     @_typing.overload
@@ -1151,6 +1185,8 @@ class GetRolloutResponse(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__rollback_in_s) -> _WhichOneofReturnType__rollback_in_s | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__surplus) -> _WhichOneofReturnType__surplus | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__waited_s) -> _WhichOneofReturnType__waited_s | None: ...
 
 Global___GetRolloutResponse: _TypeAlias = GetRolloutResponse  # noqa: Y015
 

@@ -11,6 +11,7 @@ from cloudless.client.operations.tasks.failed_task_logs import report_last_outpu
 from cloudless.client.operations.tasks.queries import list_tasks
 from cloudless.client.operations.workloads.dry_run_warnings import warn_about_workload
 from cloudless.client.operations.workloads.queries import explain_workload
+from cloudless.client.operations.workloads.rollout_watch import RolloutWatch
 from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import GET_ROLLOUT, LIST_REVISIONS, UPDATE_ROLLOUT
 from cloudless.client.transport.sync_client import Client
@@ -57,16 +58,16 @@ def get_rollout(client: Client, namespace: str, name: str, *, read: ReadOptions 
     return client.call(GET_ROLLOUT, GetRolloutRequest(read=read, namespace=namespace, name=name))
 
 
-def poll_rollout(client: Client, namespace: str, name: str, generation: int = 0) -> GetRolloutResponse:
+def poll_rollout(watch: RolloutWatch, name: str, generation: int = 0) -> GetRolloutResponse:
     """Return the status of a workload with the `outcome` for `generation`, or for the latest rollout.
 
     A coordinator that is older than 0.6 reports no outcome, so the client then computes it in the same way.
     """
-    response = client.call(GET_ROLLOUT, GetRolloutRequest(namespace=namespace, name=name, generation=generation))
+    response, namespace = watch.read(name, generation), watch.namespace
     if not response.HasField("outcome"):
         outcome = _compute_outcome(response, namespace, name, generation)
         if outcome.state == "succeeded":  # the response does not count the tasks that are still stopping
-            response.surplus = _count_stopping(client, namespace, name)
+            response.surplus = _count_stopping(watch.client, namespace, name)
             outcome = _compute_outcome(response, namespace, name, generation)
         response.outcome.CopyFrom(outcome)
     return response
@@ -145,10 +146,12 @@ def wait_rolled_out(client: Client, namespace: str, name: str, timeout_s: float,
     """
     goal: RolloutTarget | None = None
     response = GetRolloutResponse()
+    watch = RolloutWatch(client, namespace, timeout_s)
 
     def poll() -> tuple[bool, str, str]:
         nonlocal goal, response
-        response = poll_rollout(client, namespace, name, goal.awaited if goal else applied)
+        watch.start_round([name])
+        response = poll_rollout(watch, name, goal.awaited if goal else applied)
         record = response.workload.record
         if goal is None:
             superseded = 0 < applied < record.rollout_generation
@@ -160,7 +163,7 @@ def wait_rolled_out(client: Client, namespace: str, name: str, timeout_s: float,
         return done, format_task_counts(response.workload.summary), f"{goal.qualified_name}: {missing}"
 
     try:
-        return wait_for(poll, timeout_s, f"rolled out: {namespace}/{name}")
+        return wait_for(poll, timeout_s, f"rolled out: {namespace}/{name}", lambda: watch.blocked_s)
     except (RolloutFailed, WaitTimeout) as error:
         if isinstance(error, WaitTimeout) and is_only_stopping(response):
             warn_about_stopping(response)
@@ -183,10 +186,12 @@ def wait_completed(client: Client, namespace: str, name: str, timeout_s: float) 
 
     job = f"{namespace}/{name}"
     log_source = name
+    watch = RolloutWatch(client, namespace, timeout_s)
 
     def poll() -> tuple[bool, str, str]:
         nonlocal log_source
-        response = get_rollout(client, namespace, name)
+        watch.start_round([name])
+        response = watch.read(name)
         workload, log_source = response.workload, response.blocked_by or name
         condition, summary = workload.record.spec.restart_policy.condition, workload.summary
         if RestartCondition.Name(condition).endswith("_ALWAYS"):
@@ -208,7 +213,7 @@ def wait_completed(client: Client, namespace: str, name: str, timeout_s: float) 
         )
 
     try:
-        return wait_for(poll, timeout_s, f"completed: {namespace}/{name}")
+        return wait_for(poll, timeout_s, f"completed: {namespace}/{name}", lambda: watch.blocked_s)
     except (RolloutFailed, WaitTimeout):
         report_last_output(client, namespace, log_source)
         raise
