@@ -88,24 +88,24 @@ def get_handler() -> ProgressHandler | None:
 
 
 class TransferMeter:
-    """Reports the amount and rate of a transfer to `handler`, from any thread. The caller updates `done_bytes`."""
+    """Reports the amount and rate of a transfer to `handler`, from any thread. The caller updates the amounts."""
 
     def __init__(self, action: str, total_bytes: int, handler: ProgressHandler | None) -> None:
         self.done_bytes = 0
         self._action = action
-        self._total_bytes = total_bytes
+        self.total_bytes = total_bytes
         self._handler = handler
         self._started_s = self._reported_s = time.monotonic()
         self._reported_tenths = -1
 
     def report(self) -> None:
         """Report the progress if another tenth is complete or the update period has passed."""
-        now_s, fraction = time.monotonic(), self.done_bytes / self._total_bytes
+        now_s, fraction = time.monotonic(), self.done_bytes / self.total_bytes
         is_due = int(fraction * 10) > self._reported_tenths or now_s - self._reported_s >= UPDATE_PERIOD_S
         if self._handler is None or not is_due:
             return
         self._reported_s, self._reported_tenths = now_s, int(fraction * 10)
-        message = f"{self._action}: {self.done_bytes / 1e6:.1f} of {self._total_bytes / 1e6:.1f} MB"
+        message = f"{self._action}: {self.done_bytes / 1e6:.1f} of {self.total_bytes / 1e6:.1f} MB"
         if self.done_bytes and now_s > self._started_s:
             message += f", {self.done_bytes / 1e6 / (now_s - self._started_s):.1f} MB/s"
         with reporting_to(self._handler):

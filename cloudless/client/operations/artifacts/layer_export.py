@@ -10,10 +10,10 @@ from __future__ import annotations
 
 import json
 import sys
-import time
 from collections.abc import Iterator, Mapping
 from contextlib import closing
 from pathlib import Path
+from typing import Any
 
 from cloudless.client.operations.artifacts.docker_socket import DockerRequestError, DockerSocket, find_docker_socket
 from cloudless.client.operations.artifacts.image_export import (
@@ -24,11 +24,10 @@ from cloudless.client.operations.artifacts.image_export import (
     select_platform,
 )
 from cloudless.client.operations.artifacts.loopback_registry import REPOSITORY, USERNAME, LoopbackRegistry
-from cloudless.client.progress import UPDATE_PERIOD_S, report_detail
+from cloudless.client.progress import TransferMeter, get_handler
 from cloudless.core.artifacts.cpu_architectures import MACHINES, list_incompatible_nodes
 from cloudless.core.artifacts.docker_save_archive import SavedImage
 from cloudless.core.artifacts.index_encoding import Blob
-from cloudless.core.text.quantities import format_size
 
 PUSHES_MAX = 3
 """The containerd image store needs one push each for the manifests, the configurations and the layers."""
@@ -57,6 +56,29 @@ def export_missing_layers(
                     raise build_spool_error(spool, registry.disk_error)
     except (DockerRequestError, OSError) as error:
         raise LayerExportError(str(error)) from error
+
+
+class _PushProgress:
+    """Adds up Docker's progress messages. The total grows, because Docker reports a layer's size when it starts it."""
+
+    def __init__(self) -> None:
+        self._meter = TransferMeter("exporting", 0, get_handler())
+        self._done_bytes: dict[str, int] = {}
+        self._total_bytes: dict[str, int] = {}
+
+    def apply(self, message: Mapping[str, Any]) -> None:
+        match message:
+            case {"status": "Pushing", "id": layer, "progressDetail": {"current": int(done_bytes)} as detail}:
+                self._done_bytes[layer] = done_bytes
+                self._total_bytes[layer] = max(done_bytes, detail.get("total", 0))  # `total` omits the tar headers.
+            case {"status": "Pushed", "id": layer} if layer in self._total_bytes:
+                self._done_bytes[layer] = self._total_bytes[layer]
+            case _:
+                return
+        self._meter.done_bytes = sum(self._done_bytes.values())
+        self._meter.total_bytes = sum(self._total_bytes.values())
+        if self._meter.total_bytes:
+            self._meter.report()
 
 
 class _LayerExport:
@@ -103,15 +125,13 @@ class _LayerExport:
     def _push(self) -> None:
         # Docker compresses a pulled layer again, so its digest in the manifest can differ between pushes.
         self._registry.manifests.clear()
-        reported_s = time.monotonic()
+        progress = _PushProgress()
         with closing(self._docker.push(self._repository, self._login)) as messages:  # type: ignore[type-var]
             for message in messages:
                 if str(message.get("status")).startswith("Retrying"):  # The engine would retry for about a minute.
                     raise LayerExportError("Docker could not push a layer")
                 self._lacks_platforms |= bool((message.get("aux") or {}).get("manifestPushedInsteadOfIndex"))
-                if time.monotonic() - reported_s >= UPDATE_PERIOD_S:
-                    reported_s = time.monotonic()
-                    report_detail(f"reading the image from Docker: {format_size(self._registry.received_bytes)}")
+                progress.apply(message)
 
     def _assemble_image(self) -> SavedImage | None:
         """Return the image for the nodes' platform, or None if blobs are missing."""

@@ -56,7 +56,6 @@ class LoopbackRegistry:
         self.blobs: dict[str, Blob] = {}
         self.paths: dict[str, Path] = {}
         self.manifests: dict[str, bytes] = {}
-        self.received_bytes = 0
         self.is_authenticated = False
         self.disk_error: OSError | None = None
         self.spool = spool
@@ -164,7 +163,6 @@ class _RequestHandler(BaseHTTPRequestHandler):
                     file.write(chunk)
                     upload.checksum.update(chunk)
                     upload.size_bytes += len(chunk)
-                    registry.received_bytes += len(chunk)
         except (ConnectionError, TimeoutError):
             raise
         except OSError as error:

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 from cloudless.cli.output.progress import Progress
 from cloudless.client import progress
 from cloudless.client.compose import stopwatch
+from cloudless.client.operations.artifacts.layer_export import _PushProgress
 from cloudless.client.progress import ProgressEvent, ProgressKind, TransferMeter
 
 
@@ -20,6 +21,25 @@ def test_a_transfer_reports_its_amount_and_rate_at_most_five_times_a_second(monk
         ("sending: 0.0 of 100.0 MB", 0.0),
         ("sending: 4.0 of 100.0 MB, 8.0 MB/s", 0.04),
         ("sending: 11.0 of 100.0 MB, 20.0 MB/s", 0.11),
+    ]
+
+
+def test_an_export_adds_up_the_layers_that_docker_pushes(monkeypatch):
+    events = []
+    monkeypatch.setattr(progress, "time", SimpleNamespace(monotonic=iter(range(9)).__next__))
+    with progress.reporting_to(events.append):
+        export = _PushProgress()
+    for status, layer, detail in (
+        ("Layer already exists", "base", {}),
+        ("Pushing", "a", {"current": 2_000_000, "total": 8_000_000}),
+        ("Pushing", "b", {"current": 2_000_000, "total": 1_900_000}),
+        ("Pushed", "a", {}),
+    ):
+        export.apply({"status": status, "id": layer, "progressDetail": detail})
+    assert [(event.message, event.fraction) for event in events] == [
+        ("exporting: 2.0 of 8.0 MB, 2.0 MB/s", 0.25),
+        ("exporting: 4.0 of 10.0 MB, 2.0 MB/s", 0.4),
+        ("exporting: 10.0 of 10.0 MB, 3.3 MB/s", 1.0),
     ]
 
 
