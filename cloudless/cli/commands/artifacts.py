@@ -31,10 +31,12 @@ def image() -> None:
 @click.argument("name")
 def push_image(name: str) -> None:
     """Push image NAME from the local Docker daemon to the cluster. The next `workload apply` rolls out the image."""
+    from cloudless.cli.compose.signal_handling import clean_up_before_termination
     from cloudless.client.operations.artifacts import image_push
 
     namespace = current().namespace or "default"
-    _push("image", name, lambda client: image_push.push_image(client, namespace, name))
+    with clean_up_before_termination():
+        _push("image", name, lambda client: image_push.push_image(client, namespace, name))
 
 
 @image.command("list", cls=Command)

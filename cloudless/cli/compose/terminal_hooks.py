@@ -9,7 +9,7 @@ import click
 
 from cloudless.cli.compose import prompts, takeover_prompt
 from cloudless.cli.compose.docker_takeover import Takeover
-from cloudless.cli.compose.signal_handling import ignore_signals, interrupt_on_signals
+from cloudless.cli.compose.signal_handling import clean_up_before_termination, ignore_signals, interrupt_on_signals
 from cloudless.cli.options import confirmation as terminal
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hooks import Confirmation, Hooks
@@ -41,6 +41,9 @@ class TerminalHooks(Hooks):
 
     def raise_on_interrupt(self) -> AbstractContextManager[None]:
         return interrupt_on_signals()
+
+    def clean_up_before_termination(self) -> AbstractContextManager[None]:
+        return clean_up_before_termination()
 
     def ignore_interrupts(self) -> AbstractContextManager[None]:
         return ignore_signals()

@@ -288,7 +288,7 @@ class Deployment:
         The uploads start only after all builds have succeeded. Otherwise, a later `up` without `--build` would deploy
         a mix of old and new images.
         """
-        with ImagePusher(self.client, self.namespace) as pusher:
+        with self.hooks.clean_up_before_termination(), ImagePusher(self.client, self.namespace) as pusher:
             with self.stopwatch.measure("build"):
                 built = build_images(self.builds, self.project.variables, self.hooks, (), pusher.start_export)
             if built:

@@ -61,6 +61,10 @@ class Hooks:
         """Make an interruption of the `with` block raise an exception, so that the operation can clean up."""
         return nullcontext()
 
+    def clean_up_before_termination(self) -> AbstractContextManager[None]:
+        """Run the cleanup of the `with` block before a signal terminates the process."""
+        return nullcontext()
+
     def ignore_interrupts(self) -> AbstractContextManager[None]:
         """Let the cleanup in the `with` block finish even if the operation is canceled."""
         return CancelScope().activate()

@@ -37,6 +37,7 @@ def build(services: tuple[str, ...], arguments: tuple[str, ...], push: bool, **p
 
     The next `up` rolls out the new images.
     """
+    from cloudless.cli.compose.signal_handling import clean_up_before_termination
     from cloudless.cli.compose.terminal_hooks import TerminalHooks
     from cloudless.cli.output.formats import show_done
     from cloudless.client.compose.identity.project_name_conflicts import open_project
@@ -57,7 +58,7 @@ def build(services: tuple[str, ...], arguments: tuple[str, ...], push: bool, **p
     if push:
         with current().client() as client:
             open_project(client, get_project_selection(), project)
-            with ImagePusher(client, conversion.namespace) as pusher:
+            with clean_up_before_termination(), ImagePusher(client, conversion.namespace) as pusher:
                 push_images(pusher, images)
     for image in images:
         show_done(current(), "image", image, "built and pushed" if push else "built")
