@@ -116,7 +116,7 @@ class _StartupTracker:
         self._milestones: tuple[set[str], ...] = ()
         self.failed: dict[str, str] = {}
         self.crashing: dict[str, str] = {}
-        self.blocked: dict[str, str] = {}
+        self.start_failure_hints: dict[str, str] = {}
         self._done: set[str] = set()
         self._seen: dict[str, Workload] = {}
         self._goals: dict[str, RolloutTarget] = {}
@@ -136,12 +136,12 @@ class _StartupTracker:
     def list_pending(self) -> list[str]:
         return [name for name in self.service_of if name not in self._done and name not in self.failed]
 
-    def poll(self) -> tuple[bool, None, str]:
+    def poll(self) -> tuple[bool, None, Mapping[str, str]]:
         self._start_round()
         missing = {name: self._advance(name) for name in self.list_pending()}
         self._fail_crashing_services()
         pending = self.list_pending()
-        return not pending, None, "; ".join(f"{self.service_of[name]}: {missing[name]}" for name in pending)
+        return not pending, None, {self.service_of[name]: missing[name] for name in pending}
 
     def accept_stopping(self) -> None:
         """Stop waiting for the services that are ready and only have old tasks that are still stopping."""
@@ -194,7 +194,7 @@ class _StartupTracker:
             self.failed[name] = error.message + self._describe_last_failure(name, self._goals[name].generation)
             report(f"{self.service_of[name]} failed")
             if response.second_server or response.prefetch_error:  # The new task has never run, so it has no output.
-                self.blocked[name] = _SECOND_SERVER_HINT if response.second_server else _IMAGE_HINT
+                self.start_failure_hints[name] = _SECOND_SERVER_HINT if response.second_server else _IMAGE_HINT
             else:
                 self._report_output(name)
             return ""
@@ -292,11 +292,11 @@ class _StartupTracker:
 
 
 def _build_error(tracker: _StartupTracker, failed: Mapping[str, str], *more: str) -> RolloutFailed:
-    started = [tracker.service_of[name] for name in failed if name not in tracker.blocked]
+    started = [tracker.service_of[name] for name in failed if name not in tracker.start_failure_hints]
     if started or not failed:
         hint = f"run `cloudless compose logs {' '.join(started)}` to see the output"
     else:
-        hint = "; ".join(dict.fromkeys(tracker.blocked[name] for name in failed))
+        hint = "; ".join(dict.fromkeys(tracker.start_failure_hints[name] for name in failed))
     return RolloutFailed("\n".join((*failed.values(), *more)), hint=hint)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, TypeVar
 
@@ -23,27 +23,27 @@ _POLL_INTERVAL_S_MAX = 0.2
 _POLL_INTERVAL_FRACTION = 0.1
 """The poll interval as a fraction of the elapsed time, so short waits end promptly and long waits poll rarely."""
 _PROXY_START_S = 30.0
-TRANSFER_REPORT_PERIOD_S = 30.0
-"""The time after which a pending reason is reported again if only the amount of transferred data has changed."""
+REPEAT_PERIOD_S = 30.0
+"""The time after which a pending reason is reported again if it has returned, or if its transferred amount changed."""
 _AMOUNT = re.compile(r":? [\d.]+(?: ?[kKMGT]?i?B)? of [\d.]+ ?[kKMGT]?i?B\b")
 
 
 def wait_for(
-    poll: Callable[[], tuple[bool, T, str]],
+    poll: Callable[[], tuple[bool, T, str | Mapping[str, str]]],
     timeout_s: float,
     goal: str,
     get_blocked_s: Callable[[], float] = lambda: 0.0,
 ) -> T:
     """Call `poll` repeatedly until it reports completion, and return the value from the last call.
 
-    `poll` returns (done, value, pending reason). The reason is reported whenever it changes, but the
-    progress of a transfer is rate-limited. An unavailable cluster or a write with an unknown outcome counts as a
+    `poll` returns (done, value, pending reason). The reason can be a mapping with one reason for each subject, such as
+    a service. Only new reasons are reported. An unavailable cluster or a write with an unknown outcome counts as a
     pending reason. Raises WaitTimeout with the goal and the last reason.
 
     If `poll` is a long poll, `get_blocked_s` returns how long its last call waited for a change. That time counts
     toward the poll interval, which then only limits the request rate while changes are frequent.
     """
-    started_s, last_reported, reported_after_s = time.monotonic(), "", 0.0
+    started_s, reporter = time.monotonic(), _ReasonReporter()
     while True:
         try:
             done, value, missing = poll()
@@ -52,19 +52,41 @@ def wait_for(
         if done:
             return value
         waited_s = time.monotonic() - started_s
+        reasons = {"": missing} if isinstance(missing, str) else missing
         if waited_s >= timeout_s:
             state, _, subject = goal.partition(": ")  # for example, "deleted: default/web" or "running"
             condition = f"{subject} to be {state}" if subject else f"the state '{state}'"
             raise WaitTimeout(
-                f"timed out after {timeout_s:g} s while waiting for {condition}: {missing}",
+                f"timed out after {timeout_s:g} s while waiting for {condition}: {_format_reasons(reasons)}",
                 hint="the operation continues in the background; check again later",
             )
-        is_new = _AMOUNT.sub("", missing) != _AMOUNT.sub("", last_reported)
-        if is_new or (missing != last_reported and waited_s - reported_after_s >= TRANSFER_REPORT_PERIOD_S):
-            report(missing, ProgressKind.WAITING)
-            last_reported, reported_after_s = missing, waited_s
+        reporter.report(reasons, waited_s)
         interval_s = min(_POLL_INTERVAL_S_MAX, max(_POLL_INTERVAL_S_MIN, waited_s * _POLL_INTERVAL_FRACTION))
         cancellation.sleep(max(0.0, interval_s - get_blocked_s()))
+
+
+class _ReasonReporter:
+    """Reports the pending reasons of one wait, except those that are unchanged or were reported recently."""
+
+    def __init__(self) -> None:
+        self._last_reported: dict[str, str] = {}
+        self._muted_until_s: dict[tuple[str, str], float] = {}
+
+    def report(self, reasons: Mapping[str, str], now_s: float) -> None:
+        new = {}
+        for subject, reason in reasons.items():
+            key = subject, _AMOUNT.sub("", reason)
+            if reason and reason != self._last_reported.get(subject) and now_s >= self._muted_until_s.get(key, 0.0):
+                new[subject], self._muted_until_s[key] = reason, now_s + REPEAT_PERIOD_S
+        self._last_reported = {
+            subject: text for subject, text in self._last_reported.items() if subject in reasons
+        } | new
+        if new:
+            report(_format_reasons(new), ProgressKind.WAITING)
+
+
+def _format_reasons(reasons: Mapping[str, str]) -> str:
+    return "; ".join(f"{subject}: {reason}" if subject else reason for subject, reason in reasons.items())
 
 
 def wait_deleted(client: Client, namespace: str, name: str, timeout_s: float) -> None:

@@ -28,3 +28,18 @@ def test_the_progress_of_a_transfer_is_rate_limited_but_other_changes_are_printe
         "waiting: web: 0 of 2 ready",
         "waiting: web: 1 of 2 ready",
     ]
+
+
+def test_the_reason_of_a_service_is_repeated_only_if_it_returns_and_persists(monkeypatch):
+    monkeypatch.setattr(polling, "time", SimpleNamespace(monotonic=iter((0, 1, 2, 3, 4, 40, 80)).__next__))
+    monkeypatch.setattr(polling.cancellation, "sleep", lambda _: None)
+    both, web = {"web": "1 of 1 ready", "db": "starting"}, {"web": "1 of 1 ready"}
+    polls = ((not reasons, None, reasons) for reasons in (both, both | {"web": "loading"}, both, web, web, web, {}))
+    events = []
+    with reporting_to(events.append):
+        polling.wait_for(polls.__next__, 100, "running")
+    assert [event.message for event in events] == [
+        "web: 1 of 1 ready; db: starting",
+        "web: loading",
+        "web: 1 of 1 ready",
+    ]
