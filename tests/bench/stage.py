@@ -27,7 +27,7 @@ from cloudless.cli.dev.up import Starter, StartOptions
 from cloudless.cli.output.progress import Progress
 from cloudless.client.transport.rpc_catalog import Method
 from cloudless.errors import PortInUse
-from tests.bench.children import PROFILED, UNTOLD
+from tests.bench.children import PROFILED, WITHOUT_METRICS
 
 _CALL_TIMEOUT_S = 30.0
 _PORT_TRIES = 50
@@ -50,15 +50,15 @@ class _Profiled(Layout):
 
 
 @dataclass(frozen=True, slots=True)
-class _Untold(Layout):
-    """The same cluster with coordinators that tell no metrics."""
+class _WithoutMetrics(Layout):
+    """The same cluster with coordinators that record no metrics."""
 
     def argv(self, name: str) -> list[str]:
         plain = Layout.argv(self, name)
         if isinstance(self.plan(name), AgentPlan):
             return plain
         program, _, module, *words = plain
-        return [program, str(UNTOLD), module, *words]
+        return [program, str(WITHOUT_METRICS), module, *words]
 
 
 class Cluster:
@@ -107,13 +107,15 @@ class Api:
 
 
 @contextmanager
-def dev_cluster(manifest: str = "", profile_to: Path | None = None, *, untold: bool = False) -> Iterator[Cluster]:
-    """Raise a cluster and take it down again.
+def dev_cluster(
+    manifest: str = "", profile_to: Path | None = None, *, without_metrics: bool = False
+) -> Iterator[Cluster]:
+    """Start a cluster, apply `manifest`, and stop the cluster at the end of the block.
 
-    `manifest` is applied; `profile_to` gets the first one's profile; `untold`: its coordinators tell no metrics.
+    `profile_to` receives the profile of the first coordinator. `without_metrics` disables the coordinators' metrics.
     """
     with tempfile.TemporaryDirectory(prefix="cloudless-bench-") as root:
-        kind = _Profiled if profile_to is not None else _Untold if untold else Layout
+        kind = _Profiled if profile_to is not None else _WithoutMetrics if without_metrics else Layout
         table = _find_place(Path(root) / "dev", kind)
         progress = Progress()
         try:

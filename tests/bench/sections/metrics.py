@@ -46,7 +46,7 @@ class Sample:
 
 
 async def measure(bench: Bench) -> list[Figure]:
-    with dev_cluster() as instrumented, dev_cluster(untold=True) as baseline, _scrape_metrics(instrumented):
+    with dev_cluster() as instrumented, dev_cluster(without_metrics=True) as baseline, _scrape_metrics(instrumented):
         async with AsyncExitStack() as stack:
             enabled, disabled = await _Target.start(stack, instrumented), await _Target.start(stack, baseline)
             plain = await _alternate_load(bench, 2 * bench.rounds, {"instrumented": enabled, "baseline": disabled})
