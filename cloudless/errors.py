@@ -136,7 +136,7 @@ class HistoryUnavailable(UserError):
 class Unavailable(CloudlessError):
     """The cluster is temporarily unavailable.
 
-    The request either had no effect or is safe to retry.
+    The request either had no effect or is safe to retry, unless the error is also a `CommitUncertain`.
     """
 
     code = "unavailable"

@@ -9,8 +9,8 @@
                  └──► otherwise try the next address, with exponential backoff after each full round
 
 A write uses the same request ID for all attempts, so it takes effect once even if several coordinators receive it.
-If any attempt of a write may have taken effect, the final error is CommitUncertain. The exception is a permanent
-rejection by a coordinator, such as a conflict, which is the cluster's response to that request ID.
+If any attempt of a write may have taken effect, the final error is CommitUncertain. The exception is a UserError from a
+coordinator, such as a conflict, which is the cluster's response to that request ID.
 
 The fallbacks are the addresses that the coordinators have after they freed the common ports
 (`core.discovery.common_ports`). While no configured address responds, they are probed in the background, and a fallback
@@ -24,7 +24,7 @@ from dataclasses import dataclass
 
 from cloudless.client.transport.fallback_probe import CONNECT_TIMEOUT_S, FallbackProbe
 from cloudless.core.discovery.common_ports import list_fallback_addresses
-from cloudless.errors import CloudlessError, CommitUncertain, Unavailable
+from cloudless.errors import CloudlessError, CommitUncertain, Unavailable, UserError
 
 
 class NoCoordinatorReachable(Unavailable):
@@ -39,6 +39,12 @@ class NoCoordinatorReachable(Unavailable):
             "its coordinators with --coordinator or CLOUDLESS_COORDINATORS",
         )
         self.addresses = addresses
+
+
+class RequestInterrupted(CommitUncertain, Unavailable):
+    """The cluster became unavailable after a request was sent. Handlers of either base class catch this error."""
+
+    code = "request-interrupted"
 
 
 _INITIAL_BACKOFF_S = 0.05
@@ -133,7 +139,7 @@ class Failover:
         try:
             return self._schedule_retry(failure, now_s)
         except CloudlessError as error:
-            is_rejected = failure.answered and not failure.retryable
+            is_rejected = failure.answered and isinstance(failure.error, UserError)
             if self._uncertain_write is None or is_rejected or isinstance(error, CommitUncertain):
                 raise
             raise _build_uncertain_error(self._uncertain_write, error) from error
@@ -197,4 +203,5 @@ def _build_uncertain_error(cause: CloudlessError, last_error: CloudlessError) ->
         message += "; the request may or may not have taken effect"
     if last_error is not cause:
         message += f". Another attempt failed: {last_error.message}"
-    return CommitUncertain(message, hint="check whether the request took effect before you retry")
+    error_class = RequestInterrupted if isinstance(last_error, Unavailable) else CommitUncertain
+    return error_class(message, hint="check whether the request took effect before you retry")

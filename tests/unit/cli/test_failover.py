@@ -10,7 +10,7 @@ import pytest
 
 from cloudless.client.transport.failover import Failover, Failure, Limits
 from cloudless.client.transport.fallback_probe import FallbackProbe
-from cloudless.errors import CommitUncertain, NoQuorum, NotFound, StoreTimeout, Unavailable
+from cloudless.errors import CommitUncertain, NoQuorum, NoSpace, NotFound, StoreTimeout, Unavailable
 
 ADDRESSES = ("a:1", "b:2", "c:3")
 REFUSED = Failure(Unavailable("refused"), retryable=True, answered=False, uncertain=False)
@@ -160,7 +160,9 @@ def test_the_probe_finds_only_addresses_that_accept_connections() -> None:
     ("last", "expected"),
     [
         (REFUSED, CommitUncertain),
+        (REFUSED, Unavailable),
         (NO_QUORUM, CommitUncertain),
+        (Failure(NoSpace("the store is full"), retryable=False, answered=True, uncertain=False), CommitUncertain),
         (Failure(NotFound("no such node"), retryable=False, answered=True, uncertain=False), NotFound),
     ],
 )
