@@ -49,6 +49,7 @@ def wait_for(
             done, value, missing = poll()
         except (Unavailable, CommitUncertain) as error:
             done, missing = False, error.message
+            reporter.unmute()  # The next reason shows that the cluster has recovered.
         if done:
             return value
         waited_s = time.monotonic() - started_s
@@ -71,6 +72,9 @@ class _ReasonReporter:
     def __init__(self) -> None:
         self._last_reported: dict[str, str] = {}
         self._muted_until_s: dict[tuple[str, str], float] = {}
+
+    def unmute(self) -> None:
+        self._muted_until_s.clear()
 
     def report(self, reasons: Mapping[str, str], now_s: float) -> None:
         new = {}

@@ -1,10 +1,12 @@
 """Which progress lines a waiting command prints."""
 
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 from cloudless.cli.output.progress import Progress
 from cloudless.client.operations import polling
 from cloudless.client.progress import reporting_to
+from cloudless.errors import Unavailable
 
 
 def test_the_progress_of_a_transfer_is_rate_limited_but_other_changes_are_printed(monkeypatch, capsys):
@@ -43,3 +45,11 @@ def test_the_reason_of_a_service_is_repeated_only_if_it_returns_and_persists(mon
         "web: loading",
         "web: 1 of 1 ready",
     ]
+
+
+def test_the_reason_is_reported_again_after_an_outage():
+    pending, outage = (False, None, "0 of 1 ready"), Unavailable("no coordinator")
+    events = []
+    with reporting_to(events.append):
+        polling.wait_for(Mock(side_effect=[pending, outage, outage, pending, (True, None, "")]), 100, "running")
+    assert [event.message for event in events] == ["0 of 1 ready", "no coordinator", "0 of 1 ready"]
