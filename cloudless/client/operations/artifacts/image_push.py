@@ -18,6 +18,7 @@ from cloudless.client.operations.artifacts.image_export import (
     LocalImage,
     build_image_tree,
     describe_platform_mismatch,
+    format_image,
     inspect_local_image,
 )
 from cloudless.client.progress import report_detail
@@ -39,6 +40,8 @@ if TYPE_CHECKING:
 
 PREPARED_BYTES_MAX = 1024**3
 """No further background export starts while the exports that await their upload use this much disk space."""
+BUILD_RESERVE_BYTES = 2 * 1024**3
+"""The free space that a background export must leave for the running build."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +136,7 @@ class ImagePusher:
         earlier = self._prepared.values()
         with suppress(CloudlessError, OSError):
             used_bytes = sum(path.stat().st_size for export in earlier for path in export.spool.iterdir())
-            if image.id in self._prepared or used_bytes >= PREPARED_BYTES_MAX:
+            if image.id in self._prepared or used_bytes >= PREPARED_BYTES_MAX or not _has_space_beside_build(image):
                 return
             for export in earlier:
                 for blob, diff_id in zip(export.image.layers, export.image.diff_ids, strict=True):
@@ -207,6 +210,11 @@ class ImagePusher:
     @cached_property
     def _node_architectures(self) -> dict[str, str]:
         return _list_node_architectures(self._client)
+
+
+def _has_space_beside_build(image: LocalImage) -> bool:
+    size = format_image(image.id, "{{.Size}}")
+    return size.isdigit() and shutil.disk_usage(tempfile.gettempdir()).free >= int(size) + BUILD_RESERVE_BYTES
 
 
 def _to_known_layers(found: pb.FindImageLayersResponse, namespace: str) -> KnownLayers:

@@ -73,9 +73,11 @@ def events(capfd):
 def install_docker(tmp_path, monkeypatch):
     """Return a function that installs a fake `docker` program. Its argument is the shell code for `docker save`."""
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setattr("cloudless.client.operations.artifacts.image_push.BUILD_RESERVE_BYTES", 0)
 
-    def install(save_script):
-        script = f'#!/bin/sh\ncase "$2" in\n  inspect) echo sha256:1 ;;\n  save) {save_script} ;;\nesac\n'
+    def install(save_script, size_bytes=1):
+        inspect = f'case "$4" in *Size*) echo {size_bytes} ;; *) echo sha256:1 ;; esac'
+        script = f'#!/bin/sh\ncase "$2" in\n  inspect) {inspect} ;;\n  save) {save_script} ;;\nesac\n'
         (tmp_path / "docker").write_text(script)
         (tmp_path / "docker").chmod(0o755)
 
@@ -120,6 +122,15 @@ def test_an_abandoned_background_export_is_stopped_and_deleted(
             with pytest.raises(Canceled):
                 pusher.wait_for_exports()
     assert not list(tmp_path.glob("cloudless-push-*"))
+
+
+@pytest.mark.parametrize(("size_bytes", "is_exported"), [(1, True), (2**62, False)])
+def test_a_background_export_needs_free_space(client, install_docker, tmp_path, size_bytes, is_exported):
+    install_docker(f"touch {tmp_path}/exported", size_bytes)
+    with ImagePusher(client, "default") as pusher:
+        pusher.start_export("web")
+        pusher.wait_for_exports()
+    assert (tmp_path / "exported").exists() is is_exported
 
 
 def test_the_push_reports_the_error_of_a_background_export(client, install_docker):
