@@ -205,8 +205,11 @@ LAYOUTS = (
             ("CPU time that the three etcd members use to start 100 containers", "etcd_processor"),
         ), title="CPU time to start 100 containers", text=(
             "Starting many containers is CPU-bound, because all nodes share the CPUs of the test machine.\n\n"
-            "In addition to starting each container, cloudless connects the container to the network of its "
-            "cloudless namespace. cloudless also sets up DNS names and nftables rules for the container."
+            "Docker does about the same work for both systems. Swarm runs inside the Docker daemon, so its own CPU "
+            "time is included in the first row. cloudless needs additional CPU time in its own processes. The "
+            "agents record each task in a journal, and update DNS names and nftables rules. The coordinators and "
+            "etcd spend more than half of their time on the heartbeats and lease renewals that fast failover "
+            "requires, which also run in an idle cluster."
         )),
     )),
     Layout(("memory",), "Memory use", "", (
