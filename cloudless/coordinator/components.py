@@ -45,7 +45,7 @@ from cloudless.coordinator.api.network.port_probes import probe_port_via_agent
 from cloudless.coordinator.api.network.settings import NetworkSettingsHandlers
 from cloudless.coordinator.api.nodes import NodeHandlers
 from cloudless.coordinator.api.resource_usage import UsageHandlers
-from cloudless.coordinator.api.rollouts import RolloutHandlers
+from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
 from cloudless.coordinator.api.scheduler_settings import SchedulerHandlers
 from cloudless.coordinator.api.secrets.certificates import CertificateHandlers
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers

@@ -15,7 +15,7 @@ from typing import Any
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.agents.sessions import Sessions, SessionSettings
 from cloudless.coordinator.api.nodes import NodeHandlers
-from cloudless.coordinator.api.rollouts import RolloutHandlers
+from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.api.storage.volumes import VolumeHandlers

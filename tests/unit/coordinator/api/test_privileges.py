@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from cloudless.coordinator.api.namespaces import NamespaceHandlers
-from cloudless.coordinator.api.rollouts import RolloutHandlers
+from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
 from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.core import keys

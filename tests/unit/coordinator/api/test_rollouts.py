@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from cloudless.coordinator.api.nodes import NodeHandlers
-from cloudless.coordinator.api.rollouts import RolloutHandlers
+from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler

@@ -8,7 +8,7 @@ import pytest
 
 from cloudless.adapters.pki.encryption import ClusterKey
 from cloudless.agent.state.secrets import refs_of
-from cloudless.coordinator.api.rollouts import RolloutHandlers
+from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller

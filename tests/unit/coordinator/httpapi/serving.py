@@ -19,7 +19,7 @@ from cloudless.coordinator.api.events import EventHandlers
 from cloudless.coordinator.api.grpc_services import SERVICES
 from cloudless.coordinator.api.namespaces import NamespaceHandlers
 from cloudless.coordinator.api.nodes import NodeHandlers
-from cloudless.coordinator.api.rollouts import RolloutHandlers
+from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
 from cloudless.coordinator.api.scheduler_settings import SchedulerHandlers
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.api.tasks import TaskHandlers

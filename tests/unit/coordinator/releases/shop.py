@@ -10,7 +10,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 from cloudless.coordinator.api.releases.handlers import ReleaseHandlers
-from cloudless.coordinator.api.rollouts import RolloutHandlers
+from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.api.workloads import WorkloadHandlers

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from cloudless.coordinator.api.rollout_wait import find_available_in_s, wait_for_change
+from cloudless.coordinator.api.rollouts.long_poll import find_available_in_s, wait_for_change
 from cloudless.coordinator.api.state_access import (
     StateAccess,
     WriteDecision,

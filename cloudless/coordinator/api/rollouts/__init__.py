@@ -1,0 +1,1 @@
+"""The RPCs that report, await and control rollouts."""
