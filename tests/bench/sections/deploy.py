@@ -47,6 +47,8 @@ MEASUREMENTS = {
 }
 _COPIES_ON_DISK = 12
 """An upper estimate of how often the engines, the cluster and temporary files store each base image."""
+_DOWNTIME_ROUNDS_FACTOR = 3
+"""The downtime varies more than the other measurements, so a stable median needs more rounds."""
 _FIRST_PORT = 18000
 _CALM_S = 2.0
 
@@ -96,7 +98,8 @@ def _measure_inside(
             times.setdefault(("change", step), []).append(deployment.serving_s)
             times.setdefault(("command", step), []).append(deployment.returned_s)
             times.setdefault(("downtime_all", step), []).append(_mean_downtime_s(deployment))
-        for step in _alternate([step for step in steps if step[1] == "medium"] or steps, bench.rounds):
+        downtime_steps = [step for step in steps if step[1] == "medium"] or steps
+        for step in _alternate(downtime_steps, bench.size(_DOWNTIME_ROUNDS_FACTOR) * bench.rounds):
             deployment = _deploy(bench, step, projects[step], "one service", SERVICES[0])
             times.setdefault(("downtime", step), []).append(_mean_downtime_s(deployment))
         return times
