@@ -231,6 +231,7 @@ def explain_workload(
         _format_headline(summary),
         *describe_unplaced(inventory, plan.unplaced),
         *plan.waiting,
+        *_describe_due_evictions(inventory),
         *describe_unhealthy(inventory),
     )
     crashes, last_crash = find_worst_crash(inventory)
@@ -252,6 +253,12 @@ def explain_workload(
         second_server=find_second_server(view, _get_workload(view, namespace, name), inventory),
         prefetch_error=escape_controls(next(iter(list_prefetch_failures(view, inventory)), "")),
     )
+
+
+def _describe_due_evictions(inventory: TaskInventory) -> list[str]:
+    """Return one line for each node condition that requires tasks to be replaced now."""
+    reasons = {occupant.condition.reason for slot in inventory.slots.values() for occupant in slot.occupants}
+    return [f"{reason}; the affected tasks are due to be replaced" for reason in sorted(reasons - {""})]
 
 
 def _rollout_term(view: View, namespace: str, name: str) -> int:

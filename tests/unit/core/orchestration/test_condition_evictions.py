@@ -30,7 +30,7 @@ from cloudless.core.model.node_condition import (
     RUNTIME_HUNG,
     SHUTTING_DOWN,
 )
-from cloudless.core.orchestration import plan_workload, summarize_workload, task_display_state
+from cloudless.core.orchestration import explain_workload, plan_workload, summarize_workload, task_display_state
 from cloudless.core.orchestration.condition_evictions import RUNTIME_GRACE_S
 from cloudless.core.orchestration.node_downtime import describe_downtime, runtime_key
 from cloudless.core.orchestration.task_restart_and_stop import restart
@@ -385,3 +385,10 @@ def test_conditions_prevent_new_placements(kind, warning, placed):
 
 def test_the_reason_for_a_task_that_is_lost_immediately_contains_no_duration():
     assert describe_downtime("n1", 0.02) == "node n1 is unreachable"
+
+
+def test_the_explanation_mentions_a_replacement_that_the_leader_has_not_started_yet():
+    stage = ConditionStage.start()
+    node_id = stage.break_runtime(serving=False).desired.node_id
+    lines = explain_workload(stage.cluster.machine, *REF, stage.now_ms, {runtime_key(node_id): RUNTIME_GRACE_S}).lines
+    assert f"node {node_id} reports runtime-down (the cause); the affected tasks are due to be replaced" in lines
