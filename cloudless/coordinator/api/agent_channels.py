@@ -53,7 +53,7 @@ async def connect_to_node_agent(view: View, node_id: str, dialler: Dialer) -> As
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 await channel.channel_ready()
         except TimeoutError as error:
-            hint = "check that the agent is running on that node"
+            hint = "the node is offline; check that its host and its agent are running"
             if node.reachable:  # A failed node also counts as reachable until its heartbeats time out.
                 hint = _INBOUND_BLOCKED_HINT if BE_REACHED in node.info.unable else _RECENT_FAILURE_HINT
             raise AgentUnreachable(f"node {node.id} does not respond at {node.info.address}", hint=hint) from error

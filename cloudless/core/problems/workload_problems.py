@@ -224,11 +224,13 @@ class WorkloadAnalysis:
         state = "still runs its old version" if is_running else "cannot be updated"
         undo = f"workload rollout undo {self._argument}"
         if is_compose_service(self._record):
-            undo = f"compose rollback -n {self._record.namespace}"
+            undo = f"compose rollback -p {self._record.namespace}"
         return self._report(
             "workload-image-unavailable",
             f"{self._name} {state}, because the new image cannot be fetched {describe_prefetch_failure(blocking[0])}",
-            "Check the image name, and push the image or run `cloudless registry login`. To cancel the update, run "
+            "Check the image name and the registry. For a private registry, run `cloudless registry login -n "
+            f"{self._record.namespace}`. For a local image, run `cloudless image push -n {self._record.namespace} "
+            "IMAGE` and then deploy again. To cancel the update, run "
             f"`cloudless {undo}`.",
             self._record.updated_at_ms,
             tasks=[occupant.task for occupant in blocking],

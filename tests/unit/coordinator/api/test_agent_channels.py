@@ -28,7 +28,7 @@ class Closed:
     [
         (True, {BE_REACHED: "timed out"}, "firewall"),
         (True, {}, "may have just failed"),
-        (False, {}, "check that the agent is running"),
+        (False, {}, "the node is offline"),
     ],
 )
 @virtually

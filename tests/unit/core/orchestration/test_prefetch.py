@@ -165,7 +165,7 @@ def test_a_failed_fetch_is_a_cluster_problem_until_a_fetch_succeeds():
 
 @pytest.mark.parametrize(
     ("labels", "command"),
-    [({}, "workload rollout undo web"), ({PROJECT_LABEL: "default"}, "compose rollback -n default")],
+    [({}, "workload rollout undo web"), ({PROJECT_LABEL: "default"}, "compose rollback -p default")],
 )
 def test_the_problem_suggests_the_matching_rollback_command(labels, command):
     update = Update().begin()
@@ -173,6 +173,7 @@ def test_the_problem_suggests_the_matching_rollback_command(labels, command):
     record = update.cluster.machine.workloads["default", "web"].record
     update.cluster.add_workload(replace(record, labels=labels))
     assert f"`cloudless {command}`" in update.list_problems()[0].fix
+    assert "`cloudless image push -n default IMAGE` and then deploy again" in update.list_problems()[0].fix
 
 
 def test_the_problem_lists_only_the_blocking_tasks():
