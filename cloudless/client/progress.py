@@ -105,9 +105,10 @@ class TransferMeter:
         if self._handler is None or not is_due:
             return
         self._reported_s, self._reported_tenths = now_s, int(fraction * 10)
-        message = f"{self._action}: {self.done_bytes / 1e6:.1f} of {self.total_bytes / 1e6:.1f} MB"
+        unit, unit_bytes = ("MB", 1e6) if self.total_bytes >= 1e6 else ("kB", 1e3)
+        message = f"{self._action}: {self.done_bytes / unit_bytes:.1f} of {self.total_bytes / unit_bytes:.1f} {unit}"
         if self.done_bytes and now_s > self._started_s:
-            message += f", {self.done_bytes / 1e6 / (now_s - self._started_s):.1f} MB/s"
+            message += f", {self.done_bytes / unit_bytes / (now_s - self._started_s):.1f} {unit}/s"
         with reporting_to(self._handler):
             self._handler(ProgressEvent(ProgressKind.STEP_UPDATED, message, fraction))
 

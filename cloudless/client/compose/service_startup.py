@@ -250,7 +250,10 @@ class _StartupTracker:
             return "has not completed yet" if is_running_job else ""
         if is_only_stopping(response) and is_available and not is_running_job:
             self._stopping.add(record.name)
-        return "; ".join(response.hindrances) or _describe_monitoring(response) or missing.partition(", ")[0]
+        counts = missing.partition(", ")[0]
+        if summary.updated < min(summary.active, summary.desired):  # The ready tasks may run the old version.
+            counts = f"{summary.updated} of {summary.desired} updated"
+        return "; ".join(response.hindrances) or _describe_monitoring(response) or counts
 
     def _record_crashes(self, name: str, last_crash: str) -> str:
         if name not in self._output_reported:

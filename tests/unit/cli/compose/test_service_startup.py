@@ -41,7 +41,7 @@ def test_what_is_only_slow_has_not_failed(coordinator):
     assert start(coordinator, objects_pb2.START_CONDITION_COMPLETED, "").exit_code == 3
 
 
-@pytest.mark.parametrize(("updated", "expected"), [(1, "web: ready, monitoring for 5 s"), (0, "web: 1 of 1 ready")])
+@pytest.mark.parametrize(("updated", "expected"), [(1, "web: ready, monitoring for 5 s"), (0, "web: 0 of 1 updated")])
 def test_the_wait_for_a_ready_service_is_explained(coordinator, updated, expected):
     web = service("web", replicas=1, rollout={"min_ready_s": 5})
     web.summary.MergeFrom(workload_pb2.WorkloadSummary(desired=1, active=1, updated=updated, ready=1))

@@ -60,3 +60,9 @@ def test_the_summary_adds_up_each_phase_and_omits_short_phases(monkeypatch):
         with watch.measure(phase):
             pass
     assert watch.summarize() == "finished in 3.2 s (push 0.4 s, rollout 1.5 s, other 1.3 s)"
+
+
+def test_a_small_transfer_is_reported_in_kilobytes():
+    events = []
+    TransferMeter("sending", 2_500, events.append).report()
+    assert [event.message for event in events] == ["sending: 0.0 of 2.5 kB"]

@@ -92,7 +92,7 @@ def test_a_local_docker_image_is_pushed(client, events, install_docker, tmp_path
     assert [event.message for event in events] == [
         "reading the image from Docker",
         "reading the whole image with `docker save` (Docker does not run directly on this machine)",
-        "sending to node n1: 0.0 of 0.0 MB",
+        "sending to node n1: 0.0 of 0.1 kB",
     ]
 
 
@@ -150,7 +150,7 @@ def test_an_upload_updates_the_step_of_its_caller(client, events, tmp_path):
     report_push_warnings(pushed)
     assert [(event.kind, event.message) for event in events] == [
         (ProgressKind.STEP_STARTED, "push site"),
-        (ProgressKind.STEP_UPDATED, "sending to node n1: 0.0 of 0.0 MB"),
+        (ProgressKind.STEP_UPDATED, "sending to node n1: 0.0 of 0.0 kB"),
         (ProgressKind.STEP_FINISHED, "push site"),
         (ProgressKind.WARNING, f"skipped {tmp_path}/pipe because it is a socket, pipe or device"),
     ]
