@@ -149,10 +149,18 @@ class Session:
     def promote(self) -> None:
         """Make this session the agent's primary session.
 
-        The session notifies the coordinator immediately and then reports the state of all tasks.
+        The session notifies the coordinator immediately and then reports the state of the node and all tasks.
         """
         self.role = PRIMARY
+        self._sent_info = None  # The previous primary session may have stored different information.
         self._promoted.set()
+
+    def is_sent_info_outdated(self) -> bool:
+        return self._sent_info != self._parts.info()
+
+    def resend_node_info(self) -> None:
+        self._sent_info = None
+        self._parts.reports.changed.set()
 
     async def run(self) -> SessionEnd:
         """Connect to the coordinator and run the session. Return the reason why the session ended."""

@@ -144,6 +144,8 @@ class SessionPool:
         except MessageRejected as error:
             self._parts.on_refused(error.kind)
             raise SessionEnded(EndKind.FOREIGN, str(error)) from error
+        if self._primary is not None and session.is_sent_info_outdated():
+            self._primary.resend_node_info()  # The new session's hello may have overwritten a newer update.
         if any(other.coordinator_id == session.coordinator_id for other in self._open if other.welcomed):
             raise SessionEnded(
                 EndKind.DUPLICATE, f"this agent already has a connection to coordinator {session.coordinator_id}"

@@ -9,8 +9,10 @@ tasks, and an agent of another cluster, because it would stop its existing tasks
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container
+import asyncio
+from collections.abc import Callable
 from dataclasses import replace
+from weakref import WeakValueDictionary
 
 from loguru import logger
 
@@ -80,12 +82,14 @@ class AgentAdmission:
         self._deferred: dict[str, NodeInfo] = {}
         self._awaiting_feature_level: dict[str, NodeInfo] = {}
         self._awaited_from_level = ""
+        self._write_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
-    async def run(self, connected: Container[str]) -> None:
+    async def run(self, is_primary: Callable[[str], bool]) -> None:
         """Periodically retry saving the node information that could not be written to etcd. A write is deferred if the
         store is full or the cluster's feature level is too low.
 
-        Only nodes that have a session with this coordinator are written.
+        A node is written only if its primary session is with this coordinator. An agent sends no updates on its other
+        session, so the information from that session may be outdated.
         """
         while True:
             await self._clock.sleep(DEFERRED_RETRY_PERIOD_S)
@@ -93,17 +97,25 @@ class AgentAdmission:
                 self._deferred |= self._awaiting_feature_level
                 self._awaiting_feature_level.clear()
                 self._awaited_from_level = feature_level_of(self._replica.machine)
-            for info in tuple(self._deferred.values()):
-                del self._deferred[info.id]
-                if info.id not in connected:
-                    continue
-                try:
-                    await self.enroll(info)
-                except CloudlessError as error:
-                    logger.debug("cannot store the information reported by node {node} yet: {}", error, node=info.id)
-                    self._deferred.setdefault(info.id, info)
-                if info.id in self._deferred:
+            for node_id in tuple(self._deferred):
+                await self._store_deferred(node_id, is_primary)
+                if node_id in self._deferred:
                     break
+
+    async def _store_deferred(self, node_id: str, is_primary: Callable[[str], bool]) -> None:
+        async with self._write_lock(node_id):
+            info = self._deferred.pop(node_id, None)
+            if info is None or not is_primary(node_id):
+                return
+            try:
+                await self._store(info, moved=False)
+            except CloudlessError as error:
+                logger.debug("cannot store the information reported by node {node} yet: {}", error, node=node_id)
+                self._deferred[node_id] = info
+
+    def _write_lock(self, node_id: str) -> asyncio.Lock:
+        """Return the lock that orders a node's writes, so that a deferred report never overwrites a newer report."""
+        return self._write_locks.setdefault(node_id, asyncio.Lock())
 
     async def admit(self, hello: pb.AgentHello, info: NodeInfo) -> None:
         """Accept an agent's request to open a session. If the agent is rejected, raise a CloudlessError with the
@@ -150,11 +162,16 @@ class AgentAdmission:
 
         Raises NodeIdInUse if another agent of the same node is alive.
         """
-        reported, info = info, self._select_storable(info)
+        async with self._write_lock(info.id):
+            await self._store(info, moved=moved)
+
+    async def _store(self, reported: NodeInfo, *, moved: bool) -> None:
+        info = self._select_storable(reported)
         while True:
             node = self._replica.machine.nodes.get(info.id)
             stored = node.info if node else None
             self._reject_duplicate_agent(stored, info, moved)
+            self._deferred.pop(info.id, None)
             if _has_withheld_fields(reported, info):
                 self._awaiting_feature_level[info.id] = reported
             else:

@@ -159,7 +159,7 @@ class Sessions:
         of the state is stale.
         """
         stop_listening = self._replica.listen(self._on_applied)
-        enrolling = asyncio.create_task(self._admission.run(self._sessions), name="node-facts")
+        enrolling = asyncio.create_task(self._admission.run(self._is_primary), name="node-facts")
         self.maps.set_coordinators(self._list_coordinators())
         self._broadcast_identities()
         try:
@@ -273,6 +273,9 @@ class Sessions:
         session.usage_due = True
         session.wake.set()
         return True
+
+    def _is_primary(self, node_id: str) -> bool:
+        return node_id in self._sessions and self._sessions[node_id].primary
 
     # --- session lifecycle ---
 

@@ -237,6 +237,8 @@ async def test_what_an_agent_says_as_it_leaves_is_known_when_it_has_left_if_some
     assert not await links.publish_node_info(1.0)
     async with running(links.run()):
         await eventually(lambda: both_up(links))
+        await eventually(lambda: world.infos == ["n1"])  # sent on promotion
+        world.infos.clear()
         facts.append(NodeInfo(id="n1", restarting=True))
         assert await links.publish_node_info(1.0)
         assert world.infos == ["n1"]
@@ -749,3 +751,38 @@ async def test_a_connected_agent_does_not_dial_the_uncommon_port() -> None:
         world.dialled.clear()
         await asyncio.sleep(60)
     assert world.dialled == []
+
+
+@virtually
+async def test_a_promoted_session_sends_the_node_information_even_if_it_equals_the_hello() -> None:
+    world = World(at={"a:1": "a", "b:1": "b"})
+    pool, _ = linking(world, FixedSeeds(("a:1", "b:1")))
+    async with running(pool.run()):
+        await eventually(lambda: both_up(pool))
+        await asyncio.sleep(1)
+        world.infos.clear()
+        world.die(pool.primary.address)
+        await eventually(lambda: world.infos == ["n1"])
+
+
+@virtually
+async def test_the_node_information_is_sent_again_after_an_outdated_hello() -> None:
+    world, reports, current = World(at={"a:1": "a", "b:1": "b"}), ReportBuffer(), [NodeInfo(id="older")]
+
+    class SlowHello(Stream):
+        async def write(self, message):
+            if message.HasField("hello") and self is not world.streams[0]:
+                await eventually(lambda: pool.primary is not None)
+                current[0] = NodeInfo(id="newer")
+                reports.changed.set()
+                await eventually(lambda: "newer" in world.infos)
+                world.infos.append(message.hello.info.id)
+            await super().write(message)
+
+    def dial(address):
+        world.streams.append(SlowHello(world, address))
+        return world.streams[-1]
+
+    pool, _ = linking(world, FixedSeeds(("a:1", "b:1")), dial=dial, reports=reports, info=lambda: current[0])
+    async with running(pool.run()):
+        await eventually(lambda: world.infos[-3:] == ["newer", "older", "newer"])

@@ -456,3 +456,29 @@ async def test_no_task_arrives_before_its_login_though_it_was_placed_while_login
             if "t2" in [task.id for task in message.assignments.tasks]:
                 break
         assert told == {"ghcr.io", "quay.io"}
+
+
+@virtually
+async def test_finishing_an_upgrade_does_not_store_the_outdated_hello_of_a_standby_session() -> None:
+    async with serving() as (cluster, sessions), running(sessions.run(), sessions.maps.run()):
+        await cluster.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level="0.3"))
+        agent, info = Agent(sessions), to_message(build_node("n1", memory_reserve_mb=256), objects_pb2.NodeInfo)
+        agent.said_first(agent_pb2.AgentMessage(hello={"info": info, "role": agent_pb2.SESSION_ROLE_WARM}))
+        async with running(agent.run()):
+            await asyncio.sleep(10)
+            await cluster.put(keys.node_info("n1"), build_node("n1", zone="newer"))
+            await cluster.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level="0.5"))
+            await asyncio.sleep(10)
+            assert cluster.replica.machine.nodes["n1"].info.zone == "newer"
+
+
+@virtually
+async def test_node_information_that_a_full_store_deferred_does_not_replace_newer_information() -> None:
+    async with serving() as (cluster, sessions), running(sessions.run(), sessions.maps.run()):
+        agent = Agent(sessions)
+        async with running(agent.run()):
+            await eventually(lambda: "assignments" in agent.heard)
+            for cluster.memory.full, zone in ((True, "older"), (False, "newer")):
+                agent.say(agent_pb2.AgentMessage(info=to_message(build_node("n1", zone=zone), objects_pb2.NodeInfo)))
+                await asyncio.sleep(10.5)
+            assert cluster.replica.machine.nodes["n1"].info.zone == "newer"
