@@ -59,9 +59,14 @@ class JournalFirst(Checker):
 
 
 class ReportsDurable(Checker):
-    """A report is acknowledged when it is stored, overtaken, or nobody's any more."""
+    """Checks that a report is acknowledged only if it is stored or obsolete.
+
+    This guarantee requires that a coordinator catches up to the agent's revision, which `forgetful` disables.
+    """
 
     def on_ReportAcknowledged(self, told: ReportAcknowledged) -> None:
+        if self.world.options.forgetful:
+            return
         task = self.world.truth.tasks.get(told.task_id)
         if task is None or task.ended or task.desired.node_id != told.node_id:
             return
