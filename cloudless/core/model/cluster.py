@@ -14,7 +14,8 @@ class ClusterRecord(Evolving):
     `id` is a random identifier for users and agents, and differs from etcd's own cluster ID. `feature_level` is the
     minor version, such as "1.4", whose features may be used (see `core.versions`). It can only increase.
     `common_ports_freed` means that all coordinators must use the uncommon ports (`core.discovery.common_ports`). It is
-    never reset.
+    never reset. `automation_paused` is set in a cluster that was restored from a backup target. Until an admin resets
+    it, the cluster runs no schedules, backups, pruning or notifications, because the original cluster may still exist.
     """
 
     id: str
@@ -22,6 +23,7 @@ class ClusterRecord(Evolving):
     created_by: str = ""
     feature_level: str = ""
     common_ports_freed: bool = False
+    automation_paused: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -37,7 +37,7 @@ BLOCK_EGRESS = "block-egress"
 """Supported by every node that is not in plain mode. Agents do not report this feature."""
 START = "start-tasks"
 
-FIELD_RELEASES = ("0.2", "0.3", "0.4", "0.6", "0.7", "0.8")
+FIELD_RELEASES = ("0.2", "0.3", "0.4", "0.6", "0.7", "0.8", "0.9")
 """The releases that can have manifest fields which an older agent would ignore, up to and including this release."""
 
 
