@@ -395,8 +395,32 @@ class TargetFailed(BackupError):
     code = "target-failed"
 
 
+class TargetUnreachable(TargetFailed):
+    """The backup target does not respond, or its directory is not mounted."""
+
+    code = "target-unreachable"
+
+
+class TargetFull(TargetFailed):
+    """The backup target has no free space or has reached its quota."""
+
+    code = "target-full"
+
+
+class RepositoryMissing(TargetFailed):
+    """The backup target is reachable, but does not contain the restic repository."""
+
+    code = "repository-missing"
+
+
+class RepositoryLocked(BackupError):
+    """Another restic process has locked the repository, or has left a lock that has not expired yet."""
+
+    code = "repository-locked"
+
+
 class ToolMissing(BackupError):
-    """A required etcd tool is not installed."""
+    """A required program, such as an etcd tool or restic, is not installed."""
 
     code = "tool-missing"
 

@@ -1,0 +1,1 @@
+"""Decision logic for backups of persistent volumes."""

@@ -1,0 +1,69 @@
+"""The tags that describe a volume backup in its restic snapshot.
+
+restic also saves a snapshot if it could not read some files. The tags record what the snapshot should contain, so an
+incomplete snapshot can be recognized without the cluster state. The tags are stored in targets: never rename one.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+DUMP_METHOD = "dump"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Snapshot:
+    """A snapshot as restic reports it. The counts cover regular files, and include every hard link."""
+
+    id: str
+    time_ms: int
+    tags: tuple[str, ...] = ()
+    file_count: int = 0
+    size_bytes: int = 0
+    added_bytes: int = 0
+    """The growth of the repository, after deduplication and compression."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SnapshotTags:
+    """The description of a volume backup. Volumes that were captured together have the same `run_id`."""
+
+    volume_name: str
+    run_id: str
+    method: str
+    captured_at_ms: int
+    file_count: int
+    size_bytes: int
+
+
+def format_tags(tags: SnapshotTags) -> tuple[str, ...]:
+    return (
+        f"volume={tags.volume_name}",
+        f"run={tags.run_id}",
+        f"method={tags.method}",
+        f"captured={tags.captured_at_ms}",
+        f"files={tags.file_count}",
+        f"bytes={tags.size_bytes}",
+    )
+
+
+def parse_tags(snapshot: Snapshot) -> SnapshotTags | None:
+    """Return the description of a volume backup, or None if cloudless did not create the snapshot."""
+    values = dict(tag.split("=", 1) for tag in snapshot.tags if "=" in tag)
+    try:
+        return SnapshotTags(
+            volume_name=values["volume"],
+            run_id=values["run"],
+            method=values["method"],
+            captured_at_ms=int(values["captured"]),
+            file_count=int(values["files"]),
+            size_bytes=int(values["bytes"]),
+        )
+    except (KeyError, ValueError):
+        return None
+
+
+def is_complete(snapshot: Snapshot) -> bool:
+    """Return whether a snapshot is a volume backup that contains all captured files."""
+    tags = parse_tags(snapshot)
+    return tags is not None and (tags.file_count, tags.size_bytes) == (snapshot.file_count, snapshot.size_bytes)
