@@ -34,6 +34,7 @@ from cloudless.adapters.etcd_process.raft_progress import LogProgress
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.core import keys
 from cloudless.core.model import NodeInfo, VolumeRecord
+from cloudless.core.volumes.restore_state import find_restore, mark_failed
 from cloudless.core.volumes.volume_lookup import find_move
 from cloudless.errors import BackupError
 from cloudless.etcd.binary_lookup import EtcdBinary
@@ -174,7 +175,7 @@ async def mark_stale(store: Store) -> None:
 
 
 async def abort_volume_moves(store: Store) -> None:
-    """Abort all pending volume moves. After a restore, a partial copy may be older than its volume."""
+    """Abort all pending volume moves and restores. They may have ended after the cluster state was backed up."""
     last = ""
     while (page := await store.read_page(keys.VOLUMES, start_after=last, limit=_PAGE_SIZE)).kvs:
         for kv in page.kvs:
@@ -188,6 +189,9 @@ async def abort_volume_moves(store: Store) -> None:
                             move, fault="the volume move was aborted because the cluster was restored from a backup"
                         ),
                     )
+                    await store.txn(Txn(then=(Put(kv.key, encode_record(ended)),)), timeout_s=10.0)
+                elif isinstance(record, VolumeRecord) and find_restore(record) is not None:
+                    ended = mark_failed(record, "the cluster state was restored from a backup")
                     await store.txn(Txn(then=(Put(kv.key, encode_record(ended)),)), timeout_s=10.0)
         last = page.kvs[-1].key
 

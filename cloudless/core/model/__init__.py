@@ -96,7 +96,16 @@ from cloudless.core.model.task import (
     TaskSpec,
     TaskState,
 )
-from cloudless.core.model.volume import HeldVolume, TrashedVolume, Volume, VolumeMove, VolumeRecord
+from cloudless.core.model.volume import (
+    HeldVolume,
+    RestorePhase,
+    RestoreSource,
+    TrashedVolume,
+    Volume,
+    VolumeMove,
+    VolumeRecord,
+    VolumeRestore,
+)
 from cloudless.core.model.workload import (
     ExecutorKind,
     ImagePullPolicy,
@@ -234,6 +243,8 @@ __all__ = [
     "Resources",
     "RestartCondition",
     "RestartPolicy",
+    "RestorePhase",
+    "RestoreSource",
     "RevisionRecord",
     "Rlimit",
     "Role",
@@ -273,6 +284,7 @@ __all__ = [
     "Volume",
     "VolumeMove",
     "VolumeRecord",
+    "VolumeRestore",
     "WorkloadMode",
     "WorkloadRecord",
     "WorkloadSpec",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from enum import Enum
 
 from cloudless.core.model.unknown_fields import Evolving
 
@@ -81,6 +82,53 @@ class VolumeMove(Evolving):
     fault: str = ""
 
 
+class RestorePhase(Enum):
+    """The current phase of a restore from a backup.
+
+    DOWNLOADING  an agent restores the backup into a new directory while the volume's tasks keep running
+    SWITCHING    the new directory is complete, and the volume's tasks are being stopped
+    COMPLETED    the volume uses the restored data
+    FAILED       the restore failed or was canceled, and the volume is unchanged
+    """
+
+    DOWNLOADING = "downloading"
+    SWITCHING = "switching"
+    COMPLETED = "completed"
+    FAILED = "failed"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RestoreSource(Evolving):
+    """The backup that a restore reads. `volume` is the name of the volume that was backed up."""
+
+    repository_id: str
+    snapshot_id: str
+    volume: str
+    captured_at_ms: int = 0
+    size_bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VolumeRestore(Evolving):
+    """A request to restore a volume from a backup.
+
+    `id` is the ID of the directory that is created on `node_id`, which is empty until a node has been chosen. Volumes
+    with the same `order` switch to their restored data together. `message` explains why the restore is waiting or has
+    failed. `displaced_id` is the directory that the volume used before the restore completed.
+    """
+
+    order: str
+    id: str
+    source: RestoreSource
+    phase: RestorePhase = RestorePhase.DOWNLOADING
+    node_id: str = ""
+    agent_id: str = ""
+    restored_bytes: int = 0
+    ordered_at_ms: int = 0
+    message: str = ""
+    displaced_id: str = ""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VolumeRecord(Evolving):
     """The record of a persistent volume, which identifies its directory and the disk that stores it.
@@ -92,7 +140,8 @@ class VolumeRecord(Evolving):
     If `node_id` is empty, a user has abandoned the data, and the volume is recreated with a new ID when a task needs
     it. `created_at_ms` is the time since which the volume is known to be this directory, so earlier copies have earlier
     timestamps. `move` is the latest request to move the volume, or None if there has been no request for this
-    directory.
+    directory. `restore` is the latest request to restore the volume from a backup. While that request has not
+    completed, a volume without a node is not recreated.
 
     Two fields apply only to image volumes (`core.volumes.image_volumes`). `database` is the kind of database that the
     volume contains. `replaced_id` is the directory that was left on another node when this volume was created empty.
@@ -108,6 +157,7 @@ class VolumeRecord(Evolving):
     move: VolumeMove | None = None
     database: str = ""
     replaced_id: str = ""
+    restore: VolumeRestore | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,6 +14,7 @@ from cloudless.core.keys import Kind
 from cloudless.core.model import Volume, VolumeRecord, WorkloadRecord
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.volumes.names import is_claim, parse_name
+from cloudless.core.volumes.restore_state import is_waiting_for_restore
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_move
 
 
@@ -98,9 +99,11 @@ def belongs_to_workload(view: View, namespace: str, workload: str, name: str) ->
 
 
 def has_move(view: View, namespace: str, workload: str) -> bool:
-    """Return whether any of a workload's volumes is being moved. A task cannot run while its volume is being moved."""
+    """Return whether any of a workload's volumes is being moved or restored, so that its tasks cannot run."""
     moving = (
-        stored.record.name for stored in list_stored_volumes(view, namespace) if find_move(stored.record) is not None
+        stored.record.name
+        for stored in list_stored_volumes(view, namespace)
+        if find_move(stored.record) is not None or is_waiting_for_restore(view, stored.record)
     )
     return any(belongs_to_workload(view, namespace, workload, name) for name in moving)
 

@@ -18,6 +18,7 @@ from cloudless.core.text.qualified_names import qualified
 from cloudless.core.versions import has_reached
 from cloudless.core.volumes.claims import find_group, list_claimed_nodes, list_placed_volumes
 from cloudless.core.volumes.names import is_claim
+from cloudless.core.volumes.restore_state import require_not_restoring
 from cloudless.core.volumes.volume_lookup import find_copies, find_volume, list_stale_nodes, monotonic_timestamp_ms
 from cloudless.errors import AlreadyExists, Conflict, NotFound
 
@@ -65,6 +66,7 @@ def require_new(view: View, directory: HeldVolume) -> None:
         find_volume(view, directory.namespace, directory.name),
         qualified(directory.namespace, directory.name),
     )
+    require_not_restoring(stored, "imported")
     replace_hint = (
         "to replace its data, scale the workloads that use the volume to 0 so that they do not recreate it, run "
         f"`cloudless volume delete {full_name}`, and repeat the import"
@@ -148,6 +150,7 @@ def record_import(view: View, directory: HeldVolume, node_id: str, agent_id: str
         ),
         released_at_ms=0,
         move=None,
+        restore=None,
     )
     key = keys.volume(directory.namespace, directory.name)
     return Change(

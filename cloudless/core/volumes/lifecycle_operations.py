@@ -17,6 +17,7 @@ from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes import network_drive_volumes, trash
 from cloudless.core.volumes.data_directory_selection import COPY, DELETED, build_ambiguity_error, select_data
 from cloudless.core.volumes.deletions import schedule_deletion
+from cloudless.core.volumes.restore_state import has_unfinished_restore, require_not_restoring
 from cloudless.core.volumes.status import VolumeStatus, find_tasks_using, list_volumes
 from cloudless.core.volumes.volume_lookup import (
     StoredVolume,
@@ -52,17 +53,18 @@ def release(view: View, namespace: str, name: str, now_ms: int) -> Change | None
         return network_drive_volumes.release(view, drive, now_ms)
     stored = _require_volume(view, namespace, name)
     record = stored.record
-    if not record.node_id:
+    require_not_restoring(stored, "released")
+    if not record.node_id and not has_unfinished_restore(record):
         return None
     _require_not_moving(record, "released")
     _require_unused_if_reachable(view, record, "released")
     since_ms = monotonic_timestamp_ms(view, namespace, name, stored, now_ms)
-    released = replace(record, node_id="", agent_id="", released_at_ms=since_ms, move=None)
+    released = replace(record, node_id="", agent_id="", released_at_ms=since_ms, move=None, restore=None)
     key = keys.volume(namespace, name)
     return Change(
         puts=(PutRecord(key, released),),
         preconditions=(Precondition(key, stored.mod_revision),),
-        reason=f"release volume {name} on {record.node_id}",
+        reason=f"release volume {name}{f' on {record.node_id}' if record.node_id else ''}",
     )
 
 
@@ -73,6 +75,7 @@ def adopt(view: View, namespace: str, name: str, now_ms: int, node_id: str = "",
     Raises NotFound or Conflict.
     """
     stored = find_volume(view, namespace, name)
+    require_not_restoring(stored, "replaced by a copy")
     copies = _filter_copies(find_copies(view, namespace, name), node_id, volume_id)
     others = [copy for copy in copies if stored is None or not matches_record(copy, stored.record)]
     if copies and not others:
@@ -100,6 +103,7 @@ def adopt(view: View, namespace: str, name: str, now_ms: int, node_id: str = "",
         created_at_ms=monotonic_timestamp_ms(view, namespace, name, stored, now_ms),
         released_at_ms=0,
         move=None,
+        restore=None,
     )
     key = keys.volume(namespace, name)
     return Change(
@@ -125,6 +129,7 @@ def delete(
     stored = find_volume(view, namespace, name)
     if stored is not None:
         _require_not_moving(stored.record, "deleted")
+    require_not_restoring(stored, "deleted")
     deleted = trash.find_deleted(view, namespace, name) if purge else []
     selected = select_data([*_list_data(view, namespace, name), *deleted], node_id, volume_id)
     if stored is not None and not stored.record.node_id and not node_id and not volume_id:

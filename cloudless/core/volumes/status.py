@@ -6,10 +6,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from cloudless.core.keys import Kind
-from cloudless.core.model import VolumeMove, VolumeRecord
+from cloudless.core.model import VolumeMove, VolumeRecord, VolumeRestore
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.core.volumes.network_drive_volumes import DriveVolume, list_drive_volumes
+from cloudless.core.volumes.restore_state import find_restore, has_unfinished_restore
 from cloudless.core.volumes.volume_lookup import VolumeCopy, find_move, list_copies, matches_record
 
 
@@ -17,7 +18,8 @@ from cloudless.core.volumes.volume_lookup import VolumeCopy, find_move, list_cop
 class VolumeStatus:
     """The status of a volume or a copy.
 
-    `state` is IN_USE, FREE, MOVING, OFFLINE, LOST, RELEASED, COPY or DELETED. `revision` is 0 if there is no record.
+    `state` is IN_USE, FREE, MOVING, RESTORING, RESTORE_FAILED, OFFLINE, LOST, RELEASED, COPY or DELETED. `revision` is
+    0 if there is no record. `restore` is the state of the last restore from a backup.
     `drive` is the location of a volume on a network drive, or "" for a volume on a node's disk. `move` is the state of
     the last move. `deleted_at_ms` and `expires_at_ms` are set for a volume in a node's trash.
     """
@@ -32,6 +34,7 @@ class VolumeStatus:
     revision: int = 0
     drive: str = ""
     move: VolumeMove | None = None
+    restore: VolumeRestore | None = None
     deleted_at_ms: int = 0
     expires_at_ms: int = 0
 
@@ -47,6 +50,8 @@ def list_volumes(view: View) -> list[VolumeStatus]:
             records[entry.record.id] = entry.record
             if (move := find_move(entry.record)) is not None:
                 arriving.add(move.id)
+            if (restore := find_restore(entry.record)) is not None:
+                arriving.add(restore.id)
     copies = [
         _describe_copy(view, copy)
         for copy in list_copies(view)
@@ -83,12 +88,15 @@ def _describe(view: View, record: VolumeRecord, revision: int) -> VolumeStatus:
         created_at_ms=record.created_at_ms,
         revision=revision,
         move=record.move,
+        restore=record.restore,
     )
 
 
 def _find_state(view: View, record: VolumeRecord, *, in_use: bool) -> str:
+    if find_restore(record) is not None:
+        return "RESTORING"
     if not record.node_id:
-        return "RELEASED"
+        return "RESTORE_FAILED" if has_unfinished_restore(record) else "RELEASED"
     if find_move(record) is not None:
         return "MOVING"
     node = view.nodes.get(record.node_id)

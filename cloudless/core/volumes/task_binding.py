@@ -18,6 +18,7 @@ The binding determines where the task may run and which volume records are writt
     moving to another node    any                            waits until the move completes or is aborted (`moves`)
     was moving when the       the target has not reported    waits, because the move may have completed
     state was backed up
+    being restored            any                            waits if the volume is switching or its data is unavailable
     missing, for a claim      none                           runs on the node of its claim group, if any (`claims`)
 
 The record is written in the transaction that creates the first task, on the condition that the record has not changed
@@ -54,6 +55,7 @@ from cloudless.core.volumes.claims import (
     list_placed_volumes,
 )
 from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name, is_claim
+from cloudless.core.volumes.restore_state import describe_restore_wait, find_restore, is_switching
 from cloudless.core.volumes.volume_lookup import (
     StoredVolume,
     find_copies,
@@ -117,6 +119,8 @@ def find_binding(view: View, namespace: str, workload: str, volumes: Sequence[Vo
         dict.fromkeys(name for _, name, stored in lookups if stored is None or not stored.record.node_id)
     )
     wait_reason = conflict = _check_quarantined(view, namespace, names.values()) or _check_same_node(namespace, places)
+    if restore_wait := describe_restore_wait(view, namespace, names.values()):
+        return Binding(namespace, lookups, places[0] if places else None, new_volumes, restore_wait)
     for _, name, stored in lookups:
         wait_reason = wait_reason or (_describe_move(stored.record) if stored is not None else "")
         conflict = conflict or (
@@ -146,6 +150,8 @@ def _join_group(view: View, binding: Binding, claims: Sequence[str]) -> Binding:
     """
     namespace = binding.namespace
     group = find_group(view, namespace, claims)
+    if restore_wait := describe_restore_wait(view, namespace, group.claims):
+        return replace(binding, wait_reason=restore_wait)
     if placed := list_placed_volumes(view, namespace, group):
         record = placed[0].record
         place, guards = (
@@ -216,6 +222,7 @@ def bind(view: View, start: Change, binding: Binding, folder_times_ms: Mapping[s
             created_at_ms=monotonic_timestamp_ms(view, binding.namespace, name, stored, task.created_at_ms),
             released_at_ms=0,
             move=None,
+            restore=None,
             database="",
             replaced_id=previous.id if previous.node_id else "",
         )
@@ -232,7 +239,7 @@ def find_stop_reason(view: View, task: Task) -> str:
     """Return a message that explains why a task must stop because of one of its volumes, or "" if the task can keep
     running.
 
-    A task must stop if its volume was deleted, was released or is being moved.
+    A task must stop if its volume was deleted, was released, is being moved or is switching to restored data.
     """
     desired = task.desired
     for volume in desired.spec.volumes if desired.volume_ids else ():
@@ -246,6 +253,8 @@ def find_stop_reason(view: View, task: Task) -> str:
                 return f"volume {name} was released, so the task's data no longer belongs to the volume"
             elif (move := find_move(stored.record)) is not None:
                 return f"the task's volume {name} is being moved to node {move.node_id}"
+            elif is_switching(stored.record):
+                return f"the task's volume {name} is being restored from a backup"
     return ""
 
 
@@ -333,7 +342,8 @@ def describe_newer_copy(view: View, record: VolumeRecord) -> str:
     """
     copies = find_copies(view, record.namespace, record.name)
     since_ms = max(record.created_at_ms, record.released_at_ms)
-    newer = next((copy for copy in copies if copy.held.id != record.id and copy.held.created_at_ms > since_ms), None)
+    own_ids = (record.id, restore.id) if (restore := find_restore(record)) is not None else (record.id,)
+    newer = next((copy for copy in copies if copy.held.id not in own_ids and copy.held.created_at_ms > since_ms), None)
     if newer is None:
         return ""
     full_name = qualified(record.namespace, record.name)

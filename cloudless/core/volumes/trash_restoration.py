@@ -21,6 +21,7 @@ from cloudless.core.versions import has_reached
 from cloudless.core.volumes import trash
 from cloudless.core.volumes.data_directory_selection import build_ambiguity_error, select_data
 from cloudless.core.volumes.network_drive_volumes import find_drive_volume
+from cloudless.core.volumes.restore_state import find_restore
 from cloudless.core.volumes.status import VolumeStatus, find_tasks_using
 from cloudless.core.volumes.volume_lookup import find_copies, find_volume, list_stale_nodes, monotonic_timestamp_ms
 from cloudless.errors import AlreadyExists, Conflict, NotFound
@@ -133,6 +134,7 @@ def record_restore(view: View, restore: Restore) -> Change | None:
         created_at_ms=monotonic_timestamp_ms(view, restored.namespace, restored.name, stored, restored.created_at_ms),
         released_at_ms=0,
         move=None,
+        restore=None,
     )
     key = keys.volume(restored.namespace, restored.name)
     return Change(
@@ -200,6 +202,8 @@ def _find_name_conflict(view: View, restore: Restore) -> str:
     """
     namespace, name = restore.restored.namespace, restore.restored.name
     stored = find_volume(view, namespace, name)
+    if stored is not None and find_restore(stored.record) is not None:
+        return f"volume {qualified(namespace, name)} is being restored from a backup"
     # A record that refers to the deleted directory itself comes from a backup, so replacing it loses no data.
     if stored is not None and stored.record.node_id and stored.record.id != restore.source_id:
         return f"volume {qualified(namespace, name)} already exists on node {stored.record.node_id}"

@@ -246,6 +246,7 @@ def to_volume_message(volume: VolumeStatus) -> pb.PersistentVolume:
         created_at_ms=volume.created_at_ms,
         revision=volume.revision,
         drive=volume.drive,
+        restore=codec.to_message(volume.restore, objects_pb2.VolumeRestore) if volume.restore is not None else None,
         deleted_at_ms=volume.deleted_at_ms or None,
         expires_at_ms=volume.expires_at_ms or None,
         move=codec.to_message(volume.move, objects_pb2.VolumeMove) if volume.move is not None else None,

@@ -39,6 +39,7 @@ from cloudless.core.volumes.image_volumes import (
     keeps_image_volumes,
 )
 from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name
+from cloudless.core.volumes.restore_state import has_unfinished_restore, is_switching
 from cloudless.core.volumes.task_binding import Binding, VolumeLocation, find_binding
 from cloudless.core.volumes.volume_lookup import (
     find_copies,
@@ -117,6 +118,8 @@ def find_lost_image_volume(view: View, occupant: Occupant) -> str:
         return f"its volume {name} was deleted"
     record = stored.record
     if (record.id, record.node_id) == (volume_id, task.node_id):
+        if is_switching(record):
+            return f"the task's volume {name} is being restored from a backup"
         move = find_move(record)
         return f"the task's volume {name} is being moved to node {move.node_id}" if move is not None else ""
     if record.replaced_id == volume_id and not occupant.staying and occupant.absent_s is None:
@@ -237,6 +240,8 @@ def _starts_with_empty_volume(
     """
     if not volume.node_id or find_move(volume) is not None or _find_database(view, volume):
         return False
+    if has_unfinished_restore(volume):
+        return False
     if declared.place is not None:
         return (declared.place.node_id, declared.place.agent_id) != (volume.node_id, volume.agent_id)
     absent_s = node_downtime_s(view, volume.node_id, unreachable_s)
@@ -276,6 +281,8 @@ def _record_volume(view: View, task: Task, now_ms: int) -> Change | None:
         return None
     copy = max(copies, key=lambda copy: (copy.held.created_at_ms, copy.held.id))  # the agent makes the same choice
     stored = find_volume(view, namespace, name)
+    if stored is not None and has_unfinished_restore(stored.record):
+        return None
     recorded = replace(
         stored.record if stored is not None else VolumeRecord(namespace=namespace, name=name),
         id=copy.held.id,

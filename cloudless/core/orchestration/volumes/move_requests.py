@@ -10,14 +10,14 @@ slot, or all volumes of the workload if its tasks share a volume. A claim moves 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
-from cloudless.core.model import NodeInfo, VolumeMove, VolumeRecord, WorkloadRecord
-from cloudless.core.orchestration.groups.members import list_group_members
+from cloudless.core.model import NodeInfo, VolumeMove, VolumeRecord
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.orchestration.task_transactions import Template
+from cloudless.core.orchestration.volumes.colocation import find_dependent_workloads, select_colocated_names
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.scheduling import FreeCapacity, Unplaced, place_on
 from cloudless.core.state.cluster_view import View, feature_level_of
@@ -25,10 +25,11 @@ from cloudless.core.tasks.node_features import FIELDS_OF_0_4
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.versions import has_reached
-from cloudless.core.volumes.claims import ClaimGroup, find_group, list_claims, list_stored_volumes
+from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.moves import abort_move, find_active_moves, find_move_error
-from cloudless.core.volumes.names import IMAGE_VOLUME, NODE_VOLUMES_MAX, is_claim, parse_name
+from cloudless.core.volumes.names import IMAGE_VOLUME, NODE_VOLUMES_MAX, parse_name
 from cloudless.core.volumes.network_drive_volumes import find_drive_volume
+from cloudless.core.volumes.restore_state import require_not_restoring
 from cloudless.core.volumes.task_binding import Binding, VolumeLocation, describe_newer_copy
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_move, find_volume, monotonic_timestamp_ms
 from cloudless.errors import Conflict, NotFound
@@ -53,7 +54,8 @@ def find_colocated_volumes(view: View, namespace: str, name: str) -> tuple[Store
 
     Raises NotFound if the volume does not exist, and Conflict if it is released or on a network drive.
     """
-    stored, parsed = find_volume(view, namespace, name), parse_name(name)
+    stored = find_volume(view, namespace, name)
+    require_not_restoring(stored, "moved")
     if stored is None and (drive := find_drive_volume(view, namespace, name)) is not None:
         raise Conflict(
             f"volume {name} is on a network drive ({drive.location}), so its task can already run on any node"
@@ -67,41 +69,8 @@ def find_colocated_volumes(view: View, namespace: str, name: str) -> tuple[Store
     same_node = [
         volume for volume in list_stored_volumes(view, namespace) if volume.record.node_id == stored.record.node_id
     ]
-    group = _find_group(view, namespace, name)
-    owners = {record.name for record in group.workloads} | ({parsed.workload} if parsed else set())
-    members = _list_placement_group_members(view, namespace, owners)
-    if members:
-        mounted = list_claims(volume for member in members for volume in member.spec.volumes)
-        group = find_group(view, namespace, dict.fromkeys((*group.claims, *mounted)))
-        owners.update(record.name for record in (*members, *group.workloads))
-    owned = [
-        (parsed_name, volume)
-        for volume in same_node
-        if (parsed_name := parse_name(volume.record.name)) and parsed_name.workload in owners
-    ]
-    is_per_slot = not (members or group.claims) and all(parsed_name.slot is not None for parsed_name, _ in owned)
-    if parsed is not None and is_per_slot:
-        return tuple(volume for parsed_name, volume in owned if parsed_name.slot == parsed.slot)
-    names = {*group.claims, *(volume.record.name for _, volume in owned)}
+    names = select_colocated_names(view, namespace, name, [volume.record.name for volume in same_node])
     return tuple(volume for volume in same_node if volume.record.name in names)
-
-
-def _list_placement_group_members(view: View, namespace: str, names: Iterable[str]) -> list[WorkloadRecord]:
-    """Return the workloads that share a placement group with any of the named workloads."""
-    workloads = filter(None, (view.workloads.get((namespace, name)) for name in sorted(names)))
-    members = (member for workload in workloads for member in list_group_members(view, workload.record))
-    return list({member.name: member for member in members}.values())
-
-
-def _find_group(view: View, namespace: str, name: str) -> ClaimGroup:
-    """Return the group of volume claims that a volume belongs to. For a volume that is not a claim, this is the claim
-    group of the workload that owns the volume.
-    """
-    parsed = parse_name(name)
-    if parsed is None:
-        return find_group(view, namespace, [name])
-    owner = view.workloads.get((namespace, parsed.workload))
-    return find_group(view, namespace, list_claims(owner.record.spec.volumes) if owner is not None else ())
 
 
 def plan_volume_move(
@@ -125,6 +94,7 @@ def plan_volume_move(
     if volumes[0].record.node_id == node_id:
         return VolumeMovePlan(None, names)
     for stored in volumes:
+        require_not_restoring(stored, "moved")
         if (move := find_move(stored.record)) is not None:
             if move.node_id == node_id:
                 return VolumeMovePlan(None, names)
@@ -198,7 +168,7 @@ def _find_obstacle(view: View, namespace: str, volumes: Sequence[StoredVolume], 
         return "the node's agent is older than version 0.4 and cannot use an image volume"
     binding = Binding(namespace, place=VolumeLocation(volumes[0].record.name, node_id, info.agent_id))
     capacity = FreeCapacity(view)
-    dependents = _find_dependent_workloads(view, namespace, [stored.record.name for stored in volumes])
+    dependents = find_dependent_workloads(view, namespace, [stored.record.name for stored in volumes])
     for record, slots in dependents:
         for task_id in view.tasks_of(namespace, record.name):
             if view.tasks[task_id].desired.slot in slots:
@@ -212,21 +182,3 @@ def _find_obstacle(view: View, namespace: str, volumes: Sequence[StoredVolume], 
                 workload_suffix = f" of workload {record.name}" if len(dependents) > 1 else ""
                 return f"cannot schedule replica {slot}{workload_suffix} on the target node: {outcome.diagnosis.text}"
     return ""
-
-
-def _find_dependent_workloads(
-    view: View, namespace: str, names: Sequence[str]
-) -> list[tuple[WorkloadRecord, Sequence[int]]]:
-    """Return the workloads and replica slots that use the given volumes."""
-    claimants = find_group(view, namespace, filter(is_claim, names)).workloads
-    dependents: dict[str, tuple[WorkloadRecord, Sequence[int]]] = {
-        record.name: (record, range(record.spec.replicas)) for record in claimants
-    }
-    parsed = [parsed_name for name in names if (parsed_name := parse_name(name)) is not None]
-    for owner in dict.fromkeys(parsed_name.workload for parsed_name in parsed):
-        workload = view.workloads.get((namespace, owner))
-        if workload is not None and not workload.record.deleted_at_ms:
-            slots = {parsed_name.slot for parsed_name in parsed if parsed_name.workload == owner}
-            affected = [slot for slot in range(workload.record.spec.replicas) if slots & {slot, None}]
-            dependents.setdefault(owner, (workload.record, affected))
-    return list(dependents.values())

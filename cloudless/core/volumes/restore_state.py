@@ -1,0 +1,87 @@
+"""Query the restore request in a volume's record, and its effect on tasks and on other requests.
+
+`core.orchestration.restores` creates and carries out the requests.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from cloudless.core.model import RestorePhase, VolumeRecord, VolumeRestore
+from cloudless.core.state.cluster_view import View
+from cloudless.core.text.qualified_names import qualified
+from cloudless.core.text.quantities import format_mb
+from cloudless.core.volumes.volume_lookup import StoredVolume, find_volume, list_stale_nodes
+from cloudless.errors import Conflict
+
+_ACTIVE_PHASES = (RestorePhase.DOWNLOADING, RestorePhase.SWITCHING)
+
+
+def find_restore(record: VolumeRecord) -> VolumeRestore | None:
+    """Return a volume's active restore, or None if no restore is in progress."""
+    return record.restore if record.restore is not None and record.restore.phase in _ACTIVE_PHASES else None
+
+
+def has_unfinished_restore(record: VolumeRecord) -> bool:
+    """Return whether a restore is active or has failed. Such a volume is never replaced by an empty volume."""
+    return record.restore is not None and record.restore.phase is not RestorePhase.COMPLETED
+
+
+def is_switching(record: VolumeRecord) -> bool:
+    return record.restore is not None and record.restore.phase is RestorePhase.SWITCHING
+
+
+def is_waiting_for_restore(view: View, record: VolumeRecord) -> bool:
+    """Return whether an active restore prevents the volume's tasks from running."""
+    return find_restore(record) is not None and (is_switching(record) or not is_data_available(view, record))
+
+
+def is_data_available(view: View, record: VolumeRecord) -> bool:
+    """Return whether the disk that stores a volume's current data belongs to a reachable node."""
+    node = view.nodes.get(record.node_id)
+    return node is not None and node.reachable and node.info is not None and node.info.agent_id == record.agent_id
+
+
+def mark_failed(record: VolumeRecord, message: str) -> VolumeRecord:
+    assert record.restore is not None, "cannot mark the restore as failed: the volume has no restore request"
+    return replace(record, restore=replace(record.restore, phase=RestorePhase.FAILED, message=message))
+
+
+def require_not_restoring(stored: StoredVolume | None, action: str) -> None:
+    """Raise Conflict if the volume has an active restore. `action` is a participle, such as "deleted"."""
+    if stored is not None and find_restore(stored.record) is not None:
+        full_name = qualified(stored.record.namespace, stored.record.name)
+        raise Conflict(
+            f"volume {stored.record.name} cannot be {action} while it is being restored from a backup",
+            hint=f"wait for the restore, or run `cloudless backup restore {full_name} --cancel`",
+        )
+
+
+def describe_restore_wait(view: View, namespace: str, names: Iterable[str]) -> str:
+    """Return why a restore prevents a task from starting with the named volumes, or "" if no restore does."""
+    volumes = filter(None, (find_volume(view, namespace, name) for name in names))
+    return next(filter(None, (_describe_wait(view, stored.record) for stored in volumes)), "")
+
+
+def _describe_wait(view: View, record: VolumeRecord) -> str:
+    restore = record.restore
+    if restore is None:
+        return ""
+    if is_waiting_for_restore(view, record):
+        progress = f"{format_mb(restore.restored_bytes >> 20)} of {format_mb(restore.source.size_bytes >> 20)}"
+        return f"volume {record.name} is being restored from a backup ({restore.message or progress})"
+    if restore.phase is not RestorePhase.FAILED:
+        return ""
+    if not is_data_available(view, record):
+        full_name = qualified(record.namespace, record.name)
+        return (
+            f"volume {record.name} was not restored: {restore.message}. Run `cloudless backup restore {full_name}` "
+            f"to try again, or `cloudless volume release {full_name}` to start with an empty volume"
+        )
+    if restore.node_id in list_stale_nodes(view):
+        return (
+            f"waiting for node {restore.node_id} to report its volumes: volume {record.name} may have been restored "
+            "there after the cluster state was backed up. If the node is permanently lost, run `cloudless node remove`"
+        )
+    return ""
