@@ -70,6 +70,10 @@ class Kind(Enum):
     OWN_CERTIFICATE = "own-certificate"
     CERTIFICATE_ISSUER = "certificate-issuer"
     VOLUME = "volume"
+    RECOVERY_KEY = "recovery-key"
+    BACKUP_TARGET = "backup-target"
+    BACKUP_POLICY = "backup-policy"
+    BACKUP_REPOSITORY = "backup-repository"
     ARTIFACT = "artifact"
     CLAIMS = "claims"
     NETWORK = "network"
@@ -82,8 +86,10 @@ class Kind(Enum):
 
 
 CERTIFICATE_KINDS = (Kind.CERTIFICATE_ISSUER, Kind.ISSUED_CERTIFICATE, Kind.OWN_CERTIFICATE)
+VOLUME_BACKUP_KINDS = (Kind.RECOVERY_KEY, Kind.BACKUP_TARGET, Kind.BACKUP_POLICY, Kind.BACKUP_REPOSITORY)
 CONFIDENTIAL_KINDS = frozenset(
     {Kind.AUTHORITY, Kind.TOKEN, Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN, Kind.RELEASE, *CERTIFICATE_KINDS}
+    | set(VOLUME_BACKUP_KINDS)
 )
 """The record kinds that watches never deliver.
 
@@ -118,6 +124,8 @@ ROLLOUTS = PREFIX + "rollouts/"
 PROJECTS = PREFIX + "projects/"
 RELEASES = PREFIX + "releases/"
 VOLUMES = PREFIX + "volumes/"
+VOLUME_BACKUPS = PREFIX + "volume-backups/"
+RECOVERY_KEY = VOLUME_BACKUPS + "recovery-key"
 ARTIFACTS = PREFIX + "artifacts/"
 TASKS = PREFIX + "tasks/"
 EVENTS = PREFIX + "events/"
@@ -196,6 +204,19 @@ def release(namespace: str, number: int) -> str:
 
 def volume(namespace: str, name: str) -> str:
     return f"{VOLUMES}{namespace}/{name}"
+
+
+def backup_target(name: str) -> str:
+    return f"{VOLUME_BACKUPS}targets/{name}"
+
+
+def backup_policy(namespace: str, volume_name: str) -> str:
+    """Return the etcd key of a backup policy. An empty component selects all namespaces or all volumes."""
+    return f"{VOLUME_BACKUPS}policies/{namespace}/{volume_name}"
+
+
+def backup_repository(namespace: str, repository_id: str, target: str) -> str:
+    return f"{VOLUME_BACKUPS}repositories/{namespace}/{repository_id}/{target}"
 
 
 def artifact(namespace: str, kind: str, name: str) -> str:
@@ -358,6 +379,14 @@ def parse(key: str) -> Key | None:
             return Key(Kind.REGISTRY_LOGIN, (namespace, registry))
         case ["volumes", namespace, name]:
             return Key(Kind.VOLUME, (namespace, name))
+        case ["volume-backups", "recovery-key"]:
+            return Key(Kind.RECOVERY_KEY, ())
+        case ["volume-backups", "targets", name]:
+            return Key(Kind.BACKUP_TARGET, (name,))
+        case ["volume-backups", "policies", namespace, name]:
+            return Key(Kind.BACKUP_POLICY, (namespace, name))
+        case ["volume-backups", "repositories", namespace, repository_id, target]:
+            return Key(Kind.BACKUP_REPOSITORY, (namespace, repository_id, target))
         case ["artifacts", namespace, kind, name]:
             return Key(Kind.ARTIFACT, (namespace, kind, name))
         case ["certificates", "issued", host]:

@@ -34,8 +34,11 @@ from cloudless.core.model import (
     AuthorityRecord,
     AutopilotRecord,
     AutopilotStatus,
+    BackupPolicy,
+    BackupRepository,
     BackupSettings,
     BackupStatus,
+    BackupTargetRecord,
     CertificateIssuer,
     ClaimsMark,
     ClusterRecord,
@@ -56,6 +59,7 @@ from cloudless.core.model import (
     NodeStatus,
     OwnCertificate,
     Record,
+    RecoveryKeyRecord,
     RegistryLogin,
     ReleaseRecord,
     ReplacementRecord,
@@ -389,6 +393,10 @@ _VARIANTS: dict[str, tuple[type[Any], Any]] = {
     "certificate_issuer": (CertificateIssuer, pb.CertificateIssuer),
     "registry_login": (RegistryLogin, pb.RegistryLogin),
     "volume": (VolumeRecord, pb.VolumeRecord),
+    "recovery_key": (RecoveryKeyRecord, pb.RecoveryKeyRecord),
+    "backup_target": (BackupTargetRecord, pb.BackupTargetRecord),
+    "backup_policy": (BackupPolicy, pb.BackupPolicy),
+    "backup_repository": (BackupRepository, pb.BackupRepository),
     "artifact": (ArtifactRecord, pb.ArtifactRecord),
     "project": (ComposeProjectRecord, pb.ComposeProjectRecord),
     "release": (ReleaseRecord, pb.ReleaseRecord),
@@ -430,6 +438,10 @@ _VARIANT_BY_KIND: dict[Kind, str] = {
     Kind.CONFIG: "config",
     Kind.REGISTRY_LOGIN: "registry_login",
     Kind.VOLUME: "volume",
+    Kind.RECOVERY_KEY: "recovery_key",
+    Kind.BACKUP_TARGET: "backup_target",
+    Kind.BACKUP_POLICY: "backup_policy",
+    Kind.BACKUP_REPOSITORY: "backup_repository",
     Kind.ARTIFACT: "artifact",
     Kind.PROJECT: "project",
     Kind.RELEASE: "release",
@@ -509,6 +521,12 @@ def _check_names(key: Key, record: Record) -> None:
             names = (record.namespace, record.name)
         case ArtifactRecord():
             names = (record.namespace, record.kind.value, record.name.replace("/", "+"))
+        case BackupTargetRecord():
+            names = (record.name,)
+        case BackupPolicy():
+            names = (record.namespace, record.volume)
+        case BackupRepository():
+            names = (record.namespace, record.id, record.target)
         case RegistryLogin():
             names = (record.namespace, record.registry)
         case IssuedCertificate():

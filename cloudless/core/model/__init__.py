@@ -106,6 +106,14 @@ from cloudless.core.model.volume import (
     VolumeRecord,
     VolumeRestore,
 )
+from cloudless.core.model.volume_backup import (
+    BackupOperation,
+    BackupPolicy,
+    BackupRepository,
+    BackupTargetRecord,
+    RecoveryKeyRecord,
+    VolumeSnapshot,
+)
 from cloudless.core.model.workload import (
     ExecutorKind,
     ImagePullPolicy,
@@ -152,6 +160,10 @@ Record = (
     | OwnCertificate
     | CertificateIssuer
     | VolumeRecord
+    | RecoveryKeyRecord
+    | BackupTargetRecord
+    | BackupPolicy
+    | BackupRepository
     | ArtifactRecord
     | ClaimsMark
     | NetworkRecord
@@ -182,8 +194,12 @@ __all__ = [
     "AutopilotRecord",
     "AutopilotStatus",
     "AutopilotWait",
+    "BackupOperation",
+    "BackupPolicy",
+    "BackupRepository",
     "BackupSettings",
     "BackupStatus",
+    "BackupTargetRecord",
     "CertificateChain",
     "CertificateIssuer",
     "CertificateOrder",
@@ -233,6 +249,7 @@ __all__ = [
     "Reachability",
     "Reconcile",
     "Record",
+    "RecoveryKeyRecord",
     "RegistryLogin",
     "ReleaseKind",
     "ReleaseRecord",
@@ -284,6 +301,7 @@ __all__ = [
     "Volume",
     "VolumeMove",
     "VolumeRecord",
+    "VolumeSnapshot",
     "VolumeRestore",
     "WorkloadMode",
     "WorkloadRecord",

@@ -1,0 +1,139 @@
+"""The records of volume backups: the recovery key, targets, policies and repositories."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from cloudless.core.model.secret import SecretVersion
+from cloudless.core.model.unknown_fields import Evolving
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RecoveryKeyRecord(Evolving):
+    """The encrypted key that opens all repositories. Admins can read it until one of them has `confirmed` receipt."""
+
+    secret: SecretVersion
+    confirmed: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BackupTargetRecord(Evolving):
+    """A storage location for backups. `secret` contains the encrypted credentials.
+
+    If the target is `append_only`, the credentials of agents cannot delete data. Backups are then removed only if the
+    target `has_pruning_credentials`.
+    """
+
+    name: str
+    url: str
+    secret: SecretVersion | None = None
+    s3_endpoint: str = ""
+    s3_region: str = ""
+    ssh_known_hosts: str = ""
+    ca_pem: str = ""
+    append_only: bool = False
+    has_pruning_credentials: bool = False
+    created_at_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BackupPolicy(Evolving):
+    """The backup settings of a volume. The most specific policy applies.
+
+    An empty `volume` selects all volumes of the namespace, and an empty `namespace` selects all namespaces. An empty
+    `target` selects the oldest target, or another node if there is no target. A `verify_interval_s` of 0 verifies every
+    backup. `privileged` is set if the author of `dump_command` may run commands in privileged tasks.
+    """
+
+    namespace: str = ""
+    volume: str = ""
+    enabled: bool = False
+    target: str = ""
+    schedule: str = "0 3 * * *"
+    time_zone: str = ""
+    keep_last: int = 3
+    keep_daily: int = 7
+    keep_weekly: int = 4
+    keep_monthly: int = 6
+    verify_interval_s: float = 0.0
+    freeze_timeout_s: float = 10.0
+    dump_command: tuple[str, ...] = ()
+    restore_command: tuple[str, ...] = ()
+    check_command: tuple[str, ...] = ()
+    workload: str = ""
+    privileged: bool = False
+    updated_at_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VolumeSnapshot(Evolving):
+    """One complete backup of a volume. `id` is the ID of its restic snapshot.
+
+    `damage` explains why the backup cannot be restored. `check_failed` is set if its last verification failed for
+    another reason, such as the check command. A backup that is `deleting` is about to be removed from the target. An
+    `adopted` backup was found in the target instead of being reported to the leader.
+    """
+
+    id: str
+    captured_at_ms: int = 0
+    run_id: str = ""
+    method: str = ""
+    file_count: int = 0
+    size_bytes: int = 0
+    added_bytes: int = 0
+    freeze_s: float = 0.0
+    verified_at_ms: int = 0
+    verified_on: str = ""
+    check_failed: bool = False
+    damage: str = ""
+    deleting: bool = False
+    adopted: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BackupOperation(Evolving):
+    """The status of a recurring operation on a repository.
+
+    Each request increments `requested`. When an attempt ends, `completed` becomes the value that `requested` had at the
+    start of the attempt, and `error` is empty if the attempt succeeded. `failures` counts consecutive failed attempts.
+    `phase` is empty unless an attempt is running. `node_id` is the node of the current or last attempt.
+    """
+
+    requested: int = 0
+    completed: int = 0
+    finished_at_ms: int = 0
+    failures: int = 0
+    error: str = ""
+    node_id: str = ""
+    phase: str = ""
+    done_bytes: int = 0
+    total_bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BackupRepository(Evolving):
+    """The backups of one volume in one target, oldest first.
+
+    `id` is the ID that the volume had when the repository was created. `volume_id` follows the volume when it moves.
+    If the volume named `volume` has another ID, it was deleted or replaced. `storage_agent_id` identifies the disk of a
+    repository that is stored on a node.
+
+    `damage` describes lost or corrupted data, until a later backup has been verified. `needs_repair` is set until the
+    corrupted files have been removed. The record of a repository that is `deleting` is removed after its backups.
+    """
+
+    namespace: str
+    id: str
+    target: str
+    volume: str = ""
+    volume_id: str = ""
+    storage_agent_id: str = ""
+    created_at_ms: int = 0
+    snapshots: tuple[VolumeSnapshot, ...] = ()
+    backup: BackupOperation = field(default_factory=BackupOperation)
+    verification: BackupOperation = field(default_factory=BackupOperation)
+    pruning: BackupOperation = field(default_factory=BackupOperation)
+    damage: str = ""
+    damaged_at_ms: int = 0
+    needs_repair: bool = False
+    deleting: bool = False
