@@ -78,6 +78,7 @@ from cloudless.agent.tasks.mount_sources import TaskMounts
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.resource_usage import UsageMeter, measure_tasks
 from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.agent.volume_backups.crash_recovery import clean_up_capture
 from cloudless.core.discovery.seeds import parse_seed
 from cloudless.core.model import NodeCondition
 from cloudless.core.model.node_condition import CONDITIONS_LEVEL, RUNTIME_FAILURES
@@ -128,6 +129,7 @@ class Components:
 
     async def open(self) -> None:
         """Start the servers, recover the existing tasks, and prepare the coordinator sessions. Raises StartupError."""
+        clean_up_capture(self._settings.data_dir)
         await self._serve()
         head, tasks = await self._load()
         await self._recover(head, tasks)

@@ -135,6 +135,11 @@ class DockerExecutor:
         """Return the properties of the Docker installation. Raises ExecutorError."""
         return await self._features.describe()
 
+    async def inspect_running(self, task_id: str) -> list[dict[str, Any]]:
+        """Return the engine's details of a task's running or paused containers. Raises ExecutorError."""
+        documents = [await self._inspect(row_name(row)) for row in await self._list(task_id)]
+        return [document for document in documents if document and document["State"]["Running"]]
+
     # --- the Executor interface -----------------------------------------------------------------
 
     async def prepare(self, request: StartRequest) -> None:

@@ -39,6 +39,7 @@ PERIOD_US = 100_000
 QUOTA_MIN_US = 1_000
 """The kernel rejects a smaller quota."""
 KILL_ROUNDS_MAX = 200
+MOVE_ROUNDS_MAX = 100
 KILL_RETRY_S = 0.01
 _MIB = 1024 * 1024
 _PROCS = "cgroup.procs"
@@ -48,7 +49,7 @@ _NAME_MAX = 255
 
 @dataclass(frozen=True, slots=True)
 class Hierarchy:
-    """A mounted cgroup hierarchy and its controllers, including `cpuacct` and `devices`."""
+    """A mounted cgroup hierarchy and its controllers, including `cpuacct`, `devices` and `freezer`."""
 
     mount: Path
     controllers: frozenset[str]
@@ -209,6 +210,30 @@ class ControlGroups:
             raise TemporaryError(f"cannot set up the cgroup of task {task_id}: {error.strerror}") from error
         return group
 
+    @property
+    def can_freeze(self) -> bool:
+        return any(name == "freezer" or hierarchy.unified for name, hierarchy in self._hierarchies.items())
+
+    def prepare_freezer(self, task_id: str) -> Path | None:
+        """Return a cgroup that can freeze all processes of a task, or None if the task has no processes.
+
+        With cgroup v1, a task that an agent before version 0.9 started is not in a freezer cgroup yet, so its processes
+        are moved there. Requires `can_freeze`. Raises OSError or TemporaryError.
+        """
+        group = self.find(task_id)
+        if not group.members():
+            return None
+        if unified := sorted(group.unified.intersection(group.paths)):
+            return group.paths[unified[0]]
+        self._create("freezer", task_id)
+        path = self.find(task_id).paths["freezer"]
+        for _ in range(MOVE_ROUNDS_MAX):
+            if not (outside := group.members() - TaskGroup({"freezer": path}).members()):
+                return path
+            for pid in outside:
+                _try_write(path / _PROCS, str(pid))
+        raise TemporaryError(f"cannot move the processes of task {task_id} to a freezer cgroup", hint="restart the task")
+
     def remove_stale(self, known: Collection[str]) -> None:
         """Remove the cgroups that no longer belong to an existing task or agent. These belong to tasks that are not in
         `known`, or to agents whose directory no longer exists.
@@ -283,7 +308,7 @@ def parse_hierarchies(mountinfo: str, controllers_of: Mapping[Path, str]) -> tup
             continue
         mount = Path(fields[4].encode().decode("unicode_escape"))
         names = controllers_of.get(mount, "").split() if kind == "cgroup2" else options.split(",")
-        controllers = frozenset(names) & {*CONTROLLERS, "cpuacct", "devices"}
+        controllers = frozenset(names) & {*CONTROLLERS, "cpuacct", "devices", "freezer"}
         if controllers:
             hierarchies.append(Hierarchy(mount, controllers, kind == "cgroup2"))
     return tuple(hierarchies)

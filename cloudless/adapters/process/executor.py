@@ -133,6 +133,10 @@ class ProcessExecutor:
         self._launcher = ExecLauncherClient(hashlib.sha256(str(self._root).encode()).hexdigest()[:16])
 
     @property
+    def groups(self) -> ControlGroups:
+        return self._groups
+
+    @property
     def features(self) -> dict[str, str]:
         """Report which node features this executor supports. The result maps each feature in `core.tasks.node_features`
         to the reason why it is unavailable, or to "" if it is available.

@@ -17,8 +17,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter, defaultdict
-from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import AsyncExitStack, suppress
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterator
+from contextlib import AsyncExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -67,10 +67,11 @@ class ProbeTarget:
 
 @dataclass(slots=True)
 class _Loops:
-    """The probe loops of one task attempt."""
+    """The probe loops of one task attempt. `suspensions` counts how often they were suspended."""
 
     attempt: int
     tasks: list[asyncio.Task[None]] = field(default_factory=list)
+    suspensions: int = 0
 
 
 class Prober:
@@ -97,6 +98,7 @@ class Prober:
         self._starts: defaultdict[str, StartLimiter] = defaultdict(lambda: StartLimiter(starts_max))
         self._loops: dict[str, _Loops] = {}
         self._closed = False
+        self._suspended: Collection[str] = ()
         self.results: Counter[tuple[ProbePurpose, ProbeAnswer]] = Counter()
 
     def update(self, task: LocalTask) -> None:
@@ -115,6 +117,17 @@ class Prober:
         loops = self._loops.pop(task_id, None)
         for loop in loops.tasks if loops else ():
             loop.cancel()
+
+    @contextmanager
+    def suspend(self, task_ids: Collection[str]) -> Iterator[None]:
+        """Skip the checks of frozen tasks, and discard the results of the checks that are in progress."""
+        self._suspended = task_ids
+        for task_id in self._loops.keys() & task_ids:
+            self._loops[task_id].suspensions += 1
+        try:
+            yield
+        finally:
+            self._suspended = ()
 
     def close(self) -> None:
         """Stop all probes permanently."""
@@ -135,7 +148,7 @@ class Prober:
         due_s = first_try_s(task, probe, self._clock.monotonic_s())
         while True:
             await self._clock.sleep(max(0.0, due_s - self._clock.monotonic_s()))
-            result, message = await self._check(task, probe)
+            result, message = await self._check_unless_suspended(task, probe)
             self.results[purpose, result] += 1
             counts = count(counts, result)
             if result is ProbeAnswer.UNKNOWN:
@@ -156,6 +169,14 @@ class Prober:
                 with suppress(NotFound, ExecutorError):
                     return await target.executor.find_healthcheck(task.id, task.attempt)
             await self._clock.sleep(IMAGE_RETRY_S)
+
+    async def _check_unless_suspended(self, task: LocalTask, probe: Probe) -> CheckResult:
+        if task.id not in self._suspended and (loops := self._loops.get(task.id)) is not None:
+            suspensions = loops.suspensions
+            result = await self._check(task, probe)
+            if loops.suspensions == suspensions:
+                return result
+        return ProbeAnswer.UNKNOWN, "the task was frozen for a backup"
 
     async def _check(self, task: LocalTask, probe: Probe) -> CheckResult:
         target = self._find(task)

@@ -35,6 +35,7 @@ from cloudless.agent.tasks.duplicate_database_check import WriterGuard
 from cloudless.agent.tasks.executor_registry import Executors
 from cloudless.agent.tasks.executor_request_builder import build_request, get_probe_address
 from cloudless.agent.tasks.file_injection import TaskFiles
+from cloudless.agent.tasks.freeze_gate import FreezeGate
 from cloudless.agent.tasks.gpu_allocator import GpuAllocator
 from cloudless.agent.tasks.images.prefetcher import ImagePrefetcher
 from cloudless.agent.tasks.lifecycle_hooks import TaskHooks
@@ -145,6 +146,7 @@ class TaskRunner:
         self._volumes = volumes
         self._drives = drives
         self._volume_locks = VolumeLocks(self._tasks)
+        self.freeze_gate = FreezeGate()
         self._writers = WriterGuard(
             self._tasks, clock, inspect_claim, self._executors.find_image_command, self.set_note
         )
@@ -172,6 +174,7 @@ class TaskRunner:
             self._writers,
             self._sidecars,
             self._prefetcher,
+            self.freeze_gate,
         )
         self._background: set[asyncio.Task[None]] = set()
         self._discovery = PortDiscovery(
@@ -194,6 +197,14 @@ class TaskRunner:
     @property
     def tasks(self) -> Mapping[str, LocalTask]:
         return self._tasks
+
+    @property
+    def executors(self) -> Iterable[Executor]:
+        return self._executors
+
+    def list_orphans(self) -> list[str]:
+        """Return the IDs of the tasks that have a process or container but no journal entry."""
+        return sorted(self._stopping_orphans | self._orphans.keys())
 
     def count_states(self) -> Counter[TaskState]:
         return Counter(task.state for task in self._tasks.values())
@@ -376,7 +387,7 @@ class TaskRunner:
 
     def lock_volume_for_copy(self, volume_id: str) -> AbstractContextManager[None]:
         """Block tasks from using a volume while it is copied. Raises TemporaryError if a task may still write to it."""
-        if orphans := sorted(self._stopping_orphans | self._orphans.keys()):
+        if orphans := self.list_orphans():
             raise TemporaryError(f"orphaned task {orphans[0]} has not stopped yet and may be using the volume")
         return self._volume_locks.lock_for_copy(volume_id)
 
@@ -550,7 +561,7 @@ class TaskRunner:
             return WAITING_FOR_COPY
         if holder := self._volume_locks.find_holder(task.desired):
             return f"waiting for task {holder} to stop because it is using the same volume"
-        orphans = sorted(self._stopping_orphans | self._orphans.keys()) if list_lock_keys(task.desired) else []
+        orphans = self.list_orphans() if list_lock_keys(task.desired) else []
         return (
             f"waiting for orphaned task {orphans[0]} to stop because it may be using the same volume" if orphans else ""
         )
@@ -568,6 +579,7 @@ class TaskRunner:
         if timeout_s != 0:
             await self._hooks.before_stop(task)
             await self._sidecars.stop_before(task)
+        await self.freeze_gate.wait(task.desired)
         grace_s = grace_s if timeout_s is None else timeout_s
         await self._executors.stop(task, attempt, grace_s, self._limits.wait_retry_s)
 

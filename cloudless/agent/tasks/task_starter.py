@@ -21,6 +21,7 @@ from cloudless.agent.tasks.duplicate_database_check import WriterGuard
 from cloudless.agent.tasks.executor_registry import Executors
 from cloudless.agent.tasks.executor_request_builder import build_request
 from cloudless.agent.tasks.file_injection import TaskFiles
+from cloudless.agent.tasks.freeze_gate import FreezeGate
 from cloudless.agent.tasks.gpu_allocator import GpuAllocator
 from cloudless.agent.tasks.images.prefetcher import ImagePrefetcher
 from cloudless.agent.tasks.lifecycle_hooks import TaskHooks
@@ -64,7 +65,9 @@ class Starter:
         writers: WriterGuard | None = None,
         sidecars: Sidecars | None = None,
         prefetcher: ImagePrefetcher | None = None,
+        freeze_gate: FreezeGate | None = None,
     ) -> None:
+        self._freeze_gate = freeze_gate or FreezeGate()
         self._prefetcher = prefetcher
         self._sidecars = sidecars
         self._writers = writers
@@ -118,7 +121,7 @@ class Starter:
             await self._obtain_folders(task, attempt)
             if self._writers is not None:
                 await self._writers.admit(task, partial(self._require_wanted, task, attempt))
-            async with self._starts[executor.name].hold():
+            async with self._freeze_gate.admit_start(task.desired), self._starts[executor.name].hold():
                 await self._check(task, attempt)
                 await self._open_volumes(task)
                 await self._gpus.allocate(task.desired)

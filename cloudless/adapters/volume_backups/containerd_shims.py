@@ -1,0 +1,59 @@
+"""Delay Docker's health checks of a container by suspending the container's containerd shim.
+
+Docker has no API to suspend a health check, and a check fails immediately in a frozen container. While the shim is
+suspended, Docker instead waits up to 30 seconds for the check to start, which does not count toward its timeout.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+IDLE_WAIT_S = 2.0
+POLL_S = 0.005
+IDLE_POLLS = 8
+"""A shim must be idle for this many polls, so that it has delivered the result of the last check."""
+
+
+def find_shim(container_pid: int) -> int | None:
+    with suppress(OSError):
+        parent = int(Path(f"/proc/{container_pid}/stat").read_bytes().rpartition(b")")[2].split()[1])
+        return parent if _is_shim(parent) else None
+    return None
+
+
+def wait_until_idle(shims: Sequence[int]) -> None:
+    """Wait briefly for running health checks to finish, because they could time out during the freeze."""
+    deadline_s, idle_polls = time.monotonic() + IDLE_WAIT_S, 0
+    while shims and idle_polls < IDLE_POLLS and time.monotonic() < deadline_s:
+        time.sleep(POLL_S)
+        idle_polls = idle_polls + 1 if all(_count_children(pid) <= 1 for pid in shims) else 0
+
+
+def suspend(pid: int) -> None:
+    _send_signal(pid, signal.SIGSTOP)
+
+
+def resume(pid: int) -> None:
+    _send_signal(pid, signal.SIGCONT)
+
+
+def _send_signal(pid: int, number: int) -> None:
+    with suppress(OSError):
+        if _is_shim(pid):
+            os.kill(pid, number)
+
+
+def _is_shim(pid: int) -> bool:
+    return Path(f"/proc/{pid}/comm").read_bytes().startswith(b"containerd-shim")
+
+
+def _count_children(pid: int) -> int:
+    """Count the container's main process and the commands that are running in the container."""
+    with suppress(OSError):
+        return sum(len(path.read_bytes().split()) for path in Path(f"/proc/{pid}/task").glob("*/children"))
+    return 0

@@ -1,0 +1,112 @@
+"""The process that copies volumes to their staging directories.
+
+A separate process does not compete with the agent's event loop, and can be killed at any time. It answers each line of
+input with progress messages and one result. If the agent has exited, the next message fails and the worker exits too.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+from cloudless.adapters.volume_backups import copy_on_write
+from cloudless.adapters.volume_backups.source_tree import TreeUsage, open_entry
+from cloudless.adapters.volume_backups.staging_space import StagingSpace
+from cloudless.adapters.volume_backups.tree_sync import TreeSync
+from cloudless.errors import BackupError, InsufficientDiskSpace
+
+PROGRESS_PERIOD_S = 0.25
+SECOND_PASS_AFTER_S = 3.0
+"""If the first live pass takes longer, a second pass copies what has changed since, which shortens the freeze."""
+
+
+class CopyWorker:
+    """`staging_dirs` maps the directory of each volume to its staging directory."""
+
+    def __init__(self, staging_dirs: dict[str, str], snapshot: str, reserve_bytes: int) -> None:
+        self._snapshot = Path(snapshot)
+        self._space = StagingSpace(self._snapshot.parent, reserve_bytes)
+        self._reflinks = copy_on_write.supports_reflinks(self._snapshot.parent)
+        self._trees = {
+            Path(source).resolve(): TreeSync(Path(staging), self._space, self._advance, reflinks=self._reflinks)
+            for source, staging in staging_dirs.items()
+        }
+        self._usage = TreeUsage()
+        self._done_bytes = 0
+        self._reported_at_s = 0.0
+
+    def copy_live(self) -> dict[str, Any]:
+        for source in self._trees:
+            with open_entry(source) as top:
+                self._usage.add(top, lambda: self._advance(0))
+        can_clone = self._reflinks and self._usage.devices == {self._snapshot.parent.stat().st_dev}
+        self._space.require(0 if can_clone else self._usage.disk_bytes, self._usage.inodes)
+        started_at_ms, started_s = time.time_ns() // 1_000_000, time.monotonic()
+        if can_clone and self._copy_from_snapshot():
+            return {"method": "snapshot", "captured_at_ms": started_at_ms}
+        self._run_pass(live=True)
+        if time.monotonic() - started_s > SECOND_PASS_AFTER_S:
+            self._run_pass(live=True)
+        return {"method": "reflink" if can_clone else "freeze"}
+
+    def copy_frozen(self) -> dict[str, Any]:
+        started_at_ms = time.time_ns() // 1_000_000
+        self._run_pass(live=False)
+        return {"captured_at_ms": started_at_ms}
+
+    def finish(self) -> dict[str, Any]:
+        for tree in self._trees.values():
+            tree.finish()
+        return {"totals": [(tree.file_count, tree.size_bytes) for tree in self._trees.values()]}
+
+    def _run_pass(self, *, live: bool) -> None:
+        for source, tree in self._trees.items():
+            tree.run(source, live=live)
+
+    def _copy_from_snapshot(self) -> bool:
+        """Clone the volumes out of one snapshot. The snapshot is not kept, because it retains unrelated data too."""
+        subvolume = copy_on_write.try_snapshot(self._snapshot)
+        if subvolume is None:
+            return False
+        try:
+            copies = {source: self._snapshot / os.path.relpath(source, subvolume) for source in self._trees}
+            if not all(source.is_relative_to(subvolume) and _is_same_inode(source, copies[source]) for source in copies):
+                return False  # a snapshot does not include bind mounts
+            for source, tree in self._trees.items():
+                tree.run(copies[source], live=False)
+            return True
+        finally:
+            copy_on_write.delete_snapshot(self._snapshot)
+
+    def _advance(self, size_bytes: int) -> None:
+        self._done_bytes += size_bytes
+        if time.monotonic() - self._reported_at_s >= PROGRESS_PERIOD_S:
+            self._reported_at_s = time.monotonic()
+            _send({"progress": (min(self._done_bytes, self._usage.size_bytes), self._usage.size_bytes)})
+
+
+def main() -> None:
+    try:
+        worker = CopyWorker(**json.loads(sys.stdin.readline()))
+        steps = {"copy_live": worker.copy_live, "copy_frozen": worker.copy_frozen, "finish": worker.finish}
+        for line in sys.stdin:
+            _send(steps[json.loads(line)]())
+    except BackupError as error:
+        _send({"error": error.message, "hint": error.hint, "is_full": isinstance(error, InsufficientDiskSpace)})
+    except OSError as error:
+        _send({"error": f"cannot copy the volume: {error}"})
+
+
+def _is_same_inode(source: Path, copy: Path) -> bool:
+    return copy.exists() and copy.stat().st_ino == source.stat().st_ino
+
+
+def _send(message: dict[str, Any]) -> None:
+    try:
+        os.write(sys.stdout.fileno(), json.dumps(message).encode() + b"\n")
+    except BrokenPipeError:
+        sys.exit(1)

@@ -1,0 +1,183 @@
+"""The process that runs a check or restore command of a process workload, isolated from the node.
+
+The command gets its own mount, PID, network, IPC and UTS namespaces. Its root directory contains the node's programs
+and libraries (read-only), an empty /tmp and the restored volume. It has only a loopback interface.
+
+::
+
+    agent ──► this process ──► PID 1 of the sandbox ──► the command
+
+The first two children die with their parents, and the kernel then kills everything in the sandbox.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import fcntl
+import glob
+import json
+import os
+import signal
+import socket
+import struct
+import sys
+from pathlib import Path
+from typing import NoReturn, TypedDict
+
+from cloudless.adapters.host.safe_paths import open_beneath
+from cloudless.errors import CloudlessError
+
+SETUP_FAILED, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
+HOST_PATHS = (
+    "/usr /bin /sbin /lib* /opt /nix/store /etc/alternatives /etc/ld.so.* /etc/passwd /etc/group /etc/localtime "
+    "/etc/locale.alias"
+).split()
+DEVICES = ("null", "zero", "full", "random", "urandom")
+ROOT_CAPABILITIES = frozenset({0, 1, 3, 4, 5, 6, 7})
+"""CHOWN, DAC_OVERRIDE, FOWNER, FSETID, KILL, SETGID and SETUID."""
+
+_NEW_MOUNTS, _NEW_UTS, _NEW_IPC, _NEW_PIDS, _NEW_NETWORK = 0x20000, 0x4000000, 0x8000000, 0x20000000, 0x40000000
+_READ_ONLY, _NO_SUID, _NO_DEVICES, _REMOUNT, _BIND, _MOVE = 0x1, 0x2, 0x4, 0x20, 0x1000, 0x2000
+_RECURSIVE, _PRIVATE = 0x4000, 0x40000
+_PR_SET_PDEATHSIG, _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS = 1, 24, 38
+_SIOCSIFFLAGS, _IFF_UP = 0x8914, 0x1
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+class SandboxSpec(TypedDict):
+    """`root` is an empty directory. `mounts` maps paths in the sandbox to writable host paths. `hidden` lists host
+    directories that must be invisible even if they are below one of `HOST_PATHS`.
+    """
+
+    agent_pid: int
+    root: str
+    mounts: dict[str, str]
+    hidden: list[str]
+    procs_files: list[str]
+    user: int
+    group: int
+    argv: list[str]
+    env: dict[str, str]
+    working_dir: str
+
+
+def main(spec_fd: str) -> None:
+    with open(int(spec_fd), "rb") as file:
+        spec: SandboxSpec = json.load(file)
+    try:
+        _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+        if os.getppid() != spec["agent_pid"]:
+            return
+        for procs_file in spec["procs_files"]:
+            Path(procs_file).write_bytes(b"0")
+        Path("/proc/self/oom_score_adj").write_bytes(b"1000")  # the kernel must kill the command before any task
+        _check(_libc.unshare(_NEW_MOUNTS | _NEW_UTS | _NEW_IPC | _NEW_PIDS | _NEW_NETWORK))
+        _continue_in_child()
+        _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+        _enter_root(spec)
+        with socket.socket() as control:
+            fcntl.ioctl(control, _SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", _IFF_UP))
+        _continue_in_child()
+        _drop_privileges(spec)
+    except (OSError, CloudlessError) as error:
+        _fail(SETUP_FAILED, f"cannot set up the sandbox: {error}")
+    _execute(spec)
+
+
+def _continue_in_child() -> None:
+    """Fork, and return only in the child. The parent reaps processes and exits with the child's exit code."""
+    child = os.fork()
+    while child:
+        pid, status = os.wait()
+        if pid == child:
+            code = os.waitstatus_to_exitcode(status)
+            os._exit(code if code >= 0 else 128 - code)
+
+
+def _enter_root(spec: SandboxSpec) -> None:
+    root = Path(spec["root"])
+    os.umask(0o022)
+    _mount("", "/", "", _RECURSIVE | _PRIVATE)
+    _mount("tmpfs", root, "tmpfs", _NO_SUID | _NO_DEVICES, "mode=755,size=1m")
+    for path in (path for pattern in HOST_PATHS for path in glob.glob(pattern) if os.path.exists(path)):
+        _bind(path, root, path, _READ_ONLY | _NO_DEVICES)
+    for path in spec["hidden"]:
+        if os.path.isdir(f"{root}{path}"):
+            _mount("tmpfs", f"{root}{path}", "tmpfs", _READ_ONLY)
+    _add_system_files(root)
+    for target, source in sorted(spec["mounts"].items()):
+        _bind(source, root, target, _NO_DEVICES)
+    os.chdir(root)
+    _mount(".", "/", "", _MOVE)
+    os.chroot(".")
+    os.chdir(spec["working_dir"] if os.path.isdir(spec["working_dir"]) else "/tmp")
+
+
+def _add_system_files(root: Path) -> None:
+    for name in DEVICES:
+        _bind(f"/dev/{name}", root, f"/dev/{name}", _READ_ONLY)
+    for name, target in (("fd", "fd"), ("stdin", "fd/0"), ("stdout", "fd/1"), ("stderr", "fd/2")):
+        (root / "dev" / name).symlink_to(f"/proc/self/{target}")
+    for name in ("dev/shm", "proc", "etc"):
+        (root / name).mkdir(exist_ok=True)
+    (root / "etc/hosts").write_bytes(b"127.0.0.1 localhost\n")
+    _mount("tmpfs", root / "dev/shm", "tmpfs", _NO_SUID | _NO_DEVICES, "mode=1777,size=256m")
+    _mount("proc", root / "proc", "proc", _READ_ONLY | _NO_SUID | _NO_DEVICES, "subset=pid")
+
+
+def _bind(source: str, root: Path, target: str, flags: int) -> None:
+    with open_beneath(root, target, "directory" if os.path.isdir(source) else "file") as resolved:
+        mount_point = root / resolved.path
+    _mount(source, mount_point, "", _BIND)
+    _mount("", mount_point, "", _BIND | _REMOUNT | _NO_SUID | flags)
+
+
+def _drop_privileges(spec: SandboxSpec) -> None:
+    for capability in sorted(set(range(64)) - ROOT_CAPABILITIES):
+        try:
+            _prctl(_PR_CAPBSET_DROP, capability)
+        except PermissionError:
+            raise
+        except OSError:  # the kernel has no further capabilities
+            break
+    _prctl(_PR_SET_NO_NEW_PRIVS, 1)
+    os.fchown(1, spec["user"], -1)  # lets the command open /dev/stdout
+    os.setgroups([])
+    os.setgid(spec["group"])
+    os.setuid(spec["user"])
+    # Clear the inheritable set, through which root could keep other capabilities across exec.
+    mask = 0 if spec["user"] else sum(1 << capability for capability in ROOT_CAPABILITIES)
+    _check(_libc.capset((ctypes.c_uint32 * 2)(0x20080522, 0), (ctypes.c_uint32 * 6)(mask, mask)))
+
+
+def _execute(spec: SandboxSpec) -> NoReturn:
+    for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these signals
+        signal.signal(number, signal.SIG_DFL)
+    name = spec["argv"][0]
+    # `os.execvpe` imports a module, which may not exist in the sandbox.
+    candidates = [] if "/" in name else [f"{directory}/{name}" for directory in spec["env"]["PATH"].split(":")]
+    try:
+        os.execve(next((path for path in candidates if os.access(path, os.X_OK)), name), spec["argv"], spec["env"])
+    except OSError as error:
+        code = NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_EXECUTABLE
+        _fail(code, f"cannot run {name}: {error.strerror}")
+
+
+def _fail(code: int, message: str) -> NoReturn:
+    print(message, file=sys.stderr, flush=True)
+    os._exit(code)
+
+
+def _mount(source: str, target: str | Path, kind: str, flags: int, options: str = "") -> None:
+    names = map(os.fsencode, (source, target, kind))
+    _check(_libc.mount(*names, ctypes.c_ulong(flags), options.encode()), str(target))
+
+
+def _prctl(option: int, value: int) -> None:
+    _check(_libc.prctl(option, *map(ctypes.c_ulong, (value, 0, 0, 0))))
+
+
+def _check(result: int, path: str | None = None) -> None:
+    if result != 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), path)

@@ -1,0 +1,80 @@
+"""The agent's interface to `copy_worker`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+from cloudless.adapters.volume_backups.child_process import ChildProcess
+from cloudless.adapters.volume_backups.copy_on_write import delete_snapshot
+from cloudless.errors import BackupError, InsufficientDiskSpace
+
+SILENCE_MAX_S = 900.0
+
+OnProgress = Callable[[int, int], None]
+"""Receives the bytes that are done and the total, which is 0 if it is unknown."""
+
+
+class StagingCopy:
+    """A copy in progress. The methods raise BackupError."""
+
+    def __init__(self, worker: ChildProcess, on_progress: OnProgress) -> None:
+        self._worker = worker
+        self._on_progress = on_progress
+        self.method = ""
+        self.captured_at_ms = 0
+
+    @property
+    def is_consistent(self) -> bool:
+        return bool(self.captured_at_ms)
+
+    async def copy_live(self) -> None:
+        """Check the free space and copy the volumes. The copy is consistent only if it comes from a snapshot."""
+        result = await self._run_step("copy_live")
+        self.method, self.captured_at_ms = result["method"], result.get("captured_at_ms", 0)
+
+    async def copy_frozen(self) -> None:
+        """Make the copy consistent. Nothing may write to the volumes during this call."""
+        self.captured_at_ms = (await self._run_step("copy_frozen"))["captured_at_ms"]
+
+    async def finish(self) -> list[tuple[int, int]]:
+        """Return the number and the total size of the regular files of each volume."""
+        return [(count, size_bytes) for count, size_bytes in (await self._run_step("finish"))["totals"]]
+
+    async def _run_step(self, step: str) -> dict[str, Any]:
+        self._worker.send(step)
+        while "progress" in (message := await self._receive()):
+            self._on_progress(*message["progress"])
+        if not message:
+            raise BackupError("the process that copies the volume exited unexpectedly", hint="check the agent's log")
+        if "error" in message:
+            error_class = InsufficientDiskSpace if message.get("is_full") else BackupError
+            raise error_class(message["error"], hint=message.get("hint", ""))
+        return message
+
+    async def _receive(self) -> dict[str, Any]:
+        try:
+            async with asyncio.timeout(SILENCE_MAX_S):
+                return await self._worker.receive()
+        except TimeoutError as error:
+            raise BackupError(
+                f"copying the volume made no progress for {SILENCE_MAX_S:g} s", hint="check the node's disk"
+            ) from error
+
+
+@asynccontextmanager
+async def start_copy(
+    staging_dirs: Mapping[Path, Path], snapshot: Path, reserve_bytes: int, on_progress: OnProgress
+) -> AsyncIterator[StagingCopy]:
+    """Start a worker. `staging_dirs` maps volume directories to empty directories next to the unused `snapshot`."""
+    worker = await ChildProcess.start("copy_worker")
+    try:
+        paths = {str(source): str(staging) for source, staging in staging_dirs.items()}
+        worker.send({"staging_dirs": paths, "snapshot": str(snapshot), "reserve_bytes": reserve_bytes})
+        yield StagingCopy(worker, on_progress)
+    finally:
+        await worker.kill()
+        await asyncio.to_thread(delete_snapshot, snapshot)

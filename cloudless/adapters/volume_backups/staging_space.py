@@ -1,0 +1,48 @@
+"""Keep temporary backup data from using the disk space and the inodes that the node reserves for its tasks."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from cloudless.adapters.host.disk_stats import measure_space
+from cloudless.core.unit_formatting import size
+from cloudless.errors import InsufficientDiskSpace
+
+MARGIN_MAX_BYTES = 256 << 20
+"""Stays free in addition to the reserve, because data is written between two checks."""
+FREE_INODES_MIN = 4_000
+CHECK_PERIOD_BYTES = 4 << 20
+_HINT = "free up space on the node's disk or enlarge it"
+
+
+class StagingSpace:
+    """The free space on the file system that contains `path`. The methods raise InsufficientDiskSpace or OSError."""
+
+    def __init__(self, path: Path, reserve_bytes: int) -> None:
+        self.path = path
+        self.reserve_bytes = reserve_bytes
+        self._unchecked_bytes = 0
+
+    def require(self, size_bytes: int = 0, inodes: int = 0) -> None:
+        space = measure_space(self.path)
+        reserve_bytes = self.reserve_bytes + min(MARGIN_MAX_BYTES, space.total_bytes // 10)
+        if space.free_bytes - size_bytes < reserve_bytes:
+            needed = f"the copy needs {size(size_bytes)}, " if size_bytes else ""
+            raise InsufficientDiskSpace(
+                f"there is not enough space for a temporary copy of the data in {self.path}: {needed}"
+                f"{size(space.free_bytes)} is free, and {size(reserve_bytes)} must remain free",
+                hint=_HINT,
+            )
+        if space.total_inodes and space.free_inodes - inodes < min(FREE_INODES_MIN, space.total_inodes // 10):
+            raise InsufficientDiskSpace(
+                f"there are not enough inodes for a temporary copy of the data in {self.path}: "
+                f"only {space.free_inodes} are free",
+                hint=_HINT,
+            )
+
+    def record_write(self, size_bytes: int) -> None:
+        """Check the free space again after every few megabytes."""
+        self._unchecked_bytes += size_bytes
+        if self._unchecked_bytes >= CHECK_PERIOD_BYTES:
+            self._unchecked_bytes = 0
+            self.require()

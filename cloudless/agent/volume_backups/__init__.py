@@ -1,0 +1,1 @@
+"""Back up, verify and restore the volumes of this node."""

@@ -1,0 +1,84 @@
+"""Run a dump command in a running task, and write its standard output to a file."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing, suppress
+from pathlib import Path
+from typing import BinaryIO
+
+from cloudless.adapters.volume_backups.staging_copy import OnProgress
+from cloudless.adapters.volume_backups.staging_space import StagingSpace
+from cloudless.agent.tasks.probes import ProbeTarget
+from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.agent.volume_backups.command_types import OutputTail
+from cloudless.agent.volume_backups.writers import can_write, mounts_volume
+from cloudless.core.model import HeldVolume, TaskState
+from cloudless.errors import BackupError
+from cloudless.ports import ExecRequest, Execution
+
+WRITE_BYTES = 256 << 10
+
+
+def select_task(runner: TaskRunner, volume: HeldVolume, workload: str) -> ProbeTarget:
+    """Select a running task that mounts the volume. Prefer writers, then ready tasks, then older tasks."""
+    running = (task for task in runner.tasks.values() if task.state is TaskState.RUNNING)
+    task = min(
+        (task for task in running if mounts_volume(task.desired, volume) and workload in ("", task.desired.workload)),
+        key=lambda task: (not can_write(task.desired, volume), not task.ready, task.desired.created_at_ms, task.id),
+        default=None,
+    )
+    target = runner.find_probe_target(task) if task is not None else None
+    if target is None:
+        raise BackupError(
+            f"cannot run the dump command, because no running task mounts volume {volume.name}",
+            hint=f"start workload {workload}" if workload else "start the workload",
+        )
+    return target
+
+
+class DumpWriter:
+    """Stores the output of one dump command in the new file `path`."""
+
+    def __init__(self, path: Path, space: StagingSpace, on_progress: OnProgress) -> None:
+        self._path = path
+        self._space = space
+        self._on_progress = on_progress
+        self._stderr = OutputTail()
+        self.size_bytes = 0
+
+    async def run(self, target: ProbeTarget, command: tuple[str, ...], timeout_s: float) -> None:
+        """Raises BackupError unless the command succeeds and prints something."""
+        await asyncio.to_thread(self._space.require)
+        request, exit_code = ExecRequest(attempt=target.request, command=command), None
+        with await asyncio.to_thread(self._create_file) as file, suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s), target.executor.exec(request) as execution:
+                await self._store_output(execution, file)
+                exit_code = await execution.wait()
+        self._stderr.build_result(exit_code).require_success("dump command")
+        if not self.size_bytes:
+            raise BackupError(
+                "the dump command printed nothing", hint="make the command write the dump to its standard output"
+            )
+
+    async def _store_output(self, execution: Execution, file: BinaryIO) -> None:
+        pending = bytearray()
+        async with aclosing(execution.output()) as chunks:
+            async for chunk in chunks:
+                if chunk.stream != "stdout":
+                    self._stderr.add(chunk.data)
+                    continue
+                pending += chunk.data
+                if len(pending) >= WRITE_BYTES:
+                    await asyncio.to_thread(self._write, file, pending)
+                    pending = bytearray()
+                    self._on_progress(self.size_bytes, 0)
+        await asyncio.to_thread(self._write, file, pending)
+
+    def _create_file(self) -> BinaryIO:
+        self._path.parent.mkdir(mode=0o755)
+        return self._path.open("xb")
+
+    def _write(self, file: BinaryIO, data: bytearray) -> None:
+        self._space.record_write(len(data))
+        self.size_bytes += file.write(data)
