@@ -6,26 +6,8 @@ checksums.txt, and also appear in the Dockerfiles at github.com/caddyserver/cadd
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from cloudless.adapters.caddy.versions import TESTED_VERSION
-
-
-@dataclass(frozen=True, slots=True)
-class Release:
-    """A Caddy release archive.
-
-    `machines` lists the supported values of `uname -m`. `checksum` has the form ALGORITHM:HEX.
-    """
-
-    version: str
-    machines: tuple[str, ...]
-    url: str
-    checksum: str
-
-    @property
-    def file_name(self) -> str:
-        return self.url.rpartition("/")[2]
+from cloudless.adapters.host.program_download import Release
 
 
 def _official(architecture: str, machines: tuple[str, ...], sha512: str) -> Release:

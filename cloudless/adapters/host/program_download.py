@@ -1,4 +1,4 @@
-"""Download a Caddy release into the cache at `<root>/<version>/caddy`.
+"""Download a release of a program into the cache at `<root>/<version>/<program>`.
 
 The binary is installed atomically, and the archive's checksum is verified before it is unpacked. A lock ensures that
 concurrent processes download a release only once.
@@ -10,26 +10,44 @@ import hashlib
 import os
 import shutil
 import tarfile
+from dataclasses import dataclass
 from pathlib import Path
+from typing import IO
 
-from cloudless.adapters.caddy.releases import Release
 from cloudless.adapters.host.durable_files import atomic_writer
 from cloudless.etcd import cache
 from cloudless.etcd.download import DownloadFailed, download
 from cloudless.etcd.progress import ProgressReporter
 
 
-def fetch(release: Release, root: Path, mirror: str, report: ProgressReporter) -> Path:
-    """Download a Caddy release unless it is already cached, and return the path of the binary.
+@dataclass(frozen=True, slots=True)
+class Release:
+    """A release archive: a .tar.gz file that contains the binary, or the binary as a .bz2 file.
+
+    `machines` lists the supported values of `uname -m`. `checksum` has the form ALGORITHM:HEX.
+    """
+
+    version: str
+    machines: tuple[str, ...]
+    url: str
+    checksum: str
+
+    @property
+    def file_name(self) -> str:
+        return self.url.rpartition("/")[2]
+
+
+def fetch(title: str, release: Release, root: Path, mirror: str, report: ProgressReporter) -> Path:
+    """Download a release of the program `title` unless it is already cached, and return the path of the binary.
 
     A `mirror` must serve the archive under its original file name. Raises DownloadFailed or CacheUnavailable.
     """
-    program, archive = root / release.version / "caddy", root / f".{release.file_name}"
+    program, archive = root / release.version / title.lower(), root / f".{release.file_name}"
     url = f"{mirror.rstrip('/')}/{release.file_name}" if mirror else release.url
     with cache.locked(root):
         try:
             if not program.exists():
-                download(url, archive, report, f"downloading Caddy {release.version}")
+                download(url, archive, report, f"downloading {title} {release.version}")
                 _check(archive, release)
                 _unpack(archive, program)
                 archive.unlink()
@@ -50,11 +68,21 @@ def _check(archive: Path, release: Release) -> None:
 def _unpack(archive: Path, program: Path) -> None:
     program.parent.mkdir(exist_ok=True)
     program.parent.chmod(0o755)
+    if archive.suffix == ".bz2":
+        import bz2  # some Python builds lack this module
+
+        with bz2.open(archive) as binary:
+            _install(binary, program)
+        return
     with tarfile.open(archive, "r|gz") as files:
         for member in files:
-            if member.name == "caddy" and (packed := files.extractfile(member)):
-                with atomic_writer(program) as file:
-                    shutil.copyfileobj(packed, file)
-                    os.fchmod(file.fileno(), 0o755)
+            if member.name == program.name and (packed := files.extractfile(member)):
+                _install(packed, program)
                 return
-    raise DownloadFailed(f"{archive.name} does not contain a caddy binary")
+    raise DownloadFailed(f"{archive.name} does not contain a {program.name} binary")
+
+
+def _install(binary: IO[bytes], program: Path) -> None:
+    with atomic_writer(program) as file:
+        shutil.copyfileobj(binary, file)
+        os.fchmod(file.fileno(), 0o755)

@@ -1,0 +1,1 @@
+"""Run restic, which stores the backups of volumes."""

@@ -1,0 +1,126 @@
+"""Convert restic's exit codes and error output to typed errors.
+
+restic has exit codes for only a few failures, so the others are recognized by their text. The text only selects the
+type of an error: a failure that matches nothing is still a BackupError.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from cloudless.adapters.restic.supervisor import MARKER_MISSING_EXIT_CODE
+from cloudless.errors import (
+    BackupError,
+    CorruptBackup,
+    InsufficientDiskSpace,
+    RepositoryLocked,
+    RepositoryMissing,
+    TargetFailed,
+    TargetFull,
+    TargetUnreachable,
+    WrongKey,
+)
+
+DETAIL_LENGTH_MAX = 400
+_FIRST_SIGNAL_EXIT_CODE = 129
+
+
+class Cause(NamedTuple):
+    """A kind of failure. `summary` has a placeholder for the repository's location."""
+
+    error: type[BackupError]
+    summary: str
+    hint: str
+
+    def build_error(self, location: str, detail: str = "") -> BackupError:
+        suffix = f": {detail[:DETAIL_LENGTH_MAX]}" if detail else ""
+        return self.error(self.summary.format(location) + suffix, hint=self.hint)
+
+
+UNREACHABLE = Cause(
+    TargetUnreachable, "cannot reach {}", "check that the backup target is running and that every host can reach it"
+)
+FULL = Cause(TargetFull, "the backup target of {} is full", "free up space in the target, or raise its quota")
+DENIED = Cause(TargetFailed, "access to {} was denied", "check the credentials and permissions of the backup target")
+CORRUPT = Cause(
+    CorruptBackup, "the repository {} contains damaged data", "check the target's storage, and use another backup"
+)
+NOT_REMOVED = Cause(
+    TargetFailed, "cannot remove data from {}", "an append-only target needs separate credentials for pruning"
+)
+_UNTRUSTED = Cause(
+    TargetFailed, "cannot verify the identity of the server of {}", "check the server's host key or TLS certificate"
+)
+_LOCAL_DISK_FULL = Cause(
+    InsufficientDiskSpace, "the local disk ran out of space during a transfer for {}", "free up space on the host"
+)
+_NO_CONFIG = Cause(
+    TargetFailed,
+    "the repository {} has keys but no config file",
+    "if it has no snapshots, its creation was interrupted; delete its `keys` directory in the target",
+)
+_UNKNOWN = Cause(BackupError, "restic failed on {}", "")
+
+_CAUSE_BY_EXIT_CODE = {
+    3: Cause(BackupError, "the backup to {} is incomplete", "check the node's disk and the permissions of the files"),
+    10: Cause(RepositoryMissing, "there is no repository at {}", "check that the target's data is still in place"),
+    11: Cause(
+        RepositoryLocked,
+        "the repository {} is locked",
+        "wait for the other operation; a lock that a failed host left behind is removed after 30 minutes",
+    ),
+    12: Cause(WrongKey, "the key does not open {}", "use the recovery key of the cluster that created the backups"),
+    MARKER_MISSING_EXIT_CODE: Cause(
+        TargetUnreachable,
+        "the backup directory of {} is not mounted, or its marker file is missing",
+        "mount the same shared directory at this path on every host",
+    ),
+}
+_REQUEST = r"(\b(Save|Load|Stat|List|Remove)\(|repository at |config file|unable to create lock|subprocess ssh).*"
+_NO_SPACE = r"(no space left|quota.*exceed|exceed.*quota|insufficient storage|\(507\)|minimum free|cap exceeded)"
+_CAUSE_BY_PATTERN = {
+    _REQUEST + _NO_SPACE: FULL,
+    _NO_SPACE: _LOCAL_DISK_FULL,
+    r"host key verification failed|x509: ": _UNTRUSTED,
+    r"already contains (keys|snapshots)": _NO_CONFIG,
+    _REQUEST + r"(denied|\(40[13]\)|forbidden|unauthorized|access key|signature|read-only file system)": DENIED,
+    r"ciphertext verification failed|invalid data returned|wrong data returned|not found in (the )?(repository|index)"
+    r"|unknown blob|index is not complete|packs from index missing|repository contains errors|decompress\w* .*failed"
+    r"|is damaged|pack size does not match|<data/.*(no such file|not exist|too short|out of bounds|range)": CORRUPT,
+    r"dial tcp|connection (refused|reset|lost|closed)|timed out|i/o timeout|no route to host|network is unreachable"
+    r"|could not resolve|ssh command exited|unable to start the sftp session|returned error, retrying": UNREACHABLE,
+}
+
+
+def parse_error_line(line: str) -> str:
+    """Return the text of a line from restic's stderr, which may be JSON, as one line of printable characters."""
+    try:
+        document = json.loads(line)
+        message = document.get("message") or document["error"]["message"]
+        line = f"{message} ({document['item']})" if document.get("item") else message
+    except (ValueError, KeyError, TypeError, AttributeError):
+        pass
+    words = "".join(character if character.isprintable() else " " for character in line).split()
+    return " ".join(word for word in words if word != "Fatal:")
+
+
+def find_cause(messages: Sequence[str]) -> tuple[Cause | None, str]:
+    """Return the most specific cause that restic's messages mention, and the message that mentions it."""
+    for pattern, cause in _CAUSE_BY_PATTERN.items():
+        for message in messages:
+            if re.search(pattern, message, re.IGNORECASE):
+                return cause, re.sub(r" returned error, retrying after \S+:", ":", message)
+    return None, ""
+
+
+def build_error(location: str, exit_code: int, messages: Sequence[str]) -> BackupError:
+    if exit_code >= _FIRST_SIGNAL_EXIT_CODE:
+        return _UNKNOWN.build_error(location, f"the process was killed by signal {exit_code - 128}")
+    if cause := _CAUSE_BY_EXIT_CODE.get(exit_code):
+        is_obvious = cause.error in (RepositoryMissing, WrongKey)
+        return cause.build_error(location, "" if is_obvious else " ".join(messages).partition(" storage ID")[0])
+    cause, detail = find_cause(messages)
+    return (cause or _UNKNOWN).build_error(location, detail or "; ".join(messages[-3:]) or f"exit code {exit_code}")

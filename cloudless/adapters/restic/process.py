@@ -1,0 +1,139 @@
+"""Run one restic command under the supervisor. Output is processed line by line, so memory use is bounded."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import sys
+import time
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from cloudless.adapters.restic import supervisor
+from cloudless.adapters.restic.binary_lookup import find_restic
+from cloudless.adapters.restic.environment import build_environment, open_options
+from cloudless.adapters.restic.failures import UNREACHABLE, find_cause, parse_error_line
+from cloudless.adapters.restic.stall_detector import StallDetector
+from cloudless.core.volume_backups.repository_access import RepositoryAccess
+from cloudless.errors import BackupError
+
+LINE_BYTES_MAX = 32 << 20
+"""restic prints the list of snapshots as one line, with about 1 KB for each snapshot."""
+MESSAGES_MAX = 200
+MESSAGE_LENGTH_MAX = 2000
+_POLL_S = 0.5
+_STOP_WAIT_S = supervisor.STOP_GRACE_S + 2
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Command:
+    """A restic command. `work_dir` receives its temporary files, and `on_output` each line of its stdout."""
+
+    arguments: Sequence[str]
+    stall_timeout_s: float
+    cwd: Path | None = None
+    work_dir: Path | None = None
+    on_output: Callable[[str], None] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """The exit code of a command, and the last lines of its stderr."""
+
+    exit_code: int
+    messages: tuple[str, ...]
+
+
+async def run_restic(access: RepositoryAccess, command: Command) -> Outcome:
+    """Run a command until it exits. Raises BackupError if it cannot start or stalls. Cancellation stops restic."""
+    environment = build_environment(access)
+    if command.work_dir is not None:
+        environment["TMPDIR"] = str(command.work_dir.absolute())
+    binary = await asyncio.to_thread(_get_binary)
+    try:
+        with open_options(access) as options:
+            process = await asyncio.create_subprocess_exec(
+                *(sys.executable, "-I", "-S", supervisor.__file__, access.marker_path),
+                *(str(binary), *options, *command.arguments),
+                stdin=asyncio.subprocess.PIPE,
+                stdout=asyncio.subprocess.PIPE,
+                stderr=asyncio.subprocess.PIPE,
+                env=environment,
+                cwd=command.cwd or "/",
+                limit=LINE_BYTES_MAX,
+                start_new_session=True,
+            )
+            return await _RunningCommand(process, command, access.location).wait()
+    except (OSError, ValueError) as error:
+        raise BackupError(f"cannot run restic on {access.location}: {error}") from error
+
+
+_find_binary_once = functools.cache(find_restic)
+
+
+def _get_binary() -> Path:
+    if not _find_binary_once().exists():
+        _find_binary_once.cache_clear()
+    return _find_binary_once()
+
+
+class _RunningCommand:
+    def __init__(self, process: asyncio.subprocess.Process, command: Command, location: str) -> None:
+        self._process = process
+        self._command = command
+        self._location = location
+        self._restic_pid = ""
+        self._messages: deque[str] = deque(maxlen=MESSAGES_MAX)
+        self._stalls = StallDetector(command.stall_timeout_s, time.monotonic())
+
+    async def wait(self) -> Outcome:
+        finished = asyncio.gather(self._process.wait(), self._read_output(), self._read_errors())
+        try:
+            while not (await asyncio.wait({finished}, timeout=_POLL_S))[0]:
+                self._require_progress()
+            exit_code = finished.result()[0]
+            return Outcome(exit_code if exit_code >= 0 else 128 - exit_code, tuple(self._messages))
+        finally:
+            await self._stop()
+
+    def _require_progress(self) -> None:
+        with suppress(OSError):
+            counters = dict(line.split(": ") for line in Path(f"/proc/{self._restic_pid}/io").read_text().splitlines())
+            self._stalls.record_io(int(counters["rchar"]) + int(counters["wchar"]), time.monotonic())
+        if self._stalls.is_stalled(time.monotonic()):
+            cause, detail = find_cause(self._messages)
+            detail = detail or f"no data was transferred for {self._command.stall_timeout_s:g} seconds"
+            raise (cause or UNREACHABLE).build_error(self._location, detail)
+
+    async def _read_output(self) -> None:
+        lines = _read_lines(self._process.stdout)
+        self._restic_pid = await anext(lines, "")
+        async for line in lines:
+            self._stalls.record_output(line, time.monotonic())
+            if self._command.on_output is not None:
+                self._command.on_output(line)
+
+    async def _read_errors(self) -> None:
+        async for line in _read_lines(self._process.stderr):
+            if message := parse_error_line(line)[:MESSAGE_LENGTH_MAX]:
+                self._messages.append(message)
+                self._stalls.record_error(message, time.monotonic())
+            await asyncio.sleep(0)  # restic can report an error for each of a million files
+
+    async def _stop(self) -> None:
+        assert self._process.stdin is not None
+        self._process.stdin.close()
+        try:
+            await asyncio.wait_for(self._process.wait(), _STOP_WAIT_S)
+        except TimeoutError:
+            with suppress(ProcessLookupError):
+                self._process.kill()
+
+
+async def _read_lines(stream: asyncio.StreamReader | None) -> AsyncIterator[str]:
+    assert stream is not None
+    async for line in stream:
+        yield line.decode(errors="replace").rstrip("\n")
