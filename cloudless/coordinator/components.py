@@ -14,8 +14,8 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Awaitable, Callable, Coroutine
-from functools import partial
-from typing import Any
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any
 
 from cloudless import __version__
 from cloudless.adapters.clock_and_ids import RandomIds, SystemClock
@@ -130,6 +130,9 @@ from cloudless.observability.uncaught_errors import fail_on_unexpected_cancel
 from cloudless.rpc.v1 import maintenance_pb2 as pb
 from cloudless.settings import CoordinatorSettings
 
+if TYPE_CHECKING:
+    from cloudless.coordinator.volume_backups.repositories import Repositories
+
 CRITICAL_TASKS = frozenset({"replica", "committer", "leadership", "member-supervision"})
 """Background tasks that cannot be restarted while the coordinator is running."""
 Inspect = Callable[[], Awaitable[pb.InspectCoordinatorResponse]]
@@ -194,6 +197,13 @@ class Components:
         if handler := self._lazy_handlers.find(service, method):
             return handler
         return next(getattr(handlers, method) for handlers in self.services[service] if hasattr(handlers, method))
+
+    @cached_property
+    def backup_repositories(self) -> Repositories:
+        """The repositories in the backup targets. The code is imported on first use."""
+        from cloudless.coordinator.volume_backups.repositories import Repositories
+
+        return Repositories(self.replica.machine, self.issuer, self.node_storage)
 
     # --- background tasks and controllers ---
 

@@ -215,8 +215,8 @@ def backup_policy(namespace: str, volume_name: str) -> str:
     return f"{VOLUME_BACKUPS}policies/{namespace}/{volume_name}"
 
 
-def backup_repository(namespace: str, repository_id: str, target: str) -> str:
-    return f"{VOLUME_BACKUPS}repositories/{namespace}/{repository_id}/{target}"
+def backup_repository(namespace: str, repository_id: str) -> str:
+    return f"{VOLUME_BACKUPS}repositories/{namespace}/{repository_id}"
 
 
 def artifact(namespace: str, kind: str, name: str) -> str:
@@ -385,8 +385,8 @@ def parse(key: str) -> Key | None:
             return Key(Kind.BACKUP_TARGET, (name,))
         case ["volume-backups", "policies", namespace, name]:
             return Key(Kind.BACKUP_POLICY, (namespace, name))
-        case ["volume-backups", "repositories", namespace, repository_id, target]:
-            return Key(Kind.BACKUP_REPOSITORY, (namespace, repository_id, target))
+        case ["volume-backups", "repositories", namespace, repository_id]:
+            return Key(Kind.BACKUP_REPOSITORY, (namespace, repository_id))
         case ["artifacts", namespace, kind, name]:
             return Key(Kind.ARTIFACT, (namespace, kind, name))
         case ["certificates", "issued", host]:

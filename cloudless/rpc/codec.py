@@ -526,7 +526,7 @@ def _check_names(key: Key, record: Record) -> None:
         case BackupPolicy():
             names = (record.namespace, record.volume)
         case BackupRepository():
-            names = (record.namespace, record.id, record.target)
+            names = (record.namespace, record.id)
         case RegistryLogin():
             names = (record.namespace, record.registry)
         case IssuedCertificate():

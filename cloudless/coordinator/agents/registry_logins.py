@@ -33,7 +33,7 @@ def build_registry_credentials(
     if password_ids == session.sent_logins:
         return None
     try:
-        logins = [_to_message(*ref, stored, decrypt_secret) for ref, stored in needed.items()]
+        logins = [build_login_message(*ref, stored, decrypt_secret) for ref, stored in needed.items()]
     except CloudlessError as error:  # the cluster key has not arrived yet; the agent keeps its current logins
         logger.debug("cannot send registry credentials to node {node} yet: {}", error, node=session.node_id)
         session.logins_due = True
@@ -42,7 +42,7 @@ def build_registry_credentials(
     return pb.RegistryCredentials(logins=logins)
 
 
-def _to_message(
+def build_login_message(
     namespace: str, registry: str, stored: StoredLogin, decrypt_secret: DecryptSecret
 ) -> pb.RegistryCredentials.Login:
     login = stored.record

@@ -114,7 +114,7 @@ class BackupOperation(Evolving):
 class BackupRepository(Evolving):
     """The backups of one volume in one target, oldest first.
 
-    `id` is the ID that the volume had when the repository was created. `volume_id` follows the volume when it moves.
+    `id` is derived from the target and the volume's original ID. `volume_id` follows the volume when it moves.
     If the volume named `volume` has another ID, it was deleted or replaced. `storage_agent_id` identifies the disk of a
     repository that is stored on a node.
 

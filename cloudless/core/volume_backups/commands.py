@@ -1,0 +1,57 @@
+"""Select the workload that runs a volume's dump, restore and check commands, and authorize dumps."""
+
+from __future__ import annotations
+
+from cloudless.core.identity.privileges import find_privileges, is_privileged
+from cloudless.core.model import BackupPolicy, WorkloadRecord
+from cloudless.core.state.cluster_view import View
+from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volumes.names import parse_name
+from cloudless.errors import Conflict, Denied
+
+
+def get_command_workload(view: View, policy: BackupPolicy) -> WorkloadRecord:
+    """Return the workload in whose task or image the commands of a policy run. Raises Conflict."""
+    writers = [record for record in _list_writers(view, policy) if policy.workload in ("", record.name)]
+    if len(writers) == 1:
+        return writers[0]
+    select = f"`cloudless backup enable {qualified(policy.namespace, policy.volume)} --workload NAME`"
+    failure = f"cannot run the backup commands of volume {policy.volume}"
+    if writers:
+        names = ", ".join(record.name for record in writers)
+        raise Conflict(f"{failure}: several workloads write to it ({names})", hint=f"select a workload with {select}")
+    selection = f" named {policy.workload}" if policy.workload else ""
+    raise Conflict(
+        f"{failure}: no workload{selection} writes to it", hint=f"deploy the workload, or select another with {select}"
+    )
+
+
+def require_dump_allowed(view: View, policy: BackupPolicy, workload: WorkloadRecord) -> None:
+    """Raise Denied if the dump command would run with privileges that its author may not use.
+
+    The leader repeats this check before every dump, because the workload may have gained privileges.
+    """
+    if policy.privileged or is_privileged(view, policy.namespace):
+        return
+    tasks = (view.tasks[task_id] for task_id in view.tasks_of(workload.namespace, workload.name))
+    if find_privileges(workload.spec) or any(find_privileges(task.desired.spec) for task in tasks if not task.ended):
+        raise Denied(
+            f"the dump command of volume {policy.volume} cannot run in the privileged workload {workload.name}, "
+            "because its author is restricted to namespaces",
+            hint="ask an admin to set the dump command",
+        )
+
+
+def _list_writers(view: View, policy: BackupPolicy) -> list[WorkloadRecord]:
+    records = [
+        workload.record
+        for (namespace, _), workload in sorted(view.workloads.items())
+        if namespace == policy.namespace and not workload.record.deleted_at_ms
+    ]
+    if (parsed := parse_name(policy.volume)) is not None:
+        return [record for record in records if record.name == parsed.workload]
+    return [
+        record
+        for record in records
+        if any(mount.claim == policy.volume and not mount.read_only for mount in record.spec.volumes)
+    ]
