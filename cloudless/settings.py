@@ -290,7 +290,7 @@ _AGENT: dict[str, tuple[str, Callable[[str], Any]]] = {
     "CGROUP_PARENT": ("cgroup_parent", read_cgroup_parent),
 }
 
-# Settings that are read by the CLI or by the code that locates the etcd and Caddy binaries.
+# Settings that are read by the CLI or by the code that locates the etcd, Caddy and restic binaries.
 _SHARED = frozenset(
     {
         "ALLOW_PLAIN_NETWORK",
@@ -305,6 +305,8 @@ _SHARED = frozenset(
         "ETCD_BIN",
         "ETCD_RELEASE_URL",
         "ETCD_RELEASE_SHA256",
+        "RESTIC_BIN",
+        "RESTIC_RELEASE_URL",
     }
 )
 

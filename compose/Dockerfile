@@ -1,7 +1,7 @@
 # A single image for the coordinator (`cloudless coordinator run`), the agent (`cloudless agent run`) and the CLI.
 #
-# Build the image with scripts/image. The script first prepares the wheels (build/wheels) and etcd (build/etcd), which
-# a plain `docker build` would be missing.
+# Build the image with scripts/image. The script first prepares the wheels (build/wheels), etcd (build/etcd) and
+# restic (build/restic), which a plain `docker build` would be missing.
 #
 # BASE_IMAGE     a Debian image with the Python version that the wheels were built for (3.13 in trixie)
 # EXTRAS         optional package extras, such as s3 for storing backups in a bucket
@@ -10,9 +10,10 @@ ARG BASE_IMAGE=debian:trixie-slim
 FROM ${BASE_IMAGE} AS runtime
 ENV LANG=C.UTF-8 PYTHONUNBUFFERED=1
 # A base image that was created by scripts/image already contains these packages.
-RUN dpkg --status ca-certificates python3 tini >/dev/null 2>&1 \
+RUN dpkg --status ca-certificates openssh-client python3 tini >/dev/null 2>&1 \
  || { apt-get update -qq \
-   && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends ca-certificates python3 tini >/dev/null \
+   && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
+      ca-certificates openssh-client python3 tini >/dev/null \
    && apt-get clean && rm -rf /var/lib/apt/lists/* /var/cache/debconf/* /var/log/apt /var/log/dpkg.log; }
 
 FROM runtime AS build
@@ -41,7 +42,7 @@ RUN groupadd --gid 10001 cloudless \
  && install -d -m 0700 /var/lib/cloudless-agent \
  && ln -s /opt/cloudless/bin/cloudless /usr/local/bin/cloudless
 COPY --from=build /opt/cloudless /opt/cloudless
-COPY build/etcd compose/image /usr/local/bin/
+COPY build/etcd build/restic compose/image /usr/local/bin/
 # Run the etcd version check inside the image, where this etcd binary has to work.
 RUN CLOUDLESS_ETCD_BIN=/usr/local/bin/etcd /opt/cloudless/bin/python -m cloudless.etcd && cloudless version
 ENV CLOUDLESS_ETCD_BIN=/usr/local/bin/etcd

@@ -49,7 +49,8 @@ services:
     restart: unless-stopped
     stop_grace_period: 20s
     read_only: true
-    tmpfs: ["/tmp:size=64m,mode=1777"]
+    # restic needs temporary space while it prunes backups.
+    tmpfs: ["/tmp:size=256m,mode=1777"]
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     healthcheck: &probe

@@ -51,6 +51,7 @@ SECTIONS = {
     "detection": "how soon a cluster reacts to a stopped leader, a dead node and a dead task",
     "engine": "an agent's other work while Docker hangs; needs root and Docker",
     "console": "how soon the web console shows a failed leader; needs Chromium",
+    "backup": "backup and restore of 1 GB and 5 GB, compared with plain restic; needs root and restic",
     "inputs": "CPU time for the largest manifests, JSON bodies and log lines",
 }
 STEPS = {

@@ -383,5 +383,22 @@ LAYOUTS = (
             "standalone Caddy server."
         )),
     )),
+    Layout(("backup",), "Volume backups",
+        "An agent backs up the volume of a running task to a directory on the same disk, and then restores it. Plain "
+        "restic does the same with the same files.", (
+        Table(("Measurement", "1 GB", "5 GB"), tuple((label, f"{name}_1", f"{name}_5") for label, name in (
+            ("Time to create the staging copy, including the freeze", "staging"),
+            ("Time for which the task is frozen", "freeze"),
+            ("Time to delete the staging copy", "cleanup"),
+            ("Time to upload the staging copy", "backup"),
+            ("Upload time relative to plain restic", "backup_to_plain"),
+            ("Time to restore the volume", "restore"),
+            ("Restore time relative to plain restic", "restore_to_plain"),
+            ("Peak memory of the agent, without restic and other child processes", "memory"),
+        ))),
+    ), method=(
+        "Half of the data is compressible. Each backup goes to an empty repository, and both restores include the time "
+        "to flush the files to disk. The benchmark raises the freeze timeout, which is 10 seconds by default."
+    )),
 )
 # fmt: on

@@ -28,6 +28,7 @@ FORMER_CONTEXT = "former-context"
 _INHERITED_VARIABLES = ("PATH", "HOME", "LANG", "LC_ALL", "TZ")
 # Agents use these variables to locate or download Caddy.
 _CADDY_VARIABLES = ("CLOUDLESS_CADDY_BIN", "CLOUDLESS_CADDY_RELEASE_URL", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE")
+_RESTIC_SETTINGS = ("RESTIC_BIN", "RESTIC_RELEASE_URL")
 # Logging and tracing settings are passed through, because users try them out on a dev cluster.
 _OBSERVABILITY = ("LOG_FORMAT", "OTLP_ENDPOINT", "TRACE_RATIO")
 
@@ -173,7 +174,8 @@ class Layout:
             "DATA_DIR": str(self.data_dir(name)),
             "LOG_LEVEL": "INFO",
         }
-        settings |= {key: value for key in _OBSERVABILITY if (value := environ.get(f"CLOUDLESS_{key}"))}
+        passed_through = _OBSERVABILITY + _RESTIC_SETTINGS
+        settings |= {key: value for key in passed_through if (value := environ.get(f"CLOUDLESS_{key}"))}
         if isinstance(plan, AgentPlan):
             settings |= _find_engine(environ)
         caddy_variables = {

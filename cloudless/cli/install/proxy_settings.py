@@ -1,6 +1,6 @@
 """Pass the HTTP proxy variables to a service, which does not inherit the environment of the installer's shell.
 
-A service needs the proxy to download etcd and Caddy, and to order certificates.
+A service needs the proxy to download etcd, Caddy and restic, and to order certificates.
 """
 
 from __future__ import annotations

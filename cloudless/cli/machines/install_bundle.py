@@ -7,12 +7,14 @@ The archive contains these files:
     tested.txt           the dependency versions, for a host that must download other wheels from a package index
     pip.conf             the local package index settings, if there are any
     etcd.tar.gz          the etcd binaries, for coordinators
+    restic.gz            the restic binary, for backups of volumes
 
 A host with the same Python version and CPU architecture can use the wheels and does not need a package index.
 """
 
 from __future__ import annotations
 
+import gzip
 import hashlib
 import io
 import platform
@@ -25,10 +27,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cloudless.cli.machines.wheels import find_libraries, write_own_wheel, write_wheel
-from cloudless.etcd.cache import PROGRAMS
+from cloudless.etcd.cache import PROGRAMS, SYSTEM_ROOT
 
 PROGRAMS_DIR = "/opt/cloudless"
 PROGRAM = f"{PROGRAMS_DIR}/bin/cloudless"
+RESTIC_DIR = str(SYSTEM_ROOT.with_name("restic") / "uploaded")
+"""A directory in the download cache, where coordinators and agents search for restic."""
 WITH_ETCD = "+etcd"
 _PIP_INDEX_SETTINGS = ("INDEX_URL", "EXTRA_INDEX_URL", "TRUSTED_HOST", "PROXY")
 """The pip settings that configure the package index. Local paths are omitted because they are useless on other hosts.
@@ -107,6 +111,14 @@ if [ -e etcd.tar.gz ] && ! "$dir/bin/cloudless" etcd show >log 2>&1; then
   # A binary for another CPU architecture is rejected. The coordinator then searches for etcd itself.
   "$dir/bin/cloudless" etcd import etcd.tar.gz --sha256 "$(sha256sum etcd.tar.gz | cut -d ' ' -f 1)" >log 2>&1 || true
 fi
+if [ -e restic.gz ]; then
+  restic={RESTIC_DIR}/restic
+  mkdir -p "${{restic%/*}}"
+  gzip -dc restic.gz >"$restic.new"
+  chmod 755 "$restic.new"
+  # A host that cannot run this binary downloads restic when it is first needed.
+  if "$restic.new" version >log 2>&1; then mv "$restic.new" "$restic"; else rm "$restic.new"; fi
+fi
 printf '%s\n' "$build" >"$dir/build"
 """.lstrip()
 
@@ -123,8 +135,8 @@ class Bundle:
         return build in (self.build, f"{self.build}{WITH_ETCD}")
 
 
-def make_bundle(environ: Mapping[str, str], etcd: Path | None) -> Bundle:
-    """Build the installation archive. `etcd` is the path of the etcd binary for coordinators, if one is available."""
+def make_bundle(environ: Mapping[str, str], etcd: Path | None, restic: Path | None) -> Bundle:
+    """Build the installation archive. `etcd` and `restic` are the paths of the binaries to include, if any."""
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         own_wheel = write_own_wheel(directory)
@@ -138,10 +150,13 @@ def make_bundle(environ: Mapping[str, str], etcd: Path | None) -> Bundle:
             (directory / "pip.conf").write_text(index)
         if etcd is not None:
             _pack_etcd(directory / "etcd.tar.gz", etcd)
+        if restic is not None:
+            (directory / "restic.gz").write_bytes(gzip.compress(restic.read_bytes(), compresslevel=1))
         packed = io.BytesIO()
         with tarfile.open(fileobj=packed, mode="w", format=tarfile.GNU_FORMAT) as archive:
             archive.add(directory, arcname=".", filter=_as_root)
-        build = hashlib.sha256(own_wheel.read_bytes() + "".join(pins).encode()).hexdigest()
+        contents = [*pins, "restic"] if restic is not None else pins
+        build = hashlib.sha256(own_wheel.read_bytes() + "".join(contents).encode()).hexdigest()
         return Bundle(packed.getvalue(), f"{build}{WITH_ETCD}" if etcd is not None else build)
 
 

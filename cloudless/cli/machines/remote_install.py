@@ -11,10 +11,11 @@ from itertools import pairwise
 
 import click
 
+from cloudless.adapters.restic.binary_lookup import find_restic
 from cloudless.cli.machines.install_bundle import PROGRAM, Bundle, make_bundle, matches_local_platform
 from cloudless.cli.machines.membership import Membership
 from cloudless.cli.machines.remote_host import Machine
-from cloudless.errors import StartupError
+from cloudless.errors import StartupError, ToolMissing
 from cloudless.etcd.binary_lookup import EtcdNotFound, SearchOptions, find
 
 COORDINATOR, AGENT = "coordinator", "agent"
@@ -56,13 +57,18 @@ class ProvisionRequest:
 
 def build_bundle(*, with_etcd: bool) -> Bundle:
     """Build the installation archive from the local installation of cloudless."""
-    etcd = None
+    etcd = restic = None
     if with_etcd:
         click.echo("looking for an etcd binary to include in the upload", err=True)
         with suppress(EtcdNotFound):  # The remote host then searches for etcd itself.
             etcd = find(SearchOptions()).path
+    click.echo("looking for a restic binary to include in the upload", err=True)
+    try:
+        restic = find_restic()
+    except ToolMissing:
+        click.echo("restic is not available here; each host will download it for its first volume backup", err=True)
     click.echo("packaging the local cloudless installation", err=True)
-    return make_bundle(os.environ, etcd)
+    return make_bundle(os.environ, etcd, restic)
 
 
 def upload_bundle(machine: Machine, bundle: Bundle) -> None:

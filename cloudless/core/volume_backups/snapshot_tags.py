@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from cloudless.errors import BackupVerificationFailed
+
 DUMP_METHOD = "dump"
 
 
@@ -34,6 +36,8 @@ class SnapshotTags:
     captured_at_ms: int
     file_count: int
     size_bytes: int
+    disk_bytes: int = 0
+    """The space that a restore needs. Holes and hard links make it smaller than `size_bytes`."""
 
 
 def format_tags(tags: SnapshotTags) -> tuple[str, ...]:
@@ -44,6 +48,7 @@ def format_tags(tags: SnapshotTags) -> tuple[str, ...]:
         f"captured={tags.captured_at_ms}",
         f"files={tags.file_count}",
         f"bytes={tags.size_bytes}",
+        f"disk={tags.disk_bytes}",
     )
 
 
@@ -58,6 +63,7 @@ def parse_tags(snapshot: Snapshot) -> SnapshotTags | None:
             captured_at_ms=int(values["captured"]),
             file_count=int(values["files"]),
             size_bytes=int(values["bytes"]),
+            disk_bytes=int(values.get("disk", values["bytes"])),
         )
     except (KeyError, ValueError):
         return None
@@ -67,3 +73,17 @@ def is_complete(snapshot: Snapshot) -> bool:
     """Return whether a snapshot is a volume backup that contains all captured files."""
     tags = parse_tags(snapshot)
     return tags is not None and (tags.file_count, tags.size_bytes) == (snapshot.file_count, snapshot.size_bytes)
+
+
+def require_complete(snapshot: Snapshot) -> SnapshotTags:
+    """Return the description of a complete volume backup. Raises BackupVerificationFailed for any other snapshot."""
+    tags = parse_tags(snapshot)
+    if tags is None:
+        raise BackupVerificationFailed(f"snapshot {snapshot.id[:8]} is not a volume backup", hint="use another backup")
+    if not is_complete(snapshot):
+        raise BackupVerificationFailed(
+            f"snapshot {snapshot.id[:8]} is incomplete: it contains {snapshot.file_count} of {tags.file_count} files "
+            f"and {snapshot.size_bytes} of {tags.size_bytes} bytes",
+            hint="create a new backup, or use an earlier one",
+        )
+    return tags

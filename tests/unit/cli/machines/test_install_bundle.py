@@ -1,5 +1,6 @@
 """The scripts that inspect and install cloudless on another host, with a real virtual environment and a fake pip."""
 
+import gzip
 import os
 import subprocess
 import sys
@@ -9,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.cli.machines.host_inspection import INSPECT_SCRIPT, parse_host
-from cloudless.cli.machines.install_bundle import INSTALL_SCRIPT, PROGRAMS_DIR
+from cloudless.cli.machines.install_bundle import INSTALL_SCRIPT, PROGRAMS_DIR, RESTIC_DIR
 from tests.waiting import DEADLINE_S
 
 MINOR = f"python{sys.version_info.major}.{sys.version_info.minor}"
@@ -38,7 +39,7 @@ class Host:
         (root / "bin/python3").symlink_to(MINOR)
         (root / "sent/pip-1.whl/pip/__main__.py").write_text(PIP)
         script = INSTALL_SCRIPT.replace(PROGRAMS_DIR, str(self.programs)).replace("ls pip-", "ls -d pip-")
-        (root / "sent/install.sh").write_text(script)
+        (root / "sent/install.sh").write_text(script.replace(RESTIC_DIR, str(root / "cache")))
 
     def install(self, build="build-1", rebuild="no", **environ):
         command = ["sh", self.root / "sent/install.sh", self.root / "bin/python3", "yes", build, rebuild]
@@ -69,6 +70,14 @@ def test_what_an_interrupted_installation_left_half_done_is_installed_again(host
     assert host.install("build-2") == 0
     assert (host.programs / "build").read_text() == "build-2\n"
     assert (host.root / "seen").read_text().splitlines()[-1] == "whole-1.dist-info"
+
+
+def test_restic_is_installed_only_if_it_runs_on_the_host(host):
+    working = b"#!/bin/sh\necho restic 0.18.1\n"
+    for binary in (working, b"\x7fELF for another CPU"):
+        (host.root / "sent/restic.gz").write_bytes(gzip.compress(binary))
+        assert host.install() == 0
+        assert {path.name: path.read_bytes() for path in (host.root / "cache").iterdir()} == {"restic": working}
 
 
 def test_an_environment_of_another_minor_version_is_detected_and_rebuilt(host):

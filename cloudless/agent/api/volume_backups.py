@@ -1,0 +1,85 @@
+"""RPC handlers that back up, verify and restore volumes. The agent imports this module on the first call."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncGenerator
+from contextlib import nullcontext
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from cloudless.agent.state.volumes import VolumeStore
+from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
+from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.agent.volume_backups.capture import VolumeCapture
+from cloudless.agent.volume_backups.command_runner import CommandRunner
+from cloudless.agent.volume_backups.download import SnapshotDownloader
+from cloudless.agent.volume_backups.operations import Connect, Operations
+from cloudless.agent.volume_backups.upload import VolumeUploader
+from cloudless.core import keys
+from cloudless.core.volumes.names import is_valid_name
+from cloudless.errors import InvalidSpec, Problem, Unavailable
+from cloudless.rpc.v1 import agent_backup_pb2 as pb
+
+SERVICE = pb.DESCRIPTOR.services_by_name["AgentBackupService"]
+_RUN_ID = re.compile(r"[\w.:-]{1,128}", re.ASCII)
+
+
+class AgentBackups:
+    """Implements AgentBackupService for the volumes in `data_dir`. Keeps `reserve_mb` of disk space free."""
+
+    def __init__(
+        self,
+        data_dir: Path,
+        reserve_mb: int,
+        volumes: VolumeStore,
+        runner: TaskRunner,
+        images: ImageVolumeState | None = None,
+        connect: Connect = nullcontext,
+    ) -> None:
+        self._runner = runner
+        self._uploader = VolumeUploader(VolumeCapture(data_dir, reserve_mb, volumes, runner, images), connect)
+        self._downloader = SnapshotDownloader(volumes, reserve_mb, CommandRunner(data_dir, reserve_mb, runner), connect)
+        self._operations = Operations()
+
+    def BackUpVolumes(
+        self, request: pb.BackUpVolumesRequest, context: Any
+    ) -> AsyncGenerator[pb.BackUpVolumesResponse, None]:
+        self._require_ready()
+        if problems := _validate_backup(request):
+            raise InvalidSpec(problems)
+        key = ("backup", *sorted(source.volume_id for source in request.volumes))
+        return self._operations.stream(key, partial(self._uploader.back_up, request), pb.BackUpVolumesResponse)
+
+    def VerifySnapshot(
+        self, request: pb.VerifySnapshotRequest, context: Any
+    ) -> AsyncGenerator[pb.VerifySnapshotResponse, None]:
+        self._require_ready()
+        key = ("verify", request.source.snapshot_id)
+        return self._operations.stream(key, partial(self._downloader.verify, request), pb.VerifySnapshotResponse)
+
+    def RestoreSnapshot(
+        self, request: pb.RestoreSnapshotRequest, context: Any
+    ) -> AsyncGenerator[pb.RestoreSnapshotResponse, None]:
+        self._require_ready()
+        volume = request.volume
+        if not all(map(keys.NAME_PATTERN.fullmatch, (volume.id, volume.namespace))) or not is_valid_name(volume.name):
+            raise InvalidSpec([Problem("volume", "must have a valid ID, namespace and name")])
+        key = ("restore", volume.id)
+        return self._operations.stream(key, partial(self._downloader.restore, request), pb.RestoreSnapshotResponse)
+
+    def _require_ready(self) -> None:
+        if not self._runner.tasks_loaded:
+            raise Unavailable("this node has not loaded its list of volumes yet")
+
+
+def _validate_backup(request: pb.BackUpVolumesRequest) -> list[Problem]:
+    problems = []
+    if not request.volumes or not all(is_valid_name(source.volume_name) for source in request.volumes):
+        problems.append(Problem("volumes", "must list at least one volume, each with a valid name"))
+    if not _RUN_ID.fullmatch(request.run_id):
+        problems.append(Problem("run_id", "must consist of 1 to 128 letters, digits or the characters _.:-"))
+    if request.dump_command and len(request.volumes) > 1:
+        problems.append(Problem("dump_command", "requires exactly one volume"))
+    return problems

@@ -1,0 +1,81 @@
+"""Capture a group of volumes and upload each volume to its repository. Success means that no file is missing."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from functools import partial
+
+from cloudless.adapters.host.tar_stream import measure
+from cloudless.adapters.restic.repository import Repository
+from cloudless.agent.volume_backups.capture import Capture, VolumeCapture
+from cloudless.agent.volume_backups.operations import Connect, Progress
+from cloudless.core.volume_backups.repository_access import RepositoryAccess
+from cloudless.core.volume_backups.snapshot_tags import SnapshotTags, format_tags, require_complete
+from cloudless.rpc import codec
+from cloudless.rpc.v1 import agent_backup_pb2 as pb
+
+
+class VolumeUploader:
+    """Backs up the volumes of this node."""
+
+    def __init__(self, capture: VolumeCapture, connect: Connect) -> None:
+        self._capture = capture
+        self._connect = connect
+
+    async def back_up(self, request: pb.BackUpVolumesRequest, progress: Progress) -> pb.BackUpVolumesResponse.Result:
+        async with self._open_capture(request, progress) as capture:
+            started_s = time.monotonic()
+            total_bytes = sum(volume.size_bytes for volume in capture.volumes.values())
+            snapshots: list[pb.BackUpVolumesResponse.Saved] = []
+
+            def report(done_bytes: int) -> None:
+                progress.update("uploading", sum(saved.size_bytes for saved in snapshots) + done_bytes, total_bytes)
+
+            for source in request.volumes:
+                report(0)
+                snapshots.append(await self._upload(source, request.run_id, capture, report))
+            return pb.BackUpVolumesResponse.Result(
+                snapshots=snapshots,
+                method=capture.method,
+                captured_at_ms=capture.captured_at_ms,
+                freeze_s=capture.freeze_s,
+                staging_s=capture.staging_s,
+                upload_s=time.monotonic() - started_s,
+            )
+
+    def _open_capture(
+        self, request: pb.BackUpVolumesRequest, progress: Progress
+    ) -> AbstractAsyncContextManager[Capture]:
+        volume_ids = [source.volume_id for source in request.volumes]
+        report = partial(progress.update, "capturing")
+        report()
+        if command := tuple(request.dump_command):
+            return self._capture.dump(volume_ids[0], command, request.dump_timeout_s, request.dump_workload, report)
+        return self._capture.copy(volume_ids, request.freeze_timeout_s, report)
+
+    async def _upload(
+        self, source: pb.BackUpVolumesRequest.Source, run_id: str, capture: Capture, report: Callable[[int], None]
+    ) -> pb.BackUpVolumesResponse.Saved:
+        volume = capture.volumes[source.volume_id]
+        tags = SnapshotTags(
+            volume_name=source.volume_name,
+            run_id=run_id,
+            method=capture.method,
+            captured_at_ms=capture.captured_at_ms,
+            file_count=volume.file_count,
+            size_bytes=volume.size_bytes,
+            disk_bytes=await measure(volume.path),
+        )
+        async with self._connect(codec.from_message(source.repository, RepositoryAccess)) as access:
+            repository = Repository(access, work_dir=volume.path.parent)
+            snapshot = await repository.back_up(volume.path, format_tags(tags), capture.captured_at_ms, report)
+        require_complete(snapshot)
+        return pb.BackUpVolumesResponse.Saved(
+            volume_id=source.volume_id,
+            snapshot_id=snapshot.id,
+            file_count=snapshot.file_count,
+            size_bytes=snapshot.size_bytes,
+            added_bytes=snapshot.added_bytes,
+        )
