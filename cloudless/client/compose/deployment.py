@@ -28,13 +28,15 @@ from cloudless.client.compose.placement.cluster_facts import (
 )
 from cloudless.client.compose.placement.local_node import find_local_node
 from cloudless.client.compose.project_options import ProjectOptions
+from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.project_resources import (
     Values,
     build_images,
-    list_local_images,
+    list_images_to_push,
     push_folders,
     push_images,
     read_inventory,
+    report_lost_images,
     report_shadowed_images,
     store_values,
 )
@@ -288,6 +290,7 @@ class Deployment:
         The uploads start only after all builds have succeeded. Otherwise, a later `up` without `--build` would deploy
         a mix of old and new images.
         """
+        report_lost_images(self.builds, self.inventory)
         with self.hooks.clean_up_before_termination(), ImagePusher(self.client, self.namespace) as pusher:
             with self.stopwatch.measure("build"):
                 built = build_images(self.builds, self.project.variables, self.hooks, (), pusher.start_export)
@@ -295,13 +298,15 @@ class Deployment:
                 self._convert_with_images(unbuilt=())
             with self.stopwatch.measure("push"):
                 pusher.wait_for_exports()
-                images = (*built, *list_local_images(self.conversion))
+                images = (*built, *list_images_to_push(self.conversion, self.inventory, built))
                 push_images(pusher, images)
         return images
 
     def _needs_build(self, build: Build) -> bool:
+        if self.selection.build is False and self.inventory.is_image_lost(build.image):
+            return docker_cli.find_image(build.image) is None  # The local image is pushed again.
         is_requested = self.selection.build if self.selection.build is not None else build.always
-        return is_requested or not self.inventory.has_image(build.image)
+        return is_requested or not self.inventory.can_supply_image(build.image)
 
     def _convert_with_images(self, unbuilt: Sequence[str]) -> None:
         self._facts = conversion_inputs.add_image_ports(self._facts, self.project, self.deployed, unbuilt)

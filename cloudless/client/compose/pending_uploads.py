@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cloudless.client.compose.deployment import Deployment
-from cloudless.client.compose.project_resources import Values, is_push_skipped, list_local_images
+from cloudless.client.compose.project_resources import Values, is_push_skipped, list_images_to_push
 from cloudless.client.compose.safeguards.secret_replacements import compare_value
 from cloudless.client.operations.artifacts.artifact_index import read_folder
 from cloudless.client.operations.artifacts.artifact_push import list_pushed
@@ -22,6 +22,8 @@ from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.plan.manifests import Manifest, list_values
 from cloudless.core.model import ArtifactKind
 from cloudless.errors import UserError
+
+_LOST = " again, because no reachable node has it"
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,12 +52,16 @@ def list_differences(deployment: Deployment, values: Values) -> list[Difference]
 
 
 def _compare_images(deployment: Deployment, ids: Mapping[str, str]) -> Iterator[Difference]:
-    for image in dict.fromkeys(build.image for build in deployment.builds):
+    built = dict.fromkeys(build.image for build in deployment.builds)
+    for image in built:
         users = _find_dependent_services(deployment, "image", image)
-        yield Difference(f"image {image} would be built", users, is_certain=normalize_image(image) not in ids)
-    for image in list_local_images(deployment.conversion):
+        reason = _LOST if deployment.inventory.is_image_lost(image) else ""
+        yield Difference(f"image {image} would be built{reason}", users, is_certain=normalize_image(image) not in ids)
+    for image in list_images_to_push(deployment.conversion, deployment.inventory, built):
         if (name := normalize_image(image)) not in ids or ids[name] != inspect_local_image(name).id:
             yield Difference(f"image {image} would be pushed", _find_dependent_services(deployment, "image", image))
+        elif deployment.inventory.is_image_lost(image):
+            yield Difference(f"image {image} would be pushed{_LOST}", frozenset())
 
 
 def _compare_folders(deployment: Deployment, digests: Mapping[str, str]) -> Iterator[Difference]:

@@ -47,8 +47,10 @@ Values = Mapping[tuple[Kind, str], bytes]
 
 def read_inventory(client: Client, namespace: str) -> Inventory:
     pushed = list_pushed(client, namespace)
+    images = [artifact for artifact in pushed if artifact.kind is ArtifactKind.IMAGE]
     return Inventory(
-        images=frozenset(artifact.name for artifact in pushed if artifact.kind is ArtifactKind.IMAGE),
+        images=frozenset(image.name for image in images),
+        lost_images=frozenset(image.name for image in images if not image.node_ids),
         folders=frozenset(artifact.name for artifact in pushed if artifact.kind is ArtifactKind.FOLDER),
         secrets=frozenset(secret.name for secret in list_stored(client, namespace, Kind.SECRET)),
         configs=frozenset(config.name for config in list_stored(client, namespace, Kind.CONFIG)),
@@ -155,6 +157,17 @@ def list_local_images(conversion: Conversion) -> list[str]:
     return [image for image in _list_unpulled(conversion) if image not in built and is_local_only(image)]
 
 
+def list_images_to_push(conversion: Conversion, inventory: Inventory, built: Collection[str]) -> list[str]:
+    """Return the images to push without a build: local-only images, and local images that the cluster has lost."""
+    lost = (image for image in _list_unpulled(conversion) if image not in built and inventory.is_image_lost(image))
+    return list(dict.fromkeys((*list_local_images(conversion), *filter(docker_cli.find_image, lost))))
+
+
+def report_lost_images(builds: Iterable[Build], inventory: Inventory) -> None:
+    for image in filter(inventory.is_image_lost, dict.fromkeys(build.image for build in builds)):
+        report(f"note: no reachable node has image {image}, so it is built again")
+
+
 def report_shadowed_images(conversion: Conversion, inventory: Inventory, supplied: Collection[str]) -> None:
     """Report a note for each image stored in the cluster that overrides a registry image with the same name. This
     applies to images that the project no longer builds.
@@ -163,7 +176,11 @@ def report_shadowed_images(conversion: Conversion, inventory: Inventory, supplie
     for image in _list_unpulled(conversion):
         if image not in current and inventory.has_image(image):
             hint = "set `pull_policy: always` to use the image from the registry"
-            report(f"note: the service uses the copy of image {image} that was pushed to the cluster; {hint}")
+            if inventory.is_image_lost(image):
+                command = f"cloudless image push {image} -n {conversion.namespace}"
+                warn(f"no reachable node has the pushed image {image}; run `{command}` where it exists, or {hint}")
+            else:
+                report(f"note: the service uses the copy of image {image} that was pushed to the cluster; {hint}")
 
 
 def push_images(pusher: ImagePusher, images: Iterable[str]) -> None:

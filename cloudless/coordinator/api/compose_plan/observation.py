@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
 from cloudless.core.artifacts.artifact_catalog import list_artifacts
+from cloudless.core.artifacts.replica_placement import list_reachable
 from cloudless.core.compose.convert.inputs_and_outputs import (
     BindFacts,
     DeployedService,
@@ -89,8 +90,10 @@ def _observe_networks(view: View, namespace: str) -> NetworkFacts:
 
 def _build_inventory(view: View, namespace: str) -> Inventory:
     artifacts = [stored.record for stored in list_artifacts(view, namespace)]
+    images = [artifact for artifact in artifacts if artifact.kind is ArtifactKind.IMAGE]
     return Inventory(
-        images=frozenset(artifact.name for artifact in artifacts if artifact.kind is ArtifactKind.IMAGE),
+        images=frozenset(image.name for image in images),
+        lost_images=frozenset(image.name for image in images if not list_reachable(view, image.versions[-1])),
         folders=frozenset(artifact.name for artifact in artifacts if artifact.kind is ArtifactKind.FOLDER),
         secrets=frozenset(stored.record.name for stored in list_secrets(view, namespace, Kind.SECRET)),
         configs=frozenset(stored.record.name for stored in list_secrets(view, namespace, Kind.CONFIG)),

@@ -14,15 +14,25 @@ from cloudless.errors import Problem
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Inventory:
-    """The names of the images, folders, secrets and configs that exist in a namespace."""
+    """The names of the images, folders, secrets and configs that exist in a namespace.
+
+    `lost_images` lists the `images` whose newest version is not stored on any reachable node.
+    """
 
     images: frozenset[str] = frozenset()
+    lost_images: frozenset[str] = frozenset()
     folders: frozenset[str] = frozenset()
     secrets: frozenset[str] = frozenset()
     configs: frozenset[str] = frozenset()
 
     def has_image(self, image: str) -> bool:
         return normalize_image(image) in self.images
+
+    def is_image_lost(self, image: str) -> bool:
+        return normalize_image(image) in self.lost_images
+
+    def can_supply_image(self, image: str) -> bool:
+        return self.has_image(image) and not self.is_image_lost(image)
 
     def has_value(self, kind: Kind, name: str) -> bool:
         return name in (self.secrets if kind is Kind.SECRET else self.configs)

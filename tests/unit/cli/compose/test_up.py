@@ -141,7 +141,7 @@ def test_a_pushed_image_that_is_no_longer_built_is_named(coordinator, web, is_to
     def judge(request):
         return workload_pb2.ApplyWorkloadResponse() if request.dry_run else Denied("this is far enough")
 
-    pushed = artifact_pb2.Artifact(kind=objects_pb2.ARTIFACT_KIND_IMAGE, name="x:latest")
+    pushed = artifact_pb2.Artifact(kind=objects_pb2.ARTIFACT_KIND_IMAGE, name="x:latest", node_ids=["n1"])
     coordinator.answer(rpc_catalog.LIST_ARTIFACTS, artifact_pb2.ListArtifactsResponse(artifacts=[pushed]))
     coordinator.answer(rpc_catalog.APPLY_WORKLOAD, judge)
     write({"web": {"image": "x", **web}})

@@ -1,0 +1,54 @@
+"""`compose up` and `compose plan` replace a pushed image that no reachable node has."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from cloudless.client.compose import deployment, pending_uploads, project_resources
+from cloudless.client.compose.local_docker import docker_cli
+from cloudless.client.transport import rpc_catalog
+from cloudless.errors import Denied
+from cloudless.rpc.v1 import artifact_pb2, objects_pb2, workload_pb2
+from tests.unit.cli.compose.projects import write
+from tests.unit.cli.test_commands import run
+
+
+@pytest.fixture
+def steps(coordinator, monkeypatch):
+    """The builds and pushes. The local Docker has the lost image, which it once pulled from a registry."""
+    steps = []
+    lost = artifact_pb2.Artifact(kind=objects_pb2.ARTIFACT_KIND_IMAGE, name="x:latest", image_id="id")
+    coordinator.answer(rpc_catalog.LIST_ARTIFACTS, artifact_pb2.ListArtifactsResponse(artifacts=[lost]))
+    coordinator.answer(rpc_catalog.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse())
+    accepted = workload_pb2.ApplyWorkloadResponse()
+    coordinator.answer(rpc_catalog.APPLY_WORKLOAD, lambda request: accepted if request.dry_run else Denied("stop"))
+    monkeypatch.setattr(docker_cli, "find_image", lambda image: {"Id": "id"})
+    monkeypatch.setattr(docker_cli, "build", lambda *_: steps.append("build"))
+    monkeypatch.setattr(project_resources, "is_local_only", lambda image: False)
+    monkeypatch.setattr(pending_uploads, "inspect_local_image", lambda image: SimpleNamespace(id="id"))
+    monkeypatch.setattr(deployment, "push_images", lambda _, images: steps.extend(f"push {name}" for name in images))
+    return steps
+
+
+@pytest.mark.parametrize(
+    ("service", "options", "expected"),
+    [({"build": "."}, (), ["build", "push x"]), ({"build": "."}, ("--no-build",), ["push x"]), ({}, (), ["push x"])],
+)
+def test_up_supplies_the_image_again(coordinator, steps, service, options, expected):
+    write({"web": {"image": "x", **service}})
+    run(coordinator, "compose", "up", *options)
+    assert steps == expected
+
+
+@pytest.mark.parametrize(("service", "action"), [({"build": "."}, "built"), ({}, "pushed")])
+def test_plan_shows_the_step(coordinator, steps, service, action):
+    write({"web": {"image": "x", **service}})
+    output = run(coordinator, "compose", "plan").stdout
+    assert f"image x would be {action} again, because no reachable node has it" in output
+    assert steps == []
+
+
+def test_up_warns_if_it_cannot_supply_the_image(coordinator, steps, monkeypatch):
+    monkeypatch.setattr(docker_cli, "find_image", lambda image: None)
+    write({"web": {"image": "x"}})
+    assert "run `cloudless image push x -n shop`" in run(coordinator, "compose", "up").stderr
