@@ -159,12 +159,13 @@ def install_agent(
 def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> None:
     """Drain this node, then stop and remove the agent service.
 
-    The agent's settings, identity and volumes are kept. The private keys of routes and the containers of exited tasks
-    are deleted. Secrets are also deleted unless tasks are still running.
+    The agent's settings, identity, volumes and backups are kept. The private keys of routes and the containers of
+    exited tasks are deleted. Secrets are also deleted unless tasks are still running.
     """
     from cloudless.cli.commands.node import drain, remove
     from cloudless.cli.install.service_paths import AGENT, Layout
     from cloudless.cli.install.uninstall import InstalledService
+    from cloudless.core.volume_backups.storage_nodes import DIRECTORY_NAME
     from cloudless.settings import AgentSettings
 
     _require_root()
@@ -177,6 +178,8 @@ def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> Non
         service.uninstall()
         _clean_up_host(settings)
         click.echo(f"agent/{settings.node_id} is uninstalled; its data remains in {settings.data_dir}")
+        if any((backups := settings.data_dir / DIRECTORY_NAME).glob("volumes/*/*/config")):
+            click.echo(f"warning: {backups} contains volume backups; keep it until you have other backups", err=True)
         if not force:
             _remove_node(ctx, remove, settings.node_id)
 

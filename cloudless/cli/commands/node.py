@@ -310,20 +310,22 @@ def remove(node_ids: tuple[str, ...], yes: bool, if_revision: int, request_id: s
     A node is added again when its agent starts. To prevent this, run `cloudless identity revoke agent NODE_ID`.
     """
     from cloudless.cli.interaction.batch_errors import defer_errors
-    from cloudless.cli.interaction.stranded_volumes import confirm_removal, list_stranded_volumes, warn_removed
+    from cloudless.cli.interaction.stranded_volumes import confirm_removal, warn_removed
     from cloudless.cli.output.formats import show_done
     from cloudless.client.operations.nodes import remove_node
+    from cloudless.client.operations.volumes.backup_locations import list_backups_on_node
+    from cloudless.client.operations.volumes.volume_lookup import list_volumes_on_node
 
     _validate_write_options(node_ids, if_revision, request_id)
     with current().client() as client, defer_errors() as attempt:
         for node_id in node_ids:
             with attempt():
-                stranded_volumes = list_stranded_volumes(client, node_id)
+                volumes, backups = list_volumes_on_node(client, node_id), list_backups_on_node(client, node_id)
                 if not yes:
-                    confirm_removal(client, node_id)
+                    confirm_removal(client, node_id, volumes, backups)
                 remove_node(client, node_id, request_id=request_id, if_revision=if_revision)
                 show_done(current(), "node", node_id, "removed")
-                warn_removed(node_id, stranded_volumes)
+                warn_removed(node_id, volumes, backups)
 
 
 @node.command("label", cls=Command)

@@ -20,6 +20,7 @@ from cloudless.cli.doctor.certificates import gather_certificates
 from cloudless.cli.doctor.network_facts import list_workload_ports, read_networks
 from cloudless.cli.doctor.port_conflicts import find_port_conflicts
 from cloudless.cli.doctor.problem_facts import count_omitted_problems, read_problems
+from cloudless.cli.doctor.volume_facts import gather_volumes
 from cloudless.client.operations.cluster.members import list_members
 from cloudless.client.operations.cluster.state_comparison import compare_digests
 from cloudless.client.operations.cluster.status import get_status
@@ -97,6 +98,7 @@ def gather_cluster(
         agents=tuple((node.id, node.info.version) for node in nodes),
         nodes_away=tuple((node.id, node.phase) for node in nodes if node.phase in UNAVAILABLE_PHASES),
         networks=read_networks(nodes, ClusterFacts(coordinators=coordinators).feature_level),
+        volumes=gather_volumes(serving, query_timeout_s, credentials),
         workload_ports=list_workload_ports(serving, query_timeout_s, credentials),
     )
     return replace(cluster, port_conflicts=find_port_conflicts(cluster, statuses, nodes, query_timeout_s, credentials))

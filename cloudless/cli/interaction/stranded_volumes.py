@@ -9,10 +9,12 @@ import click
 from cloudless.cli.interaction.volume_prompts import build_prompt, confirm
 from cloudless.cli.options import confirmation
 from cloudless.client.operations.node_drain import list_drain_warnings
+from cloudless.client.operations.volumes.backup_locations import has_backup_elsewhere
 from cloudless.client.operations.volumes.volume_lookup import list_volumes_on_node
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.qualified_names import qualified
 from cloudless.rpc.v1.node_pb2 import BoundTask
+from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 
 def list_stranded_volumes(client: Client, node_id: str) -> list[str]:
@@ -47,19 +49,39 @@ def warn_stopped(client: Client, node_id: str, bound: Iterable[BoundTask]) -> No
         )
 
 
-def confirm_removal(client: Client, node_id: str) -> None:
-    """Ask for confirmation before removing a node that has volumes. Without a terminal there is no prompt."""
-    if confirmation.is_interactive() and (volumes := list_volumes_on_node(client, node_id)):
-        question = f"Node {node_id} has the only copy of this data. Remove the node from the cluster?"
+def confirm_removal(client: Client, node_id: str, volumes: Sequence[PersistentVolume], backups: Sequence[str]) -> None:
+    """Ask for confirmation before removing a node that has volumes or backups. Without a terminal there is no prompt."""
+    if confirmation.is_interactive() and (volumes or backups):
+        copy = "current copy" if any(map(has_backup_elsewhere, volumes)) else "copy"
+        losses = [f"has the only {copy} of this data"] if volumes else []
+        losses += [f"stores backups of {', '.join(backups)}"] if backups else []
+        question = f"Node {node_id} {' and '.join(losses)}. Remove the node from the cluster?"
         confirm(build_prompt(client, volumes, question))
 
 
-def warn_removed(node_id: str, volume_names: Sequence[str]) -> None:
-    """Warn about volumes that remain on a removed node, and explain how to continue without them."""
-    if volume_names:
+def warn_removed(node_id: str, volumes: Sequence[PersistentVolume], backups: Sequence[str]) -> None:
+    """Warn about the volumes and backups that remain on a removed node, and explain how to continue without them."""
+    if names := _format_names(volume for volume in volumes if not has_backup_elsewhere(volume)):
         click.echo(
-            f"warning: node {node_id} has the only copy of these volumes: {', '.join(volume_names)}. Tasks that use "
+            f"warning: node {node_id} has the only copy of these volumes: {names}. Tasks that use "
             "them will wait until the node's agent runs again, or until you abandon the data with `cloudless volume "
             "release`",
             err=True,
         )
+    if names := _format_names(filter(has_backup_elsewhere, volumes)):
+        click.echo(
+            f"warning: node {node_id} has the current data of these volumes: {names}. Tasks that use them will wait "
+            "until the node's agent runs again, or until you run `cloudless backup restore VOLUME`",
+            err=True,
+        )
+    if backups:
+        click.echo(
+            f"warning: node {node_id} stores backups of these volumes: {', '.join(backups)}. The cluster cannot "
+            "restore these backups unless the node's agent runs again. Keep its disk until `cloudless backup list` "
+            "shows other backups",
+            err=True,
+        )
+
+
+def _format_names(volumes: Iterable[PersistentVolume]) -> str:
+    return ", ".join(qualified(volume.namespace, volume.name) for volume in volumes)

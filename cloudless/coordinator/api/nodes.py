@@ -129,6 +129,8 @@ class NodeHandlers:
                 preconditions=tuple(Precondition(key, revision) for key, revision in revisions),
                 reason=f"remove node {node.id}",
             )
+            if loss := _describe_stored_backups(view, node.id):
+                change = with_puts(change, self._access.event("VolumeBackupsLost", f"node/{node.id}", loss))
             return WriteDecision(with_puts(change, self._access.event("NodeRemoved", f"node/{node.id}", message)), {})
 
         written = await self._access.write(
@@ -277,3 +279,15 @@ def _serialize_without_request_id(request: pb.UpdateNodeRequest) -> bytes:
 
 def _revision(node: Node) -> int:
     return max(node.spec_revision, node.info_revision, node.status_revision)
+
+
+def _describe_stored_backups(view: View, node_id: str) -> str:
+    """Describe the volume backups that leave the cluster with a node, or return "" if there are none."""
+    from cloudless.core.volume_backups.catalog import find_storage_node, list_repositories, list_restorable
+
+    count = sum(
+        len(list_restorable(view, repository))
+        for repository in list_repositories(view)
+        if (storage := find_storage_node(repository)) is not None and storage.node_id == node_id
+    )
+    return f"{count} volume backup(s) on the removed node's disk are no longer available" if count else ""

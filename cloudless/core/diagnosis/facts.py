@@ -186,6 +186,16 @@ class PortConflictFacts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class VolumeFacts:
+    """A volume on the disk of a node."""
+
+    name: str
+    node_id: str
+    has_backup: bool = False
+    has_backup_elsewhere: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterFacts:
     """The facts collected from all queried coordinators.
 
@@ -212,6 +222,7 @@ class ClusterFacts:
     networks: tuple[NodeNetworkFacts, ...] = ()
     workload_ports: tuple[WorkloadPortFacts, ...] = ()
     port_conflicts: tuple[PortConflictFacts, ...] = ()
+    volumes: tuple[VolumeFacts, ...] = ()
 
     @property
     def answering(self) -> tuple[CoordinatorFacts, ...]:

@@ -178,6 +178,11 @@ _STATE = (
         "This is harmless and expected, because an upgrade never changes existing workloads."),
     FindingTemplate("tasks-unwell", _W, "workload {subject} is waiting, degraded, failing or cannot be scheduled",
         "run `cloudless workload explain NAME` to see the reason and the latest output of the tasks"),
+    FindingTemplate("volumes-unprotected", _W, "volumes without a copy outside their node: {count} of {total}",
+        "run `cloudless backup enable --all`, or `cloudless backup run VOLUME` if backups are already enabled. A "
+        "cluster with one node first needs `cloudless backup target add NAME URL`",
+        "If the node's disk fails, the data is lost. A directory that a move or a restore left behind is outdated, and "
+        "does not count as a copy."),
     FindingTemplate("backups-unwell", _W, "scheduled backups need attention: {reason}",
         "check the backup target, its free space and its permissions; the leader retries automatically",
         "You can list the available backups with `cloudless cluster snapshot list`."),

@@ -32,6 +32,7 @@ from cloudless.core.diagnosis.network_rules import (
 )
 from cloudless.core.diagnosis.problem_rules import merge_problems
 from cloudless.core.diagnosis.storage_rules import check_disks, check_store_space
+from cloudless.core.diagnosis.volume_rules import check_volume_copies
 
 OPEN_FILES_MIN = 4_096
 
@@ -56,6 +57,7 @@ _CLUSTER_RULES: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     check_port_conflicts,
     check_duplicate_nodes,
     check_clocks,
+    check_volume_copies,
 )
 
 

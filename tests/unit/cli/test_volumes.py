@@ -10,6 +10,7 @@ from cloudless.cli.main import cli
 from cloudless.client.operations.volumes import volume_import
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1 import node_pb2, objects_pb2, volume_pb2, workload_pb2
+from cloudless.rpc.v1.volume_backup_pb2 import ListVolumeBackupsResponse
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 from tests.unit.cli.test_commands import run
 
@@ -145,6 +146,18 @@ def test_who_empties_or_removes_a_node_is_told_which_tasks_wait_for_its_disk(coo
         True,
     )
     assert not run(coordinator, "node", "remove", "agent-2").stderr
+
+
+def test_removing_a_node_names_its_backups_and_its_restorable_volumes(coordinator):
+    volume = {"namespace": "shop", "name": "db", "id": "v1", "node_id": "n1", "backup_target": "node:n2"}
+    repository = {"namespace": "shop", "volume": "db", "target": "node:n2", "snapshots": [{"id": "s1"}]}
+    listed = ListVolumeBackupsResponse(repositories=[{"repository": repository}])
+    coordinator.answer(rpc_catalog.LIST_VOLUME_BACKUPS, listed)
+    coordinator.answer(rpc_catalog.LIST_VOLUMES, volume_pb2.ListVolumesResponse(volumes=[volume]))
+    coordinator.answer(rpc_catalog.REMOVE_NODE, node_pb2.RemoveNodeResponse())
+    first, second = run(coordinator, "node", "remove", "n1", "n2").stderr.splitlines()
+    assert "node n1 has the current data of these volumes: shop/db" in first
+    assert "node n2 stores backups of these volumes: shop/db" in second
 
 
 @pytest.mark.parametrize(("words", "code"), [((), 130), (("--yes",), 0)])

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from cloudless.core.cluster_problem import ClusterProblem
+from cloudless.core.diagnosis.facts import VolumeFacts
 from cloudless.core.diagnosis import (
     GROUPS,
     KINDS,
@@ -193,6 +194,7 @@ PLANTED: dict[str, Callable[[], Facts]] = {
     "older-defaults": lambda: cluster(coordinator(3, older_defaults=2)),
     "set-aside": lambda: cluster(coordinator(3, set_aside=(("workload default/x", "KeyError: 'y'"),))),
     "tasks-unwell": lambda: reported("workload-waiting"),
+    "volumes-unprotected": lambda: Facts(cluster=replace(_whole(), volumes=(VolumeFacts(name="db", node_id="n1"),))),
     "backups-unwell": lambda: reported("backup-missing"),
     "no-ready-node": lambda: all_are(nodes_ready=0),
     "nodes-offline": lambda: reported("node-offline"),

@@ -17,7 +17,7 @@ from cloudless.cli.install.service_paths import Layout
 from cloudless.cli.main import cli
 from cloudless.client.transport import rpc_catalog
 from cloudless.errors import Unavailable
-from cloudless.rpc.v1 import cluster_pb2, event_pb2, maintenance_pb2, node_pb2, objects_pb2
+from cloudless.rpc.v1 import cluster_pb2, event_pb2, maintenance_pb2, node_pb2, objects_pb2, volume_pb2
 from cloudless.rpc.v1.common_pb2 import ResponseHeader
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 
@@ -135,6 +135,26 @@ def test_what_makes_the_status_degraded_is_a_finding_too(cluster: Cluster) -> No
     shown = cluster.run("doctor").stdout
     assert "default/web" in shown
     assert "access denied" in shown
+
+
+def test_every_volume_without_a_copy_outside_its_node_is_listed(cluster: Cluster) -> None:
+    volume = partial(volume_pb2.PersistentVolume, namespace="shop", node_id="n1", state="IN_USE")
+    volumes = [
+        volume(name="db"),
+        volume(name="db", state="COPY", node_id="n2"),
+        volume(name="moved", backup_target="node:n1"),
+        volume(name="on-node", backup_target="node:n2"),
+        volume(name="in-bucket", backup_target="offsite"),
+        volume(name="on-drive", drive="/mnt/nfs"),
+    ]
+    for fake in cluster.fakes.values():
+        fake.answer(rpc_catalog.LIST_VOLUMES, volume_pb2.ListVolumesResponse(volumes=volumes))
+    findings = json.loads(cluster.run("doctor", "-o", "json").stdout)["findings"]
+    (finding,) = (finding for finding in findings if finding["code"] == "volumes-unprotected")
+    assert finding["evidence"] == [
+        "shop/db on node n1 has no backup",
+        "shop/moved on node n1 has its newest backup on the same node",
+    ]
 
 
 def test_the_doctor_counts_omitted_problems_and_explains_its_exit_code(cluster: Cluster) -> None:
