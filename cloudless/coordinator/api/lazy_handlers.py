@@ -49,9 +49,11 @@ class LazyHandlers:
     def find(self, component: str, method: str) -> Callable[..., Any] | None:
         """Return the handler of an RPC, or None if the RPC does not declare a handler class."""
         path = LAZY_HANDLERS.get((component, method))
-        if path is None:
-            return None
+        return None if path is None else getattr(self.load(path), method)
+
+    def load(self, path: str) -> Any:
+        """Return the instance of a handler class, which is given as in `option (handler)`."""
         if path not in self._instances:
             module, _, class_name = f"{__package__}.{path}".rpartition(".")
             self._instances[path] = getattr(importlib.import_module(module), class_name)(self._context)
-        return getattr(self._instances[path], method)
+        return self._instances[path]

@@ -27,3 +27,5 @@ class RepositoryAccess:
     rest_password: str = field(default="", repr=False)
     ca_pem: str = ""
     """The certificates to trust for HTTPS. If empty, the host's certificate authorities are trusted."""
+    relay_address: str = ""
+    """For a repository on a node: the coordinator that accepts `rest_password` from the node `rest_username`."""

@@ -58,6 +58,7 @@ FOR_AGENTS = {
     "cloudless.rpc.v1.IdentityService/WhoAmI", "grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
     "cloudless.rpc.v1.ArtifactService/FetchArtifact", "cloudless.rpc.v1.ArtifactService/ReportArtifacts",
     "cloudless.rpc.v1.ArtifactService/ListRegistryImages",
+    "cloudless.rpc.v1.NodeStorageService/RelayRepositoryOperation",
 }  # fmt: skip
 
 

@@ -1,0 +1,127 @@
+"""Implement AgentStorageService, which stores the backups of volumes that are on other nodes.
+
+Backups stop before the node would warn about its disk, so they never take the space that tasks need.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+from collections.abc import AsyncGenerator, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from cloudless.adapters.host.disk_stats import measure_space
+from cloudless.agent.state.disk_shortages import MARGIN_MAX_MB, find_inode_shortage, find_space_shortage
+from cloudless.agent.volume_backups.repository_files import RepositoryFiles
+from cloudless.core.volume_backups.storage_nodes import DIRECTORY_NAME
+from cloudless.errors import InvalidSpec, NotFound, Problem, TargetFailed, TargetFull, TargetUnreachable
+from cloudless.rpc.v1 import node_storage_pb2 as pb
+
+SERVICE = pb.DESCRIPTOR.services_by_name["AgentStorageService"]
+CHUNK_BYTES = 512 << 10
+NAMES_PER_MESSAGE_MAX = 2_000
+_MARGIN_INODES = 16
+Operation = pb.RepositoryOperation
+
+
+class AgentStorage:
+    """Runs file operations on the repositories in the agent's data directory."""
+
+    def __init__(self, node_id: str, data_dir: Path, reserve_mb: int, get_agent_id: Callable[[], str]) -> None:
+        self._node_id = node_id
+        self._root = data_dir / DIRECTORY_NAME
+        self._reserve_mb = reserve_mb
+        self._get_agent_id = get_agent_id
+        # With a single thread, an upload cannot change between its verification and its rename. A slow disk also
+        # cannot block the thread pool that tasks depend on.
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="backup-storage")
+
+    async def RunRepositoryOperation(
+        self, request: pb.RunRepositoryOperationRequest, context: Any
+    ) -> AsyncGenerator[pb.RepositoryData, None]:
+        if request.agent_id != self._get_agent_id():
+            raise TargetUnreachable(
+                f"node {self._node_id} is starting, or no longer has the disk that stored the backups",
+                hint="try again in a minute",
+            )
+        if min(request.operation.offset, request.operation.size_bytes) < 0:
+            raise InvalidSpec([Problem("operation", "the offset and the size must not be negative")])
+        responses = self._run(RepositoryFiles(self._root, request.path), request.operation, request.is_maintenance)
+        loop = asyncio.get_running_loop()
+        try:
+            while (response := await loop.run_in_executor(self._thread, next, responses, None)) is not None:
+                yield response
+        except OSError as error:
+            if error.errno == errno.ENOENT and request.operation.kind == Operation.READ:
+                raise NotFound(f"{error.filename} does not exist on node {self._node_id}") from error
+            if error.errno in (errno.ENOSPC, errno.EDQUOT):
+                raise self._build_full_error() from error
+            raise TargetFailed(
+                f"cannot access the backups in {self._root} on node {self._node_id}: {error.strerror}",
+                hint="check the disk of that node",
+            ) from error
+
+    def _run(self, files: RepositoryFiles, operation: Operation, is_maintenance: bool) -> Iterator[pb.RepositoryData]:
+        match operation.kind:
+            case Operation.CREATE_REPOSITORY:
+                files.create()
+            case Operation.DELETE_REPOSITORY:
+                files.delete_all()
+            case Operation.LIST:
+                sizes = files.list_sizes(operation.file_type)
+                for start in range(0, len(sizes), NAMES_PER_MESSAGE_MAX):
+                    yield pb.RepositoryData(files=dict(sizes[start : start + NAMES_PER_MESSAGE_MAX]))
+            case Operation.READ:
+                yield from _read_file(files, operation)
+            case Operation.WRITE:
+                self._write_chunk(files, operation, is_maintenance)
+            case Operation.DELETE:
+                files.delete(operation.file_type, operation.name)
+            case _:
+                raise InvalidSpec([Problem("operation.kind", "is not supported by this agent")])
+
+    def _write_chunk(self, files: RepositoryFiles, operation: Operation, is_maintenance: bool) -> None:
+        if not operation.offset:
+            files.discard_abandoned_uploads()
+        try:
+            if not (is_maintenance and operation.file_type == "locks"):  # Deleting backups needs a lock.
+                self._require_space(len(operation.data), is_maintenance)
+            files.append(operation.upload_id, operation.offset, operation.data)
+            if operation.offset + len(operation.data) >= operation.size_bytes:
+                files.commit(operation.upload_id, operation.file_type, operation.name)
+        except BaseException:
+            files.discard(operation.upload_id)
+            raise
+
+    def _require_space(self, size_bytes: int, is_maintenance: bool) -> None:
+        space = measure_space(self._root)
+        remaining = replace(
+            space,
+            free_bytes=space.free_bytes - size_bytes - (MARGIN_MAX_MB << 20),
+            free_inodes=max(0, space.free_inodes - _MARGIN_INODES),
+        )
+        shortages = (
+            find_space_shortage(self._root, remaining, self._reserve_mb, None),
+            find_inode_shortage(self._root, remaining, None),
+        )
+        if any(shortage is not None and (shortage.fault or not is_maintenance) for shortage in shortages):
+            raise self._build_full_error()
+
+    def _build_full_error(self) -> TargetFull:
+        return TargetFull(
+            f"node {self._node_id} cannot store more backups, because the disk that contains {self._root} is almost "
+            "full",
+            hint="free up space on that node, keep fewer backups, or add a target with `cloudless backup target add`",
+        )
+
+
+def _read_file(files: RepositoryFiles, operation: Operation) -> Iterator[pb.RepositoryData]:
+    size_bytes = files.measure(operation.file_type, operation.name)
+    yield pb.RepositoryData(size_bytes=size_bytes)
+    end = min(size_bytes, operation.offset + operation.size_bytes)
+    for offset in range(operation.offset, end, CHUNK_BYTES):
+        data = files.read(operation.file_type, operation.name, offset, min(CHUNK_BYTES, end - offset))
+        yield pb.RepositoryData(data=data)

@@ -1,0 +1,212 @@
+"""Repositories on a storage node, accessed through real gRPC servers of an agent and a coordinator."""
+
+import asyncio
+import hashlib
+import os
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from functools import partial
+from http.client import HTTPConnection
+from base64 import b64encode
+from types import SimpleNamespace
+
+import pytest
+
+from cloudless.adapters.grpc.channel import INSECURE
+from cloudless.adapters.grpc.server import GrpcServer
+from cloudless.adapters.host.disk_stats import DiskSpace
+from cloudless.adapters.restic.repository import Repository
+from cloudless.agent.api import node_storage
+from cloudless.agent.volume_backups.repository_files import RepositoryFiles
+from cloudless.agent.volume_backups.storage_relay import open_repository
+from cloudless.coordinator.api.grpc_services import SERVICES
+from cloudless.coordinator.api.storage.node_storage import NodeStorage
+from cloudless.core.volume_backups.repository_access import RepositoryAccess
+from cloudless.errors import (
+    CorruptBackup,
+    Denied,
+    InvalidSpec,
+    RepositoryMissing,
+    TargetFailed,
+    TargetFull,
+    TargetUnreachable,
+)
+from tests.harness.builders import TestCluster
+from tests.restic_binary import needs_restic
+
+PATH = "volumes/shop/v1"
+ACCESS = RepositoryAccess(location=f"node:store/disk/{PATH}", password="password")
+CONTENT = bytes(range(256)) * 5_000
+NAME = hashlib.sha256(CONTENT).hexdigest()
+PACK = f"/data/{NAME}"
+
+
+@pytest.fixture
+async def rig(tmp_path, monkeypatch):
+    """The storage node has a 10,000 MiB disk with a reserve of 100 MiB, so it warns below 1,100 MiB."""
+    rig = SimpleNamespace(free_mb=5_000, cluster=TestCluster(), directory=tmp_path / "backup-repositories" / PATH)
+    monkeypatch.setattr(node_storage, "measure_space", lambda _: DiskSpace(rig.free_mb << 20, 10_000 << 20, 0, 0))
+    rig.agent, coordinator = GrpcServer("127.0.0.1:0", "store"), GrpcServer("127.0.0.1:0", "leader")
+    service = node_storage.AgentStorage("store", tmp_path, 100, lambda: "disk")
+    rig.agent.add(node_storage.SERVICE, partial(getattr, service))
+    rig.cluster.add_node("store", agent_id="disk", address=f"127.0.0.1:{await rig.agent.start()}")
+    context = SimpleNamespace(access=SimpleNamespace(view=rig.cluster.machine), dialer=INSECURE)
+    rig.storage = NodeStorage(context)
+    coordinator.add(SERVICES["node_storage"], partial(getattr, rig.storage))
+    context.settings = SimpleNamespace(advertise_address=f"127.0.0.1:{await coordinator.start()}")
+    await send_once(rig.storage.open(ACCESS), "POST", "/?create=true")
+    yield rig
+    await coordinator.stop(0)
+    await rig.agent.stop(0)
+
+
+@asynccontextmanager
+async def open_as_agent(rig, writable=True):
+    async with rig.storage.grant(ACCESS, "n1", writable=writable) as grant, open_repository(grant, INSECURE) as access:
+        yield access
+
+
+async def send(access, method, path, body=None, **headers):
+    def exchange():
+        login = b64encode(f"{access.rest_username}:{access.rest_password}".encode()).decode()
+        connection = HTTPConnection(access.location.split("/")[2])
+        connection.request(method, path, body, {"Authorization": f"Basic {login}", **headers})
+        with connection.getresponse() as response:
+            return response.status, response.read()
+
+    return await asyncio.to_thread(exchange)
+
+
+async def send_once(opening, *request):
+    async with opening as access:
+        return (await send(access, *request))[0]
+
+
+def list_files(rig):
+    return [path.name for path in rig.directory.parents[2].rglob("*") if path.is_file()]
+
+
+async def test_an_agent_stores_and_reads_files_and_needs_the_password(rig):
+    async with open_as_agent(rig) as access:
+        assert await send(access, "HEAD", PACK) == (404, b"")
+        assert await send(access, "POST", PACK, CONTENT) == (200, b"")
+        assert await send(access, "GET", PACK) == (200, CONTENT)
+        assert await send(access, "GET", PACK, Range="bytes=5-700000") == (206, CONTENT[5:700_001])
+        assert await send(replace(access, rest_password="wrong"), "GET", PACK) == (401, b"")
+    assert list_files(rig) == [NAME]
+    for _ in range(2):
+        await rig.storage.remove(ACCESS)
+    assert not rig.directory.exists()
+
+
+@pytest.mark.parametrize(
+    ("writable", "http_request", "error"),
+    [
+        (True, ("DELETE", PACK), Denied),
+        (True, ("POST", PACK, b"other content"), TargetFailed),
+        (True, ("POST", "/config", b"x"), Denied),
+        (True, ("POST", f"/keys/{NAME}", CONTENT), Denied),
+        (True, ("GET", "/index/../../v2/config"), InvalidSpec),
+        (True, ("GET", "/../"), InvalidSpec),
+        (False, ("POST", f"/index/{NAME}", CONTENT), Denied),
+    ],
+)
+async def test_an_agent_cannot_exceed_its_grant_or_damage_a_file(rig, writable, http_request, error):
+    await send_once(open_as_agent(rig), "POST", PACK, CONTENT)
+    with pytest.raises(error):
+        await send_once(open_as_agent(rig, writable), *http_request)
+    assert list_files(rig) == [NAME]
+    assert (rig.directory / "data" / NAME[:2] / NAME).read_bytes() == CONTENT
+
+
+async def test_a_grant_is_valid_for_one_node_and_one_operation(rig):
+    async with rig.storage.grant(ACCESS, "n1", writable=True) as grant:
+        with pytest.raises(Denied):
+            await send_once(open_repository(replace(grant, rest_username="n2"), INSECURE), "GET", "/data/")
+    with pytest.raises(Denied):
+        await send_once(open_repository(grant, INSECURE), "GET", "/data/")
+
+
+@pytest.mark.parametrize(("free_mb", "backup", "pruning"), [(1_200, 200, 200), (1_110, 507, 200), (110, 507, 507)])
+async def test_backups_stop_before_the_disk_warning_and_pruning_before_the_reserve(rig, free_mb, backup, pruning):
+    rig.free_mb = free_mb
+    assert await send_once(open_as_agent(rig), "POST", PACK, CONTENT) == backup
+    assert await send_once(rig.storage.open(ACCESS), "POST", PACK, CONTENT) == pruning
+    assert await send_once(rig.storage.open(ACCESS), "POST", f"/locks/{NAME}", CONTENT) == 200
+
+
+async def test_a_lost_connection_is_an_error_even_if_restic_ignores_it(rig):
+    async with rig.storage.grant(ACCESS, "n1", writable=False) as grant:
+        await rig.agent.stop(0)
+        with pytest.raises(TargetUnreachable, match="node store does not respond"):
+            await send_once(open_repository(grant, INSECURE), "GET", PACK)
+
+
+async def test_the_backups_of_a_replaced_disk_are_reported_as_lost(rig):
+    rig.cluster.add_node("store", agent_id="new-disk")
+    with pytest.raises(RepositoryMissing, match="are lost"):
+        await send_once(rig.storage.open(ACCESS), "GET", "/config")
+
+
+def test_an_interrupted_upload_is_invisible_and_is_deleted_later(tmp_path):
+    files = RepositoryFiles(tmp_path, PATH)
+    files.create()
+    for upload_id in ("a" * 32, "b" * 32):
+        files.append(upload_id, 0, b"start")
+    os.utime(tmp_path / ".uploads" / ("a" * 32), (0, 0))
+    files.discard_abandoned_uploads()
+    assert (files.list_sizes("data"), os.listdir(tmp_path / ".uploads")) == ([], ["b" * 32])
+    with pytest.raises(TargetFailed, match="interrupted"):
+        files.append("a" * 32, 5, b"end")
+
+
+async def back_up(rig, source):
+    async with open_as_agent(rig) as access:
+        return await Repository(access).back_up(source)
+
+
+async def restore(rig, snapshot, directory):
+    async with open_as_agent(rig, writable=False) as access:
+        await Repository(access).restore(snapshot.id, directory)
+
+
+@pytest.fixture
+async def source(rig, tmp_path):
+    async with rig.storage.open(ACCESS) as access:
+        await Repository(access).initialize()
+    (tmp_path / "rows").write_bytes(os.urandom(3 << 20))
+    return tmp_path / "rows"
+
+
+@needs_restic
+async def test_restic_restores_a_backup_through_the_relay_and_from_the_directory(rig, source, tmp_path):
+    snapshot = await back_up(rig, source)
+    await restore(rig, snapshot, tmp_path / "relayed")
+    await Repository(replace(ACCESS, location=str(rig.directory))).restore(snapshot.id, tmp_path / "plain")
+    assert (tmp_path / "relayed/rows").read_bytes() == (tmp_path / "plain/rows").read_bytes() == source.read_bytes()
+
+
+@needs_restic
+@pytest.mark.slow
+async def test_a_full_node_rejects_a_backup_and_can_still_be_pruned(rig, source):
+    snapshot = await back_up(rig, source)
+    rig.free_mb = 1_164  # There is no space left for even one byte.
+    with pytest.raises(TargetFull, match="node store cannot store more backups"):
+        await back_up(rig, source)
+    async with rig.storage.open(ACCESS) as access:
+        await Repository(access).forget([snapshot.id], prune=True)
+    assert list(rig.directory.glob("data/*/*")) == []
+
+
+@needs_restic
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "damage", [os.unlink, partial(os.truncate, length=100), lambda path: path.write_bytes(path.read_bytes()[::-1])]
+)
+async def test_a_damaged_pack_is_detected_and_repaired(rig, source, tmp_path, damage):
+    snapshot = await back_up(rig, source)
+    damage(max(rig.directory.glob("data/*/*"), key=os.path.getsize))
+    with pytest.raises(CorruptBackup):
+        await restore(rig, snapshot, tmp_path / "restored")
+    async with rig.storage.open(ACCESS) as access:
+        assert await Repository(access).repair() == {snapshot.id}
