@@ -131,6 +131,7 @@ from cloudless.rpc.v1 import maintenance_pb2 as pb
 from cloudless.settings import CoordinatorSettings
 
 if TYPE_CHECKING:
+    from cloudless.coordinator.api.storage.node_storage import NodeStorage
     from cloudless.coordinator.volume_backups.repositories import Repositories
 
 CRITICAL_TASKS = frozenset({"replica", "committer", "leadership", "member-supervision"})
@@ -178,6 +179,7 @@ class Components:
             binary=formation.binary,
             version=__version__,
             key_names=self.issuer.key_names,
+            dialer=own.dialler,
         )
         self.backoff = FailureBackoff(self.clock)
         self.workload_scheduler = WorkloadScheduler(
@@ -191,6 +193,10 @@ class Components:
         self.transfers = VolumeTransfers(self.replica.machine, own.dialler)
         self.artifact_transfers = ArtifactTransfers(self.replica.machine, own.dialler, self._fetch_etcd_cluster_id)
         self.services = self._build_services()
+
+    @property
+    def node_storage(self) -> NodeStorage:
+        return self._lazy_handlers.load("storage.node_storage.NodeStorage")
 
     def get_handler(self, service: str, method: str) -> Callable[..., Any]:
         """Return the handler of an RPC. `service` is the `component` option of the RPC's service."""
@@ -440,7 +446,11 @@ class Components:
 
     def _build_problem_detection(self) -> None:
         self.backup_presence: BackupPresence = BackupPresence(
-            self.settings.node_id, self.replica, self.clock, is_leader=lambda: bool(self.leadership.leading_term)
+            self.settings.node_id,
+            self.replica,
+            self.clock,
+            self.settings.data_dir,
+            is_leader=lambda: bool(self.leadership.leading_term),
         )
         observe = partial(observe_cluster, self.replica, self.members, self.peers, self.quota)
         self.problems = ProblemMonitor(self.replica, self.clock, observe)

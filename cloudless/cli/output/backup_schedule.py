@@ -41,6 +41,10 @@ def describe_schedule(response: pb.GetBackupScheduleResponse) -> list[tuple[str,
         )
         kind = f"{'verified' if status.verified else 'not verified'}, {'' if status.encrypted else 'NOT '}encrypted"
         rows[-1] = ("last", f"{summary} ({kind})")
+    if status.copied_to:
+        rows.append(("copied to", ", ".join(status.copied_to)))
+    if status.copy_error:
+        rows.append(("not copied to", status.copy_error))
     if status.failures_in_a_row:
         rows.append(("failed", f"the backup failed {status.failures_in_a_row} times in a row: {status.last_error}"))
     elif status.last_error:

@@ -51,7 +51,13 @@ class BackupHandlers:
                 verified=True,
             ),
             pruned=backup.pruned,
+            copied_to=backup.copied_to,
+            copy_error=backup.copy_error,
         )
+
+    async def CopyBackup(self, request: pb.CopyBackupRequest, context: Any) -> pb.CopyBackupResponse:
+        await self._maker.store_copy(request)
+        return pb.CopyBackupResponse()
 
     async def ListBackups(self, request: pb.ListBackupsRequest, context: Any) -> pb.ListBackupsResponse:
         target = self._maker.target()

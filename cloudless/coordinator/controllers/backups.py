@@ -88,6 +88,8 @@ class BackupController:
             f"backup {backup.name} ({backup.size_bytes >> 10} KiB, revision {backup.manifest.revision}) was written "
             f"to {backup.location}"
         )
+        if backup.copied_to:
+            message += f" and copied to {', '.join(backup.copied_to)}"
         logger.info("backup created: {}", message)
         status = replace(
             previous,
@@ -102,6 +104,8 @@ class BackupController:
             encrypted=backup.encrypted,
             last_error=damage,
             failures_in_a_row=0,
+            copied_to=backup.copied_to,
+            copy_error=backup.copy_error,
         )
         await self._record(term, committer, status, "BackupSaved", message, Severity.INFO)
 

@@ -33,6 +33,7 @@ from cloudless.adapters.backup.file_format import write_backup
 from cloudless.adapters.backup.identity_files import collect_parts
 from cloudless.adapters.backup.storage_targets import BackupTarget, StoredBackup, open_target, read_back
 from cloudless.adapters.etcd.store import EtcdStore
+from cloudless.adapters.grpc.channel import INSECURE, Dialer
 from cloudless.coordinator.membership.members import Members
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.core.backup import (
@@ -49,17 +50,21 @@ from cloudless.core.backup import (
 from cloudless.core.identity.key_rotation import keys_in_use
 from cloudless.core.model import BackupSettings
 from cloudless.core.state import Applied
+from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.versions import has_reached
 from cloudless.errors import BackupError, CorruptBackup, InvalidSpec, NotFound, TargetFailed, Unavailable, WrongKey
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.etcd.etcdutl import find_etcdutl
 from cloudless.offline.backup_verification import check_appended_hash, require_free_space, verify_snapshot
 from cloudless.offline.etcdutl import read_snapshot_status
 from cloudless.ports import Clock
+from cloudless.rpc.v1.backup_pb2 import CopyBackupRequest
 from cloudless.settings import CoordinatorSettings
 
 WRITE_BYTES = 1 << 20
 CATCH_UP_TIMEOUT_S = 30.0
 DIGESTS_MAX = 500_000
+COPIES_LEVEL = "0.9"
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +95,8 @@ class BackupResult:
     encrypted: bool
     took_ms: int
     pruned: tuple[str, ...]
+    copied_to: tuple[str, ...] = ()
+    copy_error: str = ""
 
 
 class BackupCreator:
@@ -105,9 +112,11 @@ class BackupCreator:
         binary: EtcdBinary,
         version: str,
         key_names: Callable[[], Collection[str]] = tuple,
+        dialer: Dialer = INSECURE,
     ) -> None:
         """The `key_names` callback returns the names of the cluster keys that are stored on disk."""
         self._key_names = key_names
+        self._dialer = dialer
         self._settings = settings
         self._store = store
         self._replica = replica
@@ -135,6 +144,7 @@ class BackupCreator:
         """
         started_s = self._clock.monotonic_s()
         target = open_target(settings.target, self._settings.data_dir)
+        self._require_writable(target)
         secret = await asyncio.to_thread(self._read_secret, settings)
         async with self.collect(prove=settings.verify) as collected:
             manifest = collected.manifest
@@ -142,13 +152,47 @@ class BackupCreator:
             path = next(iter(collected.files.values())).with_name(name)
             size_bytes = await asyncio.to_thread(write_backup, path, manifest, collected.content(), secret)
             await asyncio.to_thread(put_and_read_back, target, path, secret)
-        try:
-            pruned = await self.prune(settings, target, made=name)
-        except TargetFailed as error:  # e.g. the bucket forbids deletion; the backup itself succeeded
-            logger.warning("old backups could not be deleted: {}", error)
-            pruned = ()
+        copies = await self._distribute(target, name)
+        pruned = await self._prune_after(name, settings, target)
         took_ms = round(1000 * (self._clock.monotonic_s() - started_s))
-        return BackupResult(name, target.location, size_bytes, manifest, secret is not None, took_ms, pruned)
+        return BackupResult(name, target.location, size_bytes, manifest, secret is not None, took_ms, pruned, *copies)
+
+    async def store_copy(self, request: CopyBackupRequest) -> None:
+        """Download another coordinator's backup to the data directory, and prune the old backups there."""
+        from cloudless.coordinator.maintenance.backup_copies import download_backup
+
+        view, target = self._replica.machine, open_target("", self._settings.data_dir)
+        try:
+            async with self._open_spool() as spool_dir:
+                await asyncio.to_thread(target.put, await download_backup(view, self._dialer, request, spool_dir))
+        except OSError as error:
+            raise TargetFailed(f"cannot write to {target.location}: {error.strerror}", hint="check the disk") from error
+        await asyncio.to_thread(target.mark, request.name, verified=True)
+        await self._prune_after(request.name, settings_of(view), target)
+
+    async def _distribute(self, target: BackupTarget, name: str) -> tuple[tuple[str, ...], str]:
+        from cloudless.coordinator.maintenance.backup_copies import distribute_backup
+
+        view = self._replica.machine
+        if target.shared or not has_reached(feature_level_of(view), COPIES_LEVEL):
+            return (), ""
+        return await distribute_backup(view, self._dialer, self._settings.node_id, Path(target.location, name))
+
+    async def _prune_after(self, name: str, settings: BackupSettings, target: BackupTarget) -> tuple[str, ...]:
+        try:
+            return await self.prune(settings, target, made=name)
+        except (TargetFailed, NotFound) as error:  # e.g. the bucket forbids deletion; the backup itself succeeded
+            logger.warning("old backups could not be deleted: {}", error)
+            return ()
+
+    def _require_writable(self, target: BackupTarget) -> None:
+        cluster = self._replica.machine.cluster
+        if target.shared and cluster is not None and cluster.automation_paused:
+            raise BackupError(
+                f"cannot change the backups in {target.location}, because this cluster was restored and the original "
+                "cluster may still use that target",
+                hint="run `cloudless cluster resume` if the original cluster is gone, or save the backup to a file",
+            )
 
     async def prune(
         self, settings: BackupSettings, target: BackupTarget, *, made: str = "", dry_run: bool = False
@@ -159,6 +203,8 @@ class BackupCreator:
         The backup named `made` was just created and is never deleted, even if other backups appear newer because a
         clock was temporarily ahead.
         """
+        if not dry_run:
+            self._require_writable(target)
         keep = RetentionPolicy(last=settings.keep_last, daily=settings.keep_daily, weekly=settings.keep_weekly)
         backups = await self._list_cluster_backups(target)
         planned = plan_prune(
@@ -203,10 +249,15 @@ class BackupCreator:
         """Write an etcd snapshot and the other contents of a new backup to temporary files. The files are deleted when
         the block exits.
         """
+        async with self._open_spool() as spool_dir:
+            yield await self._collect(spool_dir, prove)
+
+    @contextlib.asynccontextmanager
+    async def _open_spool(self) -> AsyncIterator[Path]:
         async with self._lock:
             spool_dir = await asyncio.to_thread(self._create_spool_dir)
             try:
-                yield await self._collect(spool_dir, prove)
+                yield spool_dir
             finally:
                 await asyncio.shield(asyncio.to_thread(shutil.rmtree, spool_dir, True))
 

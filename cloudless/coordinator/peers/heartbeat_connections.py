@@ -328,10 +328,11 @@ class Peers:
             ]
         )
 
-    def missing_backups(self) -> frozenset[str]:
-        """Return the names of the backups whose files this coordinator or a peer did not find."""
-        reported = (status.missing_backup for status in self._payload.recent_statuses().values())
-        return frozenset(filter(None, (self._payload.missing_backup(), *reported)))
+    def missing_backups(self) -> dict[str, str]:
+        """Return the names of the backups whose files this coordinator or a peer did not find, by coordinator."""
+        reported = {peer_id: status.missing_backup for peer_id, status in self._payload.recent_statuses().items()}
+        reported[self._payload.own_id] = self._payload.missing_backup()
+        return {coordinator_id: name for coordinator_id, name in reported.items() if name}
 
     # --- incoming links ---
 

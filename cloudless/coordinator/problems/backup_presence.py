@@ -1,6 +1,6 @@
 """Check that the file of the last backup still exists.
 
-A backup in a data directory is checked by the coordinator that created it, and a backup in a shared target is checked
+A backup in a data directory is checked by each coordinator that stores it, and a backup in a shared target is checked
 by the leader. The result reaches the other coordinators in peer heartbeats.
 """
 
@@ -14,7 +14,7 @@ from loguru import logger
 
 from cloudless.adapters.backup.storage_targets import open_target
 from cloudless.coordinator.state.cluster_state_replica import Replica
-from cloudless.core.backup.schedule_and_status_queries import find_backup_holder, status_of
+from cloudless.core.backup.schedule_and_status_queries import list_backup_holders, status_of
 from cloudless.errors import CloudlessError
 from cloudless.ports import Clock
 
@@ -26,7 +26,10 @@ BUCKET_CHECK_PERIOD_S = 300.0
 class BackupPresence:
     """Checks the last backup periodically. `missing` is the backup's name if its file was not found, or ""."""
 
-    def __init__(self, own_id: str, replica: Replica, clock: Clock, is_leader: Callable[[], bool]) -> None:
+    def __init__(
+        self, own_id: str, replica: Replica, clock: Clock, data_dir: Path, is_leader: Callable[[], bool]
+    ) -> None:
+        self._data_dir = data_dir
         self._own_id = own_id
         self._replica = replica
         self._clock = clock
@@ -42,12 +45,13 @@ class BackupPresence:
 
     async def check(self) -> None:
         """Update `missing`. A target that cannot be listed proves nothing, so the previous result is then kept."""
-        status, holder = status_of(self._replica.machine), find_backup_holder(self._replica.machine)
-        if not status.last_name or not (holder == self._own_id if holder else self._is_leader()):
+        status, holders = status_of(self._replica.machine), list_backup_holders(self._replica.machine)
+        if not status.last_name or not (self._own_id in holders if holders else self._is_leader()):
             self.missing = ""
             return
+        target = "" if self._own_id in status.copied_to else status.last_target
         try:
-            backups = await asyncio.to_thread(lambda: open_target(status.last_target, Path()).list())
+            backups = await asyncio.to_thread(lambda: open_target(target, self._data_dir).list())
         except CloudlessError as error:
             logger.debug("cannot check whether the last backup exists: {}", error)
             return

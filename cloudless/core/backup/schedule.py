@@ -49,6 +49,8 @@ def plan_backup(view: View, now_ms: int, *, last_is_missing: bool = False) -> Ba
         return BackupDecision(False, None, "scheduled backups are disabled")
     if view.cluster is None:
         return BackupDecision(False, 1.0, "the cluster has not been initialized yet")
+    if view.cluster.automation_paused:
+        return BackupDecision(False, None, "scheduled backups are paused, because the cluster was restored")
     due_at_ms, reason = _next_due_time(settings, status, view.cluster.created_at_ms)
     if last_is_missing and not status.failures_in_a_row:
         due_at_ms = min(due_at_ms, status.last_success_at_ms + FIRST_AFTER_S * 1000)

@@ -29,8 +29,8 @@ def status_of(view: View) -> BackupStatus:
     return find_status(view) or BackupStatus()
 
 
-def find_backup_holder(view: View) -> str:
-    """Return the coordinator whose disk stores the last scheduled backup, or "" if the backup is in a shared target."""
+def list_backup_holders(view: View) -> tuple[str, ...]:
+    """Return the coordinators that stored the last scheduled backup. There are none for a shared target."""
     status, target = status_of(view), settings_of(view).target
     is_shared = status.last_target.startswith("s3://") or status.last_target == target.rstrip("/")
-    return "" if is_shared else status.last_coordinator_id
+    return () if is_shared or not status.last_coordinator_id else (status.last_coordinator_id, *status.copied_to)

@@ -34,6 +34,9 @@ class BackupStatus(Evolving):
 
     Before the first attempt, all timestamps are 0 and all strings are empty. If `last_error` is set but
     `failures_in_a_row` is 0, the second most recent backup was found to be corrupt in the backup location.
+
+    From feature level 0.9, a backup in the leader's data directory is copied to the coordinators in `copied_to`.
+    `copy_error` describes the copies that failed.
     """
 
     last_success_at_ms: int = 0
@@ -48,3 +51,5 @@ class BackupStatus(Evolving):
     last_failure_at_ms: int = 0
     last_error: str = ""
     failures_in_a_row: int = 0
+    copied_to: tuple[str, ...] = ()
+    copy_error: str = ""

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
-from cloudless.core.backup.schedule_and_status_queries import find_backup_holder, find_status, settings_of, status_of
+from cloudless.core.backup.schedule_and_status_queries import find_status, list_backup_holders, settings_of, status_of
 from cloudless.core.cluster_problem import ERROR, WARNING, ClusterProblem
 from cloudless.core.model import BackupSettings, BackupStatus
 from cloudless.core.problems.catalog import build_problem
@@ -26,9 +26,9 @@ def find_backup_problems(view: View, observed: Observations, now_ms: int) -> Ite
         return
     if settings.enabled:
         yield from _find_schedule_problems(settings, status, now_ms)
-    holder = find_backup_holder(view)
+    holders, remaining = list_backup_holders(view), _list_remaining_holders(view, observed)
     if is_last_backup_missing(view, observed):
-        location = f"coordinator {holder}" if holder else status.last_target
+        location = _name_coordinators(holders) if holders else status.last_target
         renewal = (
             "The leader creates a new backup within ten minutes."
             if settings.enabled
@@ -38,26 +38,44 @@ def find_backup_problems(view: View, observed: Observations, now_ms: int) -> Ite
             "backup-missing",
             "",
             f"the last backup, {status.last_name}, no longer exists; it was stored on {location}",
-            f"{renewal} {_USE_SHARED_TARGET if holder else 'Check what deletes files from the backup target.'}",
+            f"{renewal} {_USE_SHARED_TARGET if holders else 'Check what deletes files from the backup target.'}",
             severity=ERROR if settings.enabled else WARNING,
-            coordinators=[holder] if holder else [],
+            coordinators=holders,
         )
-    elif holder in observed.down:
+    elif remaining and set(remaining).issubset(observed.down):
         yield build_problem(
             "backup-unavailable",
             "",
-            f"the last backup is unavailable, because it is stored only on coordinator {holder}",
+            f"the last backup is unavailable, because it is stored only on {_name_coordinators(remaining)}",
             f"Create another backup with `cloudless cluster snapshot save`. {_USE_SHARED_TARGET}",
-            causes=[f"coordinator-down/{holder}"],
-            coordinators=[holder],
+            causes=[f"coordinator-down/{holder}" for holder in remaining],
+            coordinators=remaining,
+        )
+    elif settings.enabled and status.copy_error and len(holders) == 1:
+        yield build_problem(
+            "backup-not-copied",
+            "",
+            f"the last backup is stored only on coordinator {holders[0]}, because copying failed: {status.copy_error}",
+            "Check the disks and connections of the other coordinators. The next scheduled backup tries again.",
+            since_ms=status.last_success_at_ms,
         )
 
 
 def is_last_backup_missing(view: View, observed: Observations) -> bool:
-    """Return whether the last backup's file was not found, or its coordinator has left the cluster."""
-    holder = find_backup_holder(view)
-    has_left = bool(holder and observed.members and holder not in observed.members)
-    return has_left or status_of(view).last_name in observed.missing_backups
+    """Return whether no copy of the last backup is left."""
+    if list_backup_holders(view):
+        return not _list_remaining_holders(view, observed)
+    return status_of(view).last_name in observed.missing_backups.values()
+
+
+def _list_remaining_holders(view: View, observed: Observations) -> list[str]:
+    """Return the holders of the last backup that are still members and have not reported its file as missing."""
+    members = (holder for holder in list_backup_holders(view) if not observed.members or holder in observed.members)
+    return [holder for holder in members if observed.missing_backups.get(holder) != status_of(view).last_name]
+
+
+def _name_coordinators(names: Sequence[str]) -> str:
+    return f"{'coordinator' if len(names) == 1 else 'coordinators'} {', '.join(names)}"
 
 
 def _find_schedule_problems(settings: BackupSettings, status: BackupStatus, now_ms: int) -> Iterator[ClusterProblem]:

@@ -80,9 +80,10 @@ _BACKUPS = (
     ProblemKind("backup-damaged", ERROR, "A stored backup failed verification."),
     ProblemKind("backup-overdue", ERROR, "The last backup is older than three backup intervals."),
     ProblemKind("backup-missing", ERROR,
-        "The last backup no longer exists, because its file was deleted or its coordinator was removed or rebuilt. "
+        "The last backup no longer exists, because its files were deleted or its coordinators were removed or rebuilt. "
         "This is a warning if scheduled backups are disabled."),
-    ProblemKind("backup-unavailable", WARNING, "The last backup is stored only on a coordinator that is down."),
+    ProblemKind("backup-unavailable", WARNING, "The last backup is stored only on coordinators that are down."),
+    ProblemKind("backup-not-copied", WARNING, "The last backup could not be copied to any other coordinator."),
 )
 _WORKLOADS = (
     ProblemKind("workload-waiting", ERROR,

@@ -21,7 +21,7 @@ class Observations:
     - `health_problems` maps coordinator IDs to the problems that they report about their own etcd members.
     - `space_shortage` is the reason why writes from users are rejected, or "".
     - `tasks_unplaced` is the leader's count of the tasks that fit on no node.
-    - `missing_backups` lists the names of the backups that a coordinator did not find in their location.
+    - `missing_backups` maps coordinator IDs to the name of the backup that the coordinator did not find.
     """
 
     leader_id: str = ""
@@ -32,7 +32,7 @@ class Observations:
     space_shortage: str = ""
     etcd_errors: tuple[str, ...] = ()
     tasks_unplaced: int = 0
-    missing_backups: frozenset[str] = frozenset()
+    missing_backups: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def down(self) -> list[str]:

@@ -59,7 +59,7 @@ def break_shop():
     shop.set_condition("h3", node_condition.DISK_PRESSURE, "the disk is almost full", warning=True)
     backup = BackupStatus(last_success_at_ms=NOW_MS, last_name="b1", last_target="/b", last_coordinator_id="h3")
     shop.cluster.put(keys.backup_status(), backup)
-    shop.observed = replace(shop.observed, missing_backups=frozenset({"b1"}))
+    shop.observed = replace(shop.observed, missing_backups={"h3": "b1"})
     for workload in list(shop.view.workloads.values()):
         shop.cluster.add_workload(replace(workload.record, labels={PROJECT_LABEL: "shop"}))
     return shop

@@ -79,6 +79,10 @@ def _save_to_target() -> None:
         f"backup {backup.name} ({_format_size(backup.size_bytes)}, revision {backup.revision}) is stored in "
         f"{backup.location}"
     )
+    if response.copied_to:
+        summary += f", with copies on {', '.join(response.copied_to)}"
+    if response.copy_error:
+        click.echo(f"warning: cannot copy the backup to {response.copy_error}", err=True)
     show_result(current(), [summary, *(f"{name}: pruned" for name in response.pruned)], to_plain(response))
 
 
@@ -86,13 +90,15 @@ def _save_to_target() -> None:
 def list_backups() -> None:
     """List the backups in the configured backup target.
 
-    If the target is a local directory, all coordinators are queried.
+    If the target is a local directory, all coordinators are queried, and each copy of a backup is listed.
     """
     from cloudless.cli.output.formats import show_list
     from cloudless.client.operations.cluster.backups import list_all_backups
 
     options = current()
     backups, errors = list_all_backups(options)
+    if options.output == "name":
+        backups = list({backup.name: backup for backup in backups}.values())
     show_list(options, _build_listing(), backups)
     for name, reason in errors.items():
         click.echo(f"cannot list the backups on {name}: {reason}", err=True)
@@ -306,7 +312,7 @@ def prune(dry_run: bool) -> None:
 @click.option(
     "--target",
     metavar="PLACE",
-    help="Where to store backups: a directory, s3://bucket/prefix, or `local` for the leader's data directory.",
+    help="Where to store backups: a directory, s3://bucket/prefix, or `local` for the coordinators' disks.",
 )
 @click.option("--keep-last", type=click.IntRange(0), metavar="N")
 @click.option("--keep-daily", type=click.IntRange(0), metavar="N")

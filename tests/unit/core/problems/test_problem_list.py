@@ -258,7 +258,7 @@ def record_backup(shop, **fields):
 
 
 @pytest.mark.parametrize(
-    "change", [{"missing_backups": frozenset({"b1"})}, {"members": frozenset({"h1", "h2", "h4"})}], ids=str
+    "change", [{"missing_backups": {"h3": "b1"}}, {"members": frozenset({"h1", "h2", "h4"})}], ids=str
 )
 def test_a_backup_whose_file_or_coordinator_is_gone_is_a_problem(shop, change):
     record_backup(shop)
@@ -268,6 +268,28 @@ def test_a_backup_whose_file_or_coordinator_is_gone_is_a_problem(shop, change):
     assert problem.message == "the last backup, b1, no longer exists; it was stored on coordinator h3"
     assert degrades_health(problem)
     record_backup(shop, last_name="b2", last_coordinator_id="h1")
+    assert shop.problems() == {}
+
+
+@pytest.mark.parametrize(
+    ("missing", "down", "expected"),
+    [
+        (["h3"], [], []),
+        ([], ["h3"], []),
+        (["h2"], ["h3"], ["backup-unavailable"]),
+        (["h2", "h3"], [], ["backup-missing"]),
+    ],
+)
+def test_a_copied_backup_is_available_while_one_copy_is(shop, missing, down, expected):
+    record_backup(shop, copied_to=("h2",))
+    shop.observed = replace(HEALTHY, missing_backups=dict.fromkeys(missing, "b1"), responding=HEALTHY.voters - {*down})
+    assert [problem_id for problem_id in shop.problems() if problem_id.startswith("backup")] == expected
+
+
+def test_a_failed_copy_is_a_problem_only_if_no_other_copy_succeeded(shop):
+    record_backup(shop, copy_error="coordinator h1: disk full")
+    assert shop.problems()["backup-not-copied"].message.endswith("coordinator h1: disk full")
+    record_backup(shop, copy_error="coordinator h1: disk full", copied_to=("h2",))
     assert shop.problems() == {}
 
 
