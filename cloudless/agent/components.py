@@ -22,6 +22,7 @@ from cloudless.adapters.discovery.dns_lookup import NetworkLookup
 from cloudless.adapters.discovery.seed_resolver import SeedResolver
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
 from cloudless.adapters.grpc.channel import Dialer
+from cloudless.adapters.grpc.server import Resolve
 from cloudless.adapters.host import tar_stream
 from cloudless.adapters.host.system_stats import raise_open_files_limit
 from cloudless.adapters.host.tmpfs_files import find_memory_dir
@@ -294,12 +295,23 @@ class Components:
             volume_service,
             artifact_service,
             self._logs,
+            lazy_services={"AgentBackupService": self._load_backup_service},
         )
         self._settings = _with_port(settings, port)
         self._stack.push_async_callback(server.stop, SERVER_STOP_S)
         if settings.metrics_address:
             directory = credentials.directory if credentials else None
             self._stack.callback(self._metrics.serve(settings.metrics_address, directory))
+
+    def _load_backup_service(self) -> tuple[Any, Resolve]:
+        from cloudless.agent.api.volume_backups import SERVICE, AgentBackups
+        from cloudless.agent.volume_backups.storage_relay import open_repository
+
+        settings, connect = self._settings, partial(open_repository, dialer=Dialer(self._credentials))
+        service = AgentBackups(
+            settings.data_dir, settings.disk_reserve_mb, self._volumes, self.runner, self._image_volumes, connect
+        )
+        return SERVICE, partial(getattr, service)
 
     async def _load(self) -> tuple[AgentState, Sequence[LocalTask]]:
         """Load the agent's state from disk, and increment its restart counter (the incarnation number)."""

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import functools
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from contextlib import aclosing, contextmanager
 from typing import Any
 
 from cloudless.adapters.clock_and_ids import SystemClock
-from cloudless.adapters.grpc.server import GrpcServer
+from cloudless.adapters.grpc.server import GrpcServer, Resolve
 from cloudless.agent.api.artifacts import SERVICE as ARTIFACT_SERVICE
 from cloudless.agent.api.artifacts import AgentArtifacts
 from cloudless.agent.api.authorizer import CoordinatorAuthorizer
@@ -124,6 +124,7 @@ async def start_server(
     volumes: AgentVolumes | None = None,
     artifacts: AgentArtifacts | None = None,
     retention: LogRetention | None = None,
+    lazy_services: Mapping[str, Callable[[], tuple[Any, Resolve]]] | None = None,
 ) -> tuple[GrpcServer, int]:
     """Start the agent's gRPC server on `address`, and return the server and its port.
 
@@ -148,6 +149,8 @@ async def start_server(
         server.add(VOLUME_SERVICE, functools.partial(getattr, volumes))
     if artifacts is not None:
         server.add(ARTIFACT_SERVICE, functools.partial(getattr, artifacts))
+    for name, load in (lazy_services or {}).items():
+        server.add_lazy(f"{SERVICE.file.package}.{name}", load)
     port = await server.start()
     await server.set_serving(True)
     return server, port
