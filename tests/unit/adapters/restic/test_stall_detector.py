@@ -1,0 +1,40 @@
+"""A slow restic keeps running, and a stuck restic is detected."""
+
+from cloudless.adapters.restic.stall_detector import StallDetector
+
+RETRY = "Save(<data/12ab>) returned error, retrying after 1.2s: "
+
+
+def test_status_lines_in_which_only_the_time_changes_are_not_progress():
+    detector, total_bytes = StallDetector(60, 0), 0
+    for now_s in range(62):
+        line = f'{{"seconds_elapsed":{now_s},"bytes_done":5,"current_files":["{"x" * 4000}"]}}'
+        total_bytes += len(line) + 100
+        detector.record_output(line, now_s)
+        detector.record_io(total_bytes, now_s)
+        assert detector.is_stalled(now_s) == (now_s > 60)
+
+
+def test_slow_transfers_and_slow_deletions_are_progress():
+    transfer, deletion = StallDetector(60, 0), StallDetector(60, 0)
+    for now_s in range(600):
+        transfer.record_io(now_s * 2000, now_s)
+        deletion.record_output(f"[0:{now_s}] {now_s // 30} / 100 files deleted", now_s)
+        assert not transfer.is_stalled(now_s)
+        assert not deletion.is_stalled(now_s)
+
+
+def test_a_request_that_keeps_failing_is_a_stall_even_if_its_retries_transfer_data():
+    detector = StallDetector(60, 0)
+    for now_s in (1, 30, 62):
+        detector.record_error(RETRY + "connection reset", now_s)
+        detector.record_io(now_s << 20, now_s)
+        assert detector.is_stalled(now_s) == (now_s == 62)
+    detector.record_error("Save(<data/12ab>) operation successful after 3 retries", 63)
+    assert not detector.is_stalled(63)
+
+
+def test_a_full_target_is_not_retried():
+    detector = StallDetector(60, 0)
+    detector.record_error(RETRY + "client.PutObject: Bucket quota exceeded", 1)
+    assert detector.is_stalled(1)
