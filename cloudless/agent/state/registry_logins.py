@@ -57,11 +57,11 @@ class RegistryLogins:
             )
 
     def _cache(self, credentials: RegistryCredentials) -> None:
-        self._logins = {(login.namespace, login.registry): _to_login(login) for login in credentials.logins}
+        self._logins = {(login.namespace, login.registry): to_login(login) for login in credentials.logins}
         register_secret(*(login.password for login in credentials.logins))
 
 
-def _to_login(login: RegistryCredentials.Login) -> ImageLogin:
+def to_login(login: RegistryCredentials.Login) -> ImageLogin:
     scope = "" if login.shared else f" -n {login.namespace}"
     return ImageLogin(
         registry=login.registry,
