@@ -295,7 +295,10 @@ class Components:
             volume_service,
             artifact_service,
             self._logs,
-            lazy_services={"AgentBackupService": self._load_backup_service},
+            lazy_services={
+                "AgentBackupService": self._load_backup_service,
+                "AgentStorageService": self._load_storage_service,
+            },
         )
         self._settings = _with_port(settings, port)
         self._stack.push_async_callback(server.stop, SERVER_STOP_S)
@@ -311,6 +314,13 @@ class Components:
         service = AgentBackups(
             settings.data_dir, settings.disk_reserve_mb, self._volumes, self.runner, self._image_volumes, connect
         )
+        return SERVICE, partial(getattr, service)
+
+    def _load_storage_service(self) -> tuple[Any, Resolve]:
+        from cloudless.agent.api.node_storage import SERVICE, AgentStorage
+
+        settings = self._settings
+        service = AgentStorage(settings.node_id, settings.data_dir, settings.disk_reserve_mb, lambda: self._agent_id)
         return SERVICE, partial(getattr, service)
 
     async def _load(self) -> tuple[AgentState, Sequence[LocalTask]]:

@@ -17,7 +17,7 @@ from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
 from cloudless.coordinator.state.expiry_leases import RecordLeases, RollingLease
 from cloudless.core import keys
-from cloudless.core.model import TaskState, WorkloadMode
+from cloudless.core.model import BackupRepository, TaskState, VolumeSnapshot, WorkloadMode
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import node_pb2, objects_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
@@ -192,3 +192,15 @@ async def test_a_drain_may_have_a_deadline_and_only_a_node_out_of_reach_is_remov
         await made.nodes.RemoveNode(remove, None)
         assert set(made.cluster.replica.machine.nodes) == {"n2"}
         await eventually(lambda: set(made.cluster.wanted().values()) == {"n2"})
+
+
+@virtually
+async def test_removing_a_node_with_backups_records_their_loss() -> None:
+    async with serving() as made:
+        repository = BackupRepository(namespace="shop", id="v1", target="node:n1", snapshots=(VolumeSnapshot(id="s"),))
+        await made.cluster.put(keys.backup_repository("shop", "v1"), repository)
+        for node_id in ("n1", "n2"):
+            await made.cluster.set_reachable(node_id, False)
+            await made.nodes.RemoveNode(node_pb2.RemoveNodeRequest(node_id=node_id), None)
+        events = made.cluster.replica.machine.events.values()
+        assert [event.subject for event in events if event.kind == "VolumeBackupsLost"] == ["node/n1"]
