@@ -1,0 +1,157 @@
+"""Enable and disable the scheduled backups of a volume, a namespace or the whole cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
+from cloudless.coordinator.api.volume_backups.recovery_key import (
+    is_key_pending,
+    require_backup_support,
+    with_recovery_key,
+)
+from cloudless.coordinator.identity.caller import allowed_namespaces
+from cloudless.core import keys
+from cloudless.core.model import BackupPolicy
+from cloudless.core.plan import Change, PutRecord
+from cloudless.core.state import View
+from cloudless.core.volume_backups import catalog, placement
+from cloudless.core.volume_backups.commands import get_command_workload
+from cloudless.core.volume_backups.policies import COMMAND_FIELDS, KEEP_FIELDS, list_uncovered, validate_policy
+from cloudless.core.volume_backups.requests import explain_missing_volume
+from cloudless.core.volumes.names import is_valid_name
+from cloudless.core.volumes.volume_lookup import find_volume
+from cloudless.errors import Conflict, InvalidSpec, Problem
+from cloudless.rpc import codec
+from cloudless.rpc.v1 import common_pb2, objects_pb2
+from cloudless.rpc.v1 import volume_backup_pb2 as pb
+
+_SETTINGS = ("target", "schedule", "time_zone", *KEEP_FIELDS, "verify_interval_s", "freeze_timeout_s", "workload")
+
+
+class PolicyHandlers:
+    def __init__(self, context: HandlerContext) -> None:
+        self._access = context.access
+        self._issuer = context.issuer
+
+    async def EnableVolumeBackups(
+        self, request: pb.EnableVolumeBackupsRequest, context: Any
+    ) -> pb.EnableVolumeBackupsResponse:
+        namespace, volume = _parse_scope(request)
+
+        def decide(view: View) -> WriteDecision:
+            require_backup_support(view)
+            if volume and not _is_known_volume(view, namespace, volume):
+                raise explain_missing_volume(namespace, volume)
+            policy = _apply_settings(view, self._copy_policy(view, namespace, volume), request)
+            if policy.target:
+                catalog.get_target(view, policy.target)
+            elif not catalog.list_targets(view) and len(view.nodes) <= 1:
+                raise Conflict(f"cannot enable backups: {placement.NO_DESTINATION}", hint=placement.NO_DESTINATION_HINT)
+            return WriteDecision(with_recovery_key(view, self._issuer, self._plan_write(view, policy)), {})
+
+        written = await self._access.write(request.options, serialize_request(request), decide, context)
+        view = await self._access.read_view(common_pb2.ReadOptions(min_revision=written.revision), context)
+        policy = catalog.resolve_policy(view, namespace, volume)
+        uncovered = list_uncovered(view, namespace, volume, self._access.clock.wall_ms())
+        return pb.EnableVolumeBackupsResponse(
+            header=self._access.header(written.revision),
+            policy=codec.to_message(policy, objects_pb2.BackupPolicy),
+            volumes=self._list_covered(namespace, volume),
+            uncovered=[pb.UncoveredData(**entry._asdict()) for entry in uncovered],
+            recovery_key_pending=is_key_pending(view),
+            warnings=_list_warnings(view, policy),
+        )
+
+    async def DisableVolumeBackups(
+        self, request: pb.DisableVolumeBackupsRequest, context: Any
+    ) -> pb.DisableVolumeBackupsResponse:
+        namespace, volume = _parse_scope(request)
+
+        def decide(view: View) -> WriteDecision:
+            require_backup_support(view)
+            change = self._plan_write(view, replace(self._copy_policy(view, namespace, volume), enabled=False))
+            if volume and not _is_known_volume(view, namespace, volume):
+                if not catalog.resolve_policy(view, namespace, volume).volume:
+                    raise explain_missing_volume(namespace, volume)
+                policy_put, event = change.puts
+                change = replace(change, puts=(event,), deletes=(policy_put.key,))
+            return WriteDecision(change, {})
+
+        written = await self._access.write(
+            request.options, serialize_request(request), decide, context, allow_low_space=True
+        )
+        return pb.DisableVolumeBackupsResponse(
+            header=self._access.header(written.revision), still_enabled=self._list_covered(namespace, volume)
+        )
+
+    def _copy_policy(self, view: View, namespace: str, volume: str) -> BackupPolicy:
+        inherited = catalog.resolve_policy(view, namespace, volume)
+        return replace(inherited, namespace=namespace, volume=volume, updated_at_ms=self._access.clock.wall_ms())
+
+    def _plan_write(self, view: View, policy: BackupPolicy) -> Change:
+        if policy.volume:
+            subject, scope = f"volume/{policy.namespace}/{policy.volume}", f"volume {policy.volume}"
+        else:
+            subject, scope = f"namespace/{policy.namespace}" if policy.namespace else "cluster", "all volumes"
+        key = keys.backup_policy(policy.namespace, policy.volume)
+        reason = f"backups of {scope} are {'enabled' if policy.enabled else 'disabled'}"
+        kind = "VolumeBackupsEnabled" if policy.enabled else "VolumeBackupsDisabled"
+        puts = (PutRecord(key, policy), self._access.event(kind, subject, reason))
+        return Change(puts=puts, preconditions=(catalog.record_unchanged(view, key),), reason=reason)
+
+    def _list_covered(self, namespace: str, volume: str) -> list[pb.CoveredVolume]:
+        return [
+            pb.CoveredVolume(namespace=entry.volume.namespace, name=entry.volume.name, target=entry.repository.target)
+            for entry in placement.list_assignments(self._access.view, self._access.clock.wall_ms(), namespace, volume)
+            if entry.policy.enabled and entry.repository is not None
+        ]
+
+
+def require_valid_names(namespace: str, volume: str | None) -> None:
+    problems = []
+    if not keys.NAME_PATTERN.fullmatch(namespace):
+        problems.append(Problem("namespace", "must be the name of a namespace"))
+    if volume is not None and not is_valid_name(volume):
+        problems.append(Problem("volume", "must be the name of a volume, as shown by `cloudless volume list`"))
+    if problems:
+        raise InvalidSpec(problems)
+
+
+def _parse_scope(request: pb.EnableVolumeBackupsRequest | pb.DisableVolumeBackupsRequest) -> tuple[str, str]:
+    if request.namespace or request.volume:
+        require_valid_names(request.namespace, request.volume or None)
+    return request.namespace, request.volume
+
+
+def _is_known_volume(view: View, namespace: str, volume: str) -> bool:
+    return find_volume(view, namespace, volume) is not None or bool(catalog.list_repositories(view, namespace, volume))
+
+
+def _apply_settings(view: View, existing: BackupPolicy, request: Any) -> BackupPolicy:
+    updates = {name: getattr(request, name) for name in _SETTINGS if request.HasField(name)}
+    updates |= {name: tuple(getattr(request, name).args) for name in COMMAND_FIELDS if request.HasField(name)}
+    policy = replace(existing, enabled=True, **updates)
+    if problems := list(validate_policy(policy)):
+        raise InvalidSpec(problems)
+    if updates.keys() & {*COMMAND_FIELDS, "workload"}:
+        policy = replace(policy, privileged=not allowed_namespaces())
+        if policy.workload or any(getattr(policy, name) for name in COMMAND_FIELDS):
+            # The choice is stored, so that the commands keep working if another workload mounts the volume later.
+            policy = replace(policy, workload=get_command_workload(view, policy).name)
+    return policy
+
+
+def _list_warnings(view: View, policy: BackupPolicy) -> Iterator[str]:
+    if catalog.is_paused(view):
+        yield "no backups are created until an admin runs `cloudless cluster resume`"
+    if not catalog.list_targets(view):
+        yield (
+            "the backups are stored on other nodes, so they do not survive the loss of the whole cluster; add a "
+            "target with `cloudless backup target add`"
+        )
+    if policy.dump_command and not policy.restore_command:
+        yield "without a restore command, a dump can be restored only as a file in a new volume"

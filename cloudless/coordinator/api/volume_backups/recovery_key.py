@@ -1,0 +1,75 @@
+"""Create the recovery key and hand it to an admin.
+
+The key is returned by a read, so it is never part of a stored response. It stays readable until the client confirms
+its receipt, so a lost response does not lose the key.
+"""
+
+from __future__ import annotations
+
+import hmac
+from dataclasses import replace
+from typing import Any
+
+from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
+from cloudless.coordinator.api.state_access import WriteDecision
+from cloudless.coordinator.identity.certificate_issuer import Issuer
+from cloudless.coordinator.volume_backups.secrets import decrypt_recovery_key, generate_recovery_key
+from cloudless.core import keys
+from cloudless.core.identity.key_rotation import key_rotation_unchanged
+from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.state import View
+from cloudless.core.volume_backups.catalog import LEVEL, find_recovery_key, record_unchanged
+from cloudless.errors import InvalidSpec, Problem
+from cloudless.rpc.v1 import common_pb2
+from cloudless.rpc.v1 import volume_backup_pb2 as pb
+
+
+class RecoveryKeyHandlers:
+    def __init__(self, context: HandlerContext) -> None:
+        self._access = context.access
+        self._issuer = context.issuer
+
+    async def GetRecoveryKey(self, request: pb.GetRecoveryKeyRequest, context: Any) -> pb.GetRecoveryKeyResponse:
+        view = await self._access.read_view(common_pb2.ReadOptions(), context)
+        key = decrypt_recovery_key(view, self._issuer) if is_key_pending(view) else ""
+        return pb.GetRecoveryKeyResponse(header=self._access.header(), recovery_key=key)
+
+    async def ConfirmRecoveryKey(
+        self, request: pb.ConfirmRecoveryKeyRequest, context: Any
+    ) -> pb.ConfirmRecoveryKeyResponse:
+        def decide(view: View) -> WriteDecision:
+            record, received = find_recovery_key(view), request.recovery_key.encode()
+            if record is None or not hmac.compare_digest(received, decrypt_recovery_key(view, self._issuer).encode()):
+                raise InvalidSpec([Problem("recovery_key", "is not the recovery key of this cluster")])
+            reason = "an admin has received the recovery key"
+            event = self._access.event("RecoveryKeyReceived", "cluster", reason)
+            change = Change(
+                puts=(PutRecord(keys.RECOVERY_KEY, replace(record, confirmed=True)), event),
+                preconditions=(record_unchanged(view, keys.RECOVERY_KEY),),
+                reason=reason,
+            )
+            return WriteDecision(None if record.confirmed else change, {})
+
+        written = await self._access.write(request.options, request.DESCRIPTOR.name.encode(), decide, context)
+        return pb.ConfirmRecoveryKeyResponse(header=self._access.header(written.revision))
+
+
+def require_backup_support(view: View) -> None:
+    require_encryption(view, "volume backups", LEVEL)
+
+
+def is_key_pending(view: View) -> bool:
+    record = find_recovery_key(view)
+    return record is not None and not record.confirmed
+
+
+def with_recovery_key(view: View, issuer: Issuer, change: Change) -> Change:
+    """Extend a change so that it creates the recovery key, unless the cluster has one."""
+    if find_recovery_key(view) is not None:
+        return change
+    return replace(
+        change,
+        puts=(*change.puts, PutRecord(keys.RECOVERY_KEY, generate_recovery_key(issuer))),
+        preconditions=(*change.preconditions, Precondition(keys.RECOVERY_KEY, 0), key_rotation_unchanged(view)),
+    )

@@ -1,0 +1,84 @@
+"""The dependencies of a running job, and its writes to the repository records."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from cloudless.coordinator.state.cluster_state_replica import Replica
+from cloudless.coordinator.state.group_commit import Committer
+from cloudless.coordinator.state.transaction_commit import commit_changes
+from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
+from cloudless.coordinator.volume_backups.repositories import Repositories
+from cloudless.core.model import BackupRepository
+from cloudless.core.state import View
+from cloudless.core.volume_backups.catalog import find_repository, plan_repository_update
+from cloudless.core.volume_backups.planner import Job
+from cloudless.core.volume_backups.transitions import update_status
+from cloudless.errors import NotFound
+from cloudless.ports import Clock, IdGenerator
+from cloudless.rpc.v1 import agent_backup_pb2 as pb
+
+WRITE_DELAY_MIN_S = 0.05
+WRITE_DELAY_MAX_S = 5.0
+PHASE_LENGTH_MAX = 32
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BackupDependencies:
+    """`save_state` stores the cluster state in the named target, so that a recovery finds the new backups."""
+
+    replica: Replica
+    repositories: Repositories
+    agents: BackupAgents
+    clock: Clock
+    ids: IdGenerator
+    save_state: Callable[[str, Committer], Awaitable[None]] | None = None
+
+
+@dataclass(slots=True)
+class JobContext:
+    dependencies: BackupDependencies
+    committer: Committer
+    job: Job
+    _progress: dict[str, Any] = field(default_factory=dict)
+
+    @property
+    def view(self) -> View:
+        return self.dependencies.replica.machine
+
+    def now_ms(self) -> int:
+        return self.dependencies.clock.wall_ms()
+
+    async def update(
+        self, record: BackupRepository, transition: Callable[..., BackupRepository], *args: Any, **kwargs: Any
+    ) -> BackupRepository:
+        """Apply an idempotent transition to the current version of a record, and return the stored result.
+
+        The write is repeated until the term ends. A job therefore never proceeds without its record, and a full etcd
+        database does not cause repeated freezes. Raises NotFound if the record was removed.
+        """
+        delay_s = WRITE_DELAY_MIN_S
+        while (current := find_repository(self.view, record.namespace, record.id)) is not None:
+            updated = transition(current, *args, **kwargs)
+            reason = f"update the {self.job.operation.value} status of volume {record.volume}"
+            change = replace(plan_repository_update(self.view, [updated], reason), routine=True)
+            if updated == current or not await commit_changes(self.committer, self.dependencies.replica, [change]):
+                return updated
+            await self.dependencies.clock.sleep(delay_s)
+            delay_s = min(2 * delay_s, WRITE_DELAY_MAX_S)
+        raise NotFound(f"repository {record.id} of volume {record.volume} was removed")
+
+    async def start_phase(self, phase: str, node_id: str = "") -> None:
+        self._progress = {"phase": phase, "node_id": node_id, "done_bytes": 0, "total_bytes": 0}
+        await self.store_progress()
+
+    def on_progress(self, progress: pb.AgentBackupProgress) -> None:
+        self._progress.update(
+            phase=progress.phase[:PHASE_LENGTH_MAX], done_bytes=progress.done_bytes, total_bytes=progress.total_bytes
+        )
+
+    async def store_progress(self) -> None:
+        for record in self.job.repositories:
+            await self.update(record, lambda current: update_status(current, self.job.operation, **self._progress))

@@ -1,0 +1,158 @@
+"""Derive the problems of volume backups. This module is imported only if the cluster uses volume backups."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from cloudless.core.cluster_problem import ERROR, WARNING, ClusterProblem
+from cloudless.core.model import BackupOperation, BackupPolicy, BackupRepository
+from cloudless.core.problems.catalog import build_problem
+from cloudless.core.state.cluster_view import View
+from cloudless.core.text.durations import format_age
+from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volume_backups import catalog, placement, schedule
+from cloudless.core.volume_backups.retention import has_unresolved_damage
+
+START_GRACE_MS = 3_600_000
+"""How long after its due time an operation that has not started is overdue."""
+COMPLETION_GRACE_MS = 12 * 3_600_000
+NOTICE_MS = 86_400_000
+"""How long repaired damage, and a failure that is not retried, remain in the problem list."""
+
+
+def find_volume_backup_problems(view: View, now_ms: int, may_see: Callable[[str], bool]) -> list[ClusterProblem]:
+    """Return at most one problem of each kind for a volume name."""
+    if catalog.is_paused(view):
+        return []
+    assignments = [entry for entry in placement.list_assignments(view, now_ms) if may_see(entry.volume.namespace)]
+    active = placement.map_active_policies(assignments)
+    problems = [*_find_unsaved_key(view)]
+    problems += [_report_no_destination(view, a) for a in assignments if a.policy.enabled and a.repository is None]
+    for repository in sorted(catalog.list_repositories(view), key=lambda other: other.created_at_ms):
+        if may_see(repository.namespace) and not catalog.is_lost(view, repository):
+            policy = active.get(catalog.repository_key(repository))
+            problems += _RepositoryAnalysis(view, repository, policy, now_ms).find_problems()
+    return list({problem.id: problem for problem in problems}.values())
+
+
+def _find_unsaved_key(view: View) -> Iterator[ClusterProblem]:
+    key = catalog.find_recovery_key(view)
+    if key is not None and not key.confirmed and catalog.list_repositories(view):
+        yield build_problem(
+            "recovery-key-unsaved",
+            "",
+            "no admin has received the recovery key, so the backups cannot be read if the cluster is lost",
+            "Run `cloudless backup key` as an admin, and store the key outside the cluster.",
+        )
+
+
+def _report_no_destination(view: View, assignment: placement.Assignment) -> ClusterProblem:
+    volume, target = assignment.volume, assignment.policy.target
+    subject = f"{volume.namespace}/{volume.name}"
+    reason = f"its target {target} does not exist" if target else placement.NO_DESTINATION
+    offline = [] if target else [node_id for node_id, node in sorted(view.nodes.items()) if not node.reachable]
+    return build_problem(
+        "volume-backup-failed",
+        subject,
+        f"volume {qualified(volume.namespace, volume.name)} is not backed up: {reason}",
+        "Add a target with `cloudless backup target add`.",
+        causes=[f"node-offline/{node_id}" for node_id in offline],
+        volumes=[subject],
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _RepositoryAnalysis:
+    """`policy` is None unless the repository receives scheduled backups."""
+
+    view: View
+    repository: BackupRepository
+    policy: BackupPolicy | None
+    now_ms: int
+
+    @property
+    def _name(self) -> str:
+        return qualified(self.repository.namespace, self.repository.volume)
+
+    def find_problems(self) -> Iterator[ClusterProblem]:
+        if not self.repository.deleting:
+            yield from self._check_backup()
+            yield from self._check_damage()
+            if not has_unresolved_damage(self.repository):
+                yield from self._check_verification()
+        yield from self._check_pruning()
+
+    def _check_backup(self) -> Iterator[ClusterProblem]:
+        status, volume = self.repository.backup, catalog.find_source_volume(self.view, self.repository)
+        if volume is None:
+            return
+        snapshots = catalog.list_restorable(self.view, self.repository)
+        age = format_age(snapshots[-1].captured_at_ms, self.now_ms) if snapshots else ""
+        last = f"The last backup is {age} old." if age else "The volume has no backup in this target."
+        run = f"`cloudless backup run {self._name}`"
+        if self._has_failed(status):
+            message = f"the backup of volume {self._name} to {self.repository.target} failed: {status.error}"
+            yield self._build("failed", message, f"{last} Fix the reported error, and run {run}.", volume.node_id)
+        elif self.policy is not None:
+            due_ms = schedule.compute_next_backup_ms(self.view, self.repository, self.policy, self.now_ms)
+            if self._is_overdue(status, due_ms):
+                message = f"the backup of volume {self._name} is overdue"
+                yield self._build("overdue", message, f"{last} Run {run} to see the cause.", volume.node_id)
+
+    def _check_verification(self) -> Iterator[ClusterProblem]:
+        status, verify = self.repository.verification, f"`cloudless backup verify {self._name}`"
+        if self._has_failed(status):
+            message = f"the backup of volume {self._name} failed verification: {status.error}"
+            yield self._build("unverified", message, f"Fix the reported error, and run {verify}.", status.node_id)
+        elif self.policy is not None:
+            due_ms = schedule.compute_next_verification_ms(self.view, self.repository, self.policy, self.now_ms)
+            if due_ms is not None and self._is_overdue(status, due_ms):
+                message = f"the verification of the backup of volume {self._name} is overdue"
+                fix = f"Run {verify} to see the cause."
+                yield self._build("unverified", message, fix, self.repository.backup.node_id)
+
+    def _check_damage(self) -> Iterator[ClusterProblem]:
+        repository, is_unresolved = self.repository, has_unresolved_damage(self.repository)
+        if not is_unresolved and not (repository.damage and self.now_ms < repository.damaged_at_ms + NOTICE_MS):
+            return
+        if not is_unresolved:
+            advice = "A backup has been verified since then. This warning clears a day after the damage was found."
+        elif not catalog.can_prune(self.view, repository.target):
+            advice = "Add pruning credentials with `cloudless backup target add`, so that the leader can repair it."
+        elif self.policy is not None:
+            advice = "The leader repairs the repository, and then creates and verifies a new backup."
+        else:
+            advice = f"To discard them, run `cloudless backup delete {self._name} --id {repository.id}`."
+        subject = f"{repository.namespace}/{repository.volume}"
+        yield build_problem(
+            "volume-backup-damaged",
+            subject,
+            f"backups of volume {self._name} in {repository.target} were damaged: {repository.damage}",
+            f"Check the target's storage. `cloudless backup list {self._name}` shows the affected backups. {advice}",
+            severity=ERROR if is_unresolved else WARNING,
+            volumes=[subject],
+        )
+
+    def _check_pruning(self) -> Iterator[ClusterProblem]:
+        target, error = self.repository.target, self.repository.pruning.error
+        if error and catalog.can_prune(self.view, target):
+            message = f"old backups of volume {self._name} cannot be removed from {target}: {error}"
+            yield self._build("pruning-failed", message, "Fix the reported error. The leader retries automatically.")
+
+    def _has_failed(self, status: BackupOperation) -> bool:
+        if self.policy is not None or not status.error:
+            return bool(status.error)
+        # Without a schedule, only a requested backup can have failed, unless a user has changed the policy since.
+        policy = catalog.resolve_policy(self.view, self.repository.namespace, self.repository.volume)
+        return not policy.enabled and max(policy.updated_at_ms, self.now_ms - NOTICE_MS) < status.finished_at_ms
+
+    def _is_overdue(self, status: BackupOperation, due_ms: int) -> bool:
+        since_ms = max(due_ms, self.policy.updated_at_ms if self.policy is not None else 0)
+        return self.now_ms > since_ms + (COMPLETION_GRACE_MS if status.phase else START_GRACE_MS)
+
+    def _build(self, kind: str, message: str, fix: str, *node_ids: str) -> ClusterProblem:
+        subject = f"{self.repository.namespace}/{self.repository.volume}"
+        offline = placement.list_offline_nodes(self.view, self.repository, *node_ids)
+        causes = [f"node-offline/{node_id}" for node_id in offline]
+        return build_problem(f"volume-backup-{kind}", subject, message, fix, causes=causes, volumes=[subject])

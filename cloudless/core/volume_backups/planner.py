@@ -1,0 +1,192 @@
+"""Plan the leader's work on volume backups from the cluster state and the jobs that are running.
+
+A repository has at most one job. A backup is verified and old backups are pruned before the next backup starts, so a
+frequent schedule cannot starve these operations.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from cloudless.core import keys
+from cloudless.core.model import BackupPolicy, BackupRepository
+from cloudless.core.plan import Change
+from cloudless.core.state.cluster_view import View
+from cloudless.core.volume_backups import catalog, placement, schedule
+from cloudless.core.volume_backups.catalog import repository_key
+from cloudless.core.volume_backups.retention import select_expired
+from cloudless.core.volume_backups.schedule import is_requested
+from cloudless.core.volume_backups.transitions import Operation, clear_progress, get_status
+from cloudless.core.volumes.restore_state import find_restore, is_data_available
+from cloudless.core.volumes.volume_lookup import find_move
+
+CONCURRENCY = {Operation.BACKUP: 4, Operation.VERIFICATION: 2, Operation.PRUNING: 1}
+"""The maximum number of jobs of each kind. In addition, each node creates one backup at a time."""
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """An operation to run. Only a backup has a `node_id`, and can have more than one repository."""
+
+    operation: Operation
+    repositories: tuple[BackupRepository, ...]
+    node_id: str = ""
+
+    @property
+    def keys(self) -> frozenset[str]:
+        return frozenset(map(repository_key, self.repositories))
+
+
+def plan_records(view: View, running: Sequence[Job], now_ms: int) -> Iterator[Change]:
+    """Create the records of new repositories, remove obsolete records, and clear the progress of interrupted jobs."""
+    for assignment in () if catalog.is_paused(view) else placement.list_assignments(view, now_ms):
+        new = assignment.repository
+        if assignment.policy.enabled and new and not catalog.find_repository(view, new.namespace, new.id):
+            if find_move(assignment.volume) is None and repository_key(new) not in view.quarantined:
+                yield plan_repository_write(view, new, f"back up volume {new.volume} to {new.target}")
+    busy = frozenset[str]().union(*(job.keys for job in running))
+    for repository in catalog.list_repositories(view):
+        if _is_abandoned(view, repository):
+            yield plan_record_removal(view, repository)
+        elif repository_key(repository) not in busy:
+            if stale := [operation for operation in Operation if get_status(repository, operation).phase]:
+                reason = f"the {stale[0].value} of volume {repository.volume} was interrupted"
+                yield catalog.plan_repository_update(view, [clear_progress(repository, stale[0])], reason)
+
+
+def plan_repository_write(view: View, repository: BackupRepository, reason: str) -> Change:
+    """Store a record that may be new, unless its volume or target has changed."""
+    change = catalog.plan_repository_update(view, [repository], reason)
+    guarded = (keys.volume(repository.namespace, repository.volume), keys.backup_target(repository.target))
+    guards = (catalog.record_unchanged(view, key) for key in guarded)
+    return replace(change, preconditions=(*change.preconditions, *guards))
+
+
+def plan_record_removal(view: View, repository: BackupRepository) -> Change:
+    key = repository_key(repository)
+    reason = f"remove repository {repository.id} of volume {repository.volume}"
+    return Change(deletes=(key,), preconditions=(catalog.record_unchanged(view, key),), reason=reason)
+
+
+def _is_abandoned(view: View, repository: BackupRepository) -> bool:
+    if not catalog.is_lost(view, repository):
+        return False
+    if catalog.find_storage_node(repository) is not None:  # the node may join again with its disk
+        return repository.deleting
+    return keys.backup_target(repository.target) not in view.quarantined
+
+
+def is_obsolete(view: View, job: Job) -> bool:
+    """Return whether a running job must be canceled. It is planned again if it is still due."""
+    restore_sources = catalog.list_restore_sources(view)
+    for planned in job.repositories:
+        repository = catalog.find_repository(view, planned.namespace, planned.id)
+        if repository is None or (repository.deleting and job.operation is not Operation.PRUNING):
+            return True
+        if (planned.namespace, planned.id) in restore_sources:
+            return True
+        if job.operation is Operation.BACKUP and _is_volume_changing(view, repository):
+            return True
+    return False
+
+
+def _is_volume_changing(view: View, repository: BackupRepository) -> bool:
+    volume = catalog.find_source_volume(view, repository)
+    return volume is not None and (find_move(volume) is not None or find_restore(volume) is not None)
+
+
+def plan_jobs(view: View, running: Sequence[Job], now_ms: int) -> list[Job]:
+    """Return the jobs to start. Requests come first, followed by the operations that have waited longest."""
+    active = placement.map_active_policies(placement.list_assignments(view, now_ms))
+    due = [
+        (repository, operation)
+        for repository in catalog.list_repositories(view)
+        if (operation := _find_due_operation(view, repository, active.get(repository_key(repository)), now_ms))
+    ]
+    due.sort(key=lambda entry: (not is_requested(get_status(*entry)), get_status(*entry).finished_at_ms))
+    jobs = list(running)
+    for repository, operation in due:
+        volume = catalog.find_source_volume(view, repository) if operation is Operation.BACKUP else None
+        job = Job(operation, (repository,), volume.node_id if volume is not None else "")
+        if _has_capacity(job, jobs):
+            job = _add_companions(view, job, active) if volume is not None else job
+            if _has_capacity(job, jobs) and not is_obsolete(view, job):
+                jobs.append(job)
+    return jobs[len(running) :]
+
+
+def _has_capacity(job: Job, running: Sequence[Job]) -> bool:
+    if any(job.keys & other.keys or (job.node_id and job.node_id == other.node_id) for other in running):
+        return False
+    return sum(other.operation is job.operation for other in running) < CONCURRENCY[job.operation]
+
+
+def _add_companions(view: View, job: Job, active: Mapping[str, BackupPolicy]) -> Job:
+    """Extend a backup to the volumes that must be captured at the same time. A dump is always taken alone."""
+    (first,) = job.repositories
+    volume = catalog.find_source_volume(view, first)
+    if volume is None or catalog.resolve_policy(view, first.namespace, first.volume).dump_command:
+        return job
+    names = placement.find_capture_group(view, volume) - {volume.name}
+    companions = [
+        other
+        for other in catalog.list_repositories(view, first.namespace)
+        if other.volume in names and (policy := active.get(repository_key(other))) and not policy.dump_command
+    ]
+    return replace(job, repositories=(first, *companions))
+
+
+def _find_due_operation(
+    view: View, repository: BackupRepository, policy: BackupPolicy | None, now_ms: int
+) -> Operation | None:
+    """Return the next operation on a repository. `policy` is None unless the repository receives scheduled backups."""
+    if is_requested(repository.verification) and not repository.deleting:
+        return Operation.VERIFICATION
+    if catalog.is_paused(view):
+        return None
+    is_available = not catalog.is_lost(view, repository) and not placement.list_offline_nodes(view, repository)
+    prunes = is_available and _is_pruning_due(view, repository, policy, now_ms)
+    if repository.deleting or (prunes and repository.needs_repair):
+        return Operation.PRUNING if prunes else None
+    if is_requested(repository.backup):
+        return Operation.BACKUP
+    if is_available and _is_verification_due(view, repository, policy, now_ms):
+        return Operation.VERIFICATION
+    if prunes:
+        return Operation.PRUNING
+    volume = catalog.find_source_volume(view, repository)
+    if policy is None or volume is None or not is_available or not is_data_available(view, volume):
+        return None
+    return Operation.BACKUP if schedule.compute_next_backup_ms(view, repository, policy, now_ms) <= now_ms else None
+
+
+def _is_verification_due(view: View, repository: BackupRepository, policy: BackupPolicy | None, now_ms: int) -> bool:
+    if policy is not None:
+        due_ms = schedule.compute_next_verification_ms(view, repository, policy, now_ms)
+    else:  # without a schedule, the last backup gets one attempt
+        snapshot = schedule.find_snapshot_to_verify(view, repository, now_ms)
+        is_new = snapshot is not None and snapshot.captured_at_ms > repository.verification.finished_at_ms
+        due_ms = snapshot.captured_at_ms if snapshot is not None and is_new else None
+    return due_ms is not None and due_ms <= now_ms and bool(placement.select_verifiers(view, repository))
+
+
+def _is_pruning_due(view: View, repository: BackupRepository, policy: BackupPolicy | None, now_ms: int) -> bool:
+    if not catalog.can_prune(view, repository.target):
+        return False
+    if is_requested(repository.pruning):
+        return True
+    if repository.pruning.failures:
+        return schedule.compute_retry_ms(view, repository, repository.pruning) <= now_ms
+    if repository.deleting or repository.needs_repair or any(snapshot.deleting for snapshot in repository.snapshots):
+        return True
+    return policy is not None and bool(select_expired(repository, policy, now_ms))
+
+
+def select_removable(view: View, repository: BackupRepository, now_ms: int) -> frozenset[str]:
+    """Return the backups that retention removes. Nothing expires during a restore or without scheduled backups."""
+    assignments = placement.list_assignments(view, now_ms, repository.namespace, repository.volume)
+    policy = placement.map_active_policies(assignments).get(repository_key(repository))
+    if policy is None or (repository.namespace, repository.id) in catalog.list_restore_sources(view):
+        return frozenset()
+    return select_expired(repository, policy, now_ms)

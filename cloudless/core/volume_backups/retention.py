@@ -1,0 +1,51 @@
+"""Select the backups of a volume that have expired.
+
+A policy keeps the most recent backups, and the newest backup of each of a number of days, weeks and months (in UTC).
+Only periods with a backup count, so an outage expires nothing. Doubtful backups never displace good ones: the policy
+is applied a second time without the backups that failed their check or that the leader did not create. This also
+defeats forged snapshots in an append-only target.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import UTC, datetime
+
+from cloudless.core.model import BackupPolicy, BackupRepository, VolumeSnapshot
+
+DAMAGED_RETENTION_MS = 7 * 86_400_000
+"""How long damaged backups are kept, so that a user can salvage their intact files."""
+
+
+def has_unresolved_damage(repository: BackupRepository) -> bool:
+    """Return whether no backup has been verified since damage was last detected."""
+    return bool(repository.damage) and not any(
+        snapshot.verified_at_ms > repository.damaged_at_ms for snapshot in repository.snapshots
+    )
+
+
+def select_expired(repository: BackupRepository, policy: BackupPolicy, now_ms: int) -> frozenset[str]:
+    """Return the IDs of the expired backups. The newest backup and the newest verified backup never expire."""
+    if has_unresolved_damage(repository):
+        return frozenset()
+    candidates = [
+        snapshot
+        for snapshot in reversed(repository.snapshots)
+        if not snapshot.deleting and snapshot.captured_at_ms <= now_ms
+    ]
+    intact = [snapshot for snapshot in candidates if not snapshot.damage]
+    trusted = [snapshot for snapshot in intact if not snapshot.adopted and not snapshot.check_failed]
+    retained = _select_retained(intact, policy) | _select_retained(trusted, policy)
+    keeps_damaged = now_ms < repository.damaged_at_ms + DAMAGED_RETENTION_MS
+    return frozenset(snapshot.id for snapshot in (intact if keeps_damaged else candidates)) - retained
+
+
+def _select_retained(newest_first: Sequence[VolumeSnapshot], policy: BackupPolicy) -> set[str]:
+    verified = [snapshot for snapshot in newest_first if snapshot.verified_at_ms]
+    retained = {snapshot.id for snapshot in (*newest_first[: max(1, policy.keep_last)], *verified[:1])}
+    for period, count in (("%Y-%j", policy.keep_daily), ("%G-%V", policy.keep_weekly), ("%Y-%m", policy.keep_monthly)):
+        newest: dict[str, str] = {}
+        for snapshot in newest_first:
+            newest.setdefault(datetime.fromtimestamp(snapshot.captured_at_ms / 1000, UTC).strftime(period), snapshot.id)
+        retained.update(list(newest.values())[:count])
+    return retained
