@@ -27,6 +27,7 @@ from cloudless.coordinator.agents.resource_usage import UsageCollector
 from cloudless.coordinator.agents.secrets import DecryptSecret
 from cloudless.coordinator.agents.sessions import Sessions, SessionSettings
 from cloudless.coordinator.agents.volume_purge_events import PurgeEvents
+from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.autopilot import AutopilotHandlers
 from cloudless.coordinator.api.backups import BackupHandlers
 from cloudless.coordinator.api.cluster import ClusterHandlers
@@ -80,6 +81,7 @@ from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
 from cloudless.coordinator.controllers.node_liveness import LivenessController
 from cloudless.coordinator.controllers.node_reliability import ReliabilityController
 from cloudless.coordinator.controllers.service_addresses import AddressController
+from cloudless.coordinator.controllers.volume_backups import VolumeBackupController
 from cloudless.coordinator.controllers.volume_mover import VolumeMover
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
 from cloudless.coordinator.election.failover_trace import FailoverTrace
@@ -337,10 +339,25 @@ class Components:
             AddressController(replica, clock, recorder.record),
             BackupController(own_id, self.backups, replica, events, clock, ids, self.problems.is_last_backup_missing),
             RouteCertificateController(ledger, self.backoff, self.map_progress.wait_applied),
+            VolumeBackupController(replica, self._build_backup_reconciler),
             ComposeProjectController(replica, clock),
             VolumeMover(replica, self.transfers, clock),
             ArtifactKeeper(replica, self.artifact_transfers, clock),
         )
+
+    def _build_backup_reconciler(self) -> Controller:
+        from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
+        from cloudless.coordinator.volume_backups.job_context import BackupDependencies
+        from cloudless.coordinator.volume_backups.reconciler import VolumeBackupReconciler
+
+        dependencies = BackupDependencies(
+            replica=self.replica,
+            repositories=self.backup_repositories,
+            agents=BackupAgents(partial(connect_to_node_agent, self.replica.machine, dialler=self.credentials.dialler)),
+            clock=self.clock,
+            ids=self.ids,
+        )
+        return VolumeBackupReconciler(dependencies)
 
     async def leave(self) -> None:
         """Prepare this coordinator for a graceful shutdown. Agent sessions, the coordinator leadership and the etcd

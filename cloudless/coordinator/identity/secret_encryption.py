@@ -10,9 +10,11 @@ from cloudless.adapters.pki.encryption import ClusterKey
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.core import keys
 from cloudless.core.model import (
+    BackupTargetRecord,
     CertificateIssuer,
     IssuedCertificate,
     OwnCertificate,
+    RecoveryKeyRecord,
     RegistryLogin,
     SecretRecord,
     SecretVersion,
@@ -101,18 +103,21 @@ def _plan_certificate_reencryption(view: View, issuer: Issuer, key: ClusterKey) 
         )
 
     puts, preconditions = [], []
-    for entry in (entry for kind in keys.CERTIFICATE_KINDS for _, entry in sorted(view.entries_of(kind).items())):
+    kinds = (*keys.CERTIFICATE_KINDS, *keys.BACKUP_SECRET_KINDS)
+    for entry in (entry for kind in kinds for _, entry in sorted(view.entries_of(kind).items())):
         record = entry.record
         if isinstance(record, IssuedCertificate) and record.next_key is not None:
             record = replace(record, next_key=reseal(record.next_key, entry.key))
         if isinstance(record, IssuedCertificate | OwnCertificate | CertificateIssuer) and record.key is not None:
             record = replace(record, key=reseal(record.key, entry.key))
+        if isinstance(record, RecoveryKeyRecord | BackupTargetRecord) and record.secret is not None:
+            record = replace(record, secret=reseal(record.secret, entry.key))
         if record != entry.record:
             puts.append(PutRecord(entry.key, record))
             preconditions.append(Precondition(entry.key, entry.mod_revision))
         if len(puts) == REENCRYPT_CERTIFICATES_MAX:
             break
-    reason = f"re-encrypt the private keys of {len(puts)} certificates with cluster key {key.name}"
+    reason = f"re-encrypt {len(puts)} private keys and backup credentials with cluster key {key.name}"
     return Change(puts=tuple(puts), preconditions=tuple(preconditions), reason=reason) if puts else None
 
 

@@ -74,7 +74,7 @@ class TargetProbe:
 
     async def _write_snapshot(self, now_ms: int) -> str:
         tags = SnapshotTags(
-            volume_name=PROBE_PATH,
+            volume_name="probe.data",
             run_id=PROBE_PATH,
             method=PROBE_PATH,
             captured_at_ms=now_ms,

@@ -28,11 +28,13 @@ from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.keys import Kind
 from cloudless.core.model import (
     AuthorityRecord,
+    BackupTargetRecord,
     CertificateIssuer,
     IssuedCertificate,
     KeyPhase,
     KeyRotationRecord,
     OwnCertificate,
+    RecoveryKeyRecord,
     RegistryLogin,
     SecretRecord,
 )
@@ -87,11 +89,13 @@ def keys_in_use(view: View) -> frozenset[str]:
     The set contains "" if some data is not encrypted yet.
     """
     names = {entry.record.sealed_with for entry in view.authorities.values()}
-    for kind in (Kind.SECRET, Kind.REGISTRY_LOGIN, *keys.CERTIFICATE_KINDS):
+    for kind in (Kind.SECRET, Kind.REGISTRY_LOGIN, *keys.CERTIFICATE_KINDS, *keys.BACKUP_SECRET_KINDS):
         for entry in view.entries_of(kind).values():
             match entry.record:
                 case SecretRecord(versions=versions):
                     names.update(version.sealed_with for version in versions)
+                case RecoveryKeyRecord(secret=secret) | BackupTargetRecord(secret=secret) if secret is not None:
+                    names.add(secret.sealed_with)
                 case RegistryLogin(password=password):
                     names.add(password.sealed_with)
                 case OwnCertificate() | CertificateIssuer():
@@ -104,7 +108,7 @@ def keys_in_use(view: View) -> frozenset[str]:
 def obsolete_keys(view: View, own_keys: Iterable[str], now_ms: int) -> frozenset[str]:
     """Return the cluster keys that a coordinator still stores but no longer needs."""
     rotation = find_key_rotation(view)
-    encrypted_prefixes = (keys.AUTHORITIES, keys.SECRETS, keys.REGISTRY_LOGINS, keys.CERTIFICATES)
+    encrypted_prefixes = (keys.AUTHORITIES, keys.SECRETS, keys.REGISTRY_LOGINS, keys.CERTIFICATES, keys.VOLUME_BACKUPS)
     unreadable = any(key.startswith(encrypted_prefixes) for key in view.quarantined)
     if (
         rotation is None

@@ -34,6 +34,7 @@ class BackupTargetRecord(Evolving):
     append_only: bool = False
     has_pruning_credentials: bool = False
     created_at_ms: int = 0
+    updated_at_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,7 +43,7 @@ class BackupPolicy(Evolving):
 
     An empty `volume` selects all volumes of the namespace, and an empty `namespace` selects all namespaces. An empty
     `target` selects the oldest target, or another node if there is no target. A `verify_interval_s` of 0 verifies every
-    backup. `privileged` is set if the author of `dump_command` may run commands in privileged tasks.
+    backup. `privileged` is set if the author of the commands may run commands in privileged tasks.
     """
 
     namespace: str = ""

@@ -85,6 +85,17 @@ _BACKUPS = (
     ProblemKind("backup-unavailable", WARNING, "The last backup is stored only on coordinators that are down."),
     ProblemKind("backup-not-copied", WARNING, "The last backup could not be copied to any other coordinator."),
 )
+_VOLUME_BACKUPS = (
+    ProblemKind("volume-backup-failed", ERROR, "The last backup of a volume failed, or there is nowhere to store it."),
+    ProblemKind("volume-backup-overdue", ERROR,
+        "A backup has not started within an hour of its due time, or has not finished within twelve hours."),
+    ProblemKind("volume-backup-unverified", ERROR, "The verification of a volume's backup failed or is overdue."),
+    ProblemKind("volume-backup-damaged", ERROR,
+        "Backups in the target are corrupted or missing. Once another backup has been verified, this is a warning "
+        "until a day has passed."),
+    ProblemKind("volume-backup-pruning-failed", WARNING, "Old backups cannot be removed from the target."),
+    ProblemKind("recovery-key-unsaved", WARNING, "No admin has received the key that decrypts the backups."),
+)
 _WORKLOADS = (
     ProblemKind("workload-waiting", ERROR,
         "A replica cannot run, because the node that holds its volume has failed or has lost the volume, or because "
@@ -108,6 +119,7 @@ GROUPS = (
     ("Nodes", _NODES),
     ("Node conditions", _CONDITIONS),
     ("Backups", _BACKUPS),
+    ("Volume backups", _VOLUME_BACKUPS),
     ("Workloads", _WORKLOADS),
 )
 KINDS = {kind.name: kind for _, kinds in GROUPS for kind in kinds}

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core.cluster_problem import WARNING, ClusterProblem
+from cloudless.core.keys import Kind
 from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE, SHUTTING_DOWN
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.status_summary import stored_downtimes
@@ -115,8 +116,17 @@ def list_problems(
         *(problem for problem in workloads.problems if may_see(problem.subject.partition("/")[0])),
         *_find_unattributed_tasks(observed, workloads),
         *find_backup_problems(view, observed, now_ms),
+        *_find_volume_backup_problems(view, now_ms, may_see),
     ]
     return sorted(problems, key=lambda problem: problem.severity == WARNING)
+
+
+def _find_volume_backup_problems(view: View, now_ms: int, may_see: Callable[[str], bool]) -> list[ClusterProblem]:
+    if not view.entries_of(Kind.RECOVERY_KEY):  # a cluster without volume backups does not load their code
+        return []
+    from cloudless.core.problems.volume_backup_problems import find_volume_backup_problems
+
+    return find_volume_backup_problems(view, now_ms, may_see)
 
 
 def _link_to_host(problem: ClusterProblem, node_problems: Sequence[ClusterProblem]) -> ClusterProblem:

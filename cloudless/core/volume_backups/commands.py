@@ -1,19 +1,22 @@
-"""Select the workload that runs a volume's dump, restore and check commands, and authorize dumps."""
+"""Select the workload that runs a volume's dump, restore and check commands, and authorize them."""
 
 from __future__ import annotations
 
+from cloudless.core.artifacts.pinned_versions import list_pins
 from cloudless.core.identity.privileges import find_privileges, is_privileged
 from cloudless.core.model import BackupPolicy, WorkloadRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volume_backups.catalog import list_repositories, resolve_policy
 from cloudless.core.volumes.names import parse_name
 from cloudless.errors import Conflict, Denied
 
 
 def get_command_workload(view: View, policy: BackupPolicy) -> WorkloadRecord:
-    """Return the workload in whose task or image the commands of a policy run. Raises Conflict."""
+    """Return the workload in whose task or image the commands of a policy run. Raises Conflict or Denied."""
     writers = [record for record in _list_writers(view, policy) if policy.workload in ("", record.name)]
     if len(writers) == 1:
+        _require_authorized(view, policy, writers[0])
         return writers[0]
     select = f"`cloudless backup enable {qualified(policy.namespace, policy.volume)} --workload NAME`"
     failure = f"cannot run the backup commands of volume {policy.volume}"
@@ -26,20 +29,31 @@ def get_command_workload(view: View, policy: BackupPolicy) -> WorkloadRecord:
     )
 
 
-def require_dump_allowed(view: View, policy: BackupPolicy, workload: WorkloadRecord) -> None:
-    """Raise Denied if the dump command would run with privileges that its author may not use.
+def _require_authorized(view: View, policy: BackupPolicy, workload: WorkloadRecord) -> None:
+    """Raise Denied if the commands would run with privileges that their author may not use.
 
-    The leader repeats this check before every dump, because the workload may have gained privileges.
+    The leader repeats this check before every use, because the workload may have gained privileges.
     """
     if policy.privileged or is_privileged(view, policy.namespace):
         return
     tasks = (view.tasks[task_id] for task_id in view.tasks_of(workload.namespace, workload.name))
     if find_privileges(workload.spec) or any(find_privileges(task.desired.spec) for task in tasks if not task.ended):
         raise Denied(
-            f"the dump command of volume {policy.volume} cannot run in the privileged workload {workload.name}, "
-            "because its author is restricted to namespaces",
-            hint="ask an admin to set the dump command",
+            f"the backup commands of volume {policy.volume} cannot run in the privileged workload {workload.name}, "
+            "because their author is restricted to namespaces",
+            hint="ask an admin to set the commands",
         )
+
+
+def is_needed_for_verification(view: View, node_id: str, namespace: str, digest: str) -> bool:
+    """Return whether a node needs a pushed image or folder to run the commands of a verification."""
+    policies = (
+        resolve_policy(view, namespace, repository.volume)
+        for repository in list_repositories(view, namespace)
+        if repository.verification.phase and repository.verification.node_id == node_id
+    )
+    workloads = filter(None, (view.workloads.get((namespace, policy.workload)) for policy in policies))
+    return any(pin.digest == digest for workload in workloads for pin in list_pins(workload.record.spec))
 
 
 def _list_writers(view: View, policy: BackupPolicy) -> list[WorkloadRecord]:

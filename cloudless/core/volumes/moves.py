@@ -18,7 +18,7 @@ from dataclasses import dataclass, replace
 
 from cloudless.core import keys
 from cloudless.core.keys import Kind
-from cloudless.core.model import VolumeMove, VolumeRecord
+from cloudless.core.model import BackupRepository, VolumeMove, VolumeRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.node_features import FEATURE_DESCRIPTIONS, MOVE_VOLUMES
@@ -151,6 +151,11 @@ def _switch_to_copies(view: View, volumes: Sequence[StoredVolume]) -> Change:
         puts.append(PutRecord(key, moved))
         preconditions.append(Precondition(key, volume.mod_revision))
         to_delete[record.id] = record.node_id
+        for _, entry in sorted(view.entries_of(Kind.BACKUP_REPOSITORY).items()):  # the backups follow the volume
+            backups = entry.record
+            if isinstance(backups, BackupRepository) and backups.volume_id == record.id:
+                puts.append(PutRecord(entry.key, replace(backups, volume_id=moved.id)))
+                preconditions.append(Precondition(entry.key, entry.mod_revision))
     # The target node's agent and its list of volumes must not change before the commit.
     preconditions.append(Precondition(keys.node_info(move.node_id), view.nodes[move.node_id].info_revision))
     change = Change(puts=tuple(puts), preconditions=tuple(preconditions))

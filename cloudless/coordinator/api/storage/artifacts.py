@@ -128,7 +128,7 @@ class ArtifactHandlers:
         Like assignments, this call uses the local state, so it works without a quorum.
         """
         view, ref = self._access.view, request.wanted.artifact
-        if not may_fetch(view, request.node_id, ref.namespace, ref.digest):
+        if not _may_download(view, request.node_id, ref.namespace, ref.digest):
             raise Denied(f"download denied: no task on node {request.node_id[:63]} uses the requested image or folder")
         sources = list_sources(view, ref.namespace, ref.digest, request.node_id)
         if not sources:
@@ -204,3 +204,11 @@ def to_artifact(view: View, stored: StoredArtifact, uses: Uses) -> pb.Artifact:
         image_id=newest.image_id,
         revision=stored.mod_revision,
     )
+
+
+def _may_download(view: View, node_id: str, namespace: str, digest: str) -> bool:
+    if may_fetch(view, node_id, namespace, digest):
+        return True
+    from cloudless.core.volume_backups.commands import is_needed_for_verification
+
+    return is_needed_for_verification(view, node_id, namespace, digest)

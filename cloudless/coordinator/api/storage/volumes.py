@@ -57,6 +57,7 @@ class VolumeHandlers:
                 if belongs_to_workload(view, volume.namespace, request.workload, volume.name)
             ]
         messages = [to_volume_message(volume) for volume in matches if may_see(volume.namespace)]
+        _add_backup_times(view, messages)
         return pb.ListVolumesResponse(header=self._access.header(), volumes=messages)
 
     async def GetVolume(self, request: pb.GetVolumeRequest, context: Any) -> pb.GetVolumeResponse:
@@ -66,11 +67,13 @@ class VolumeHandlers:
         if not matches:
             raise trash.explain_deleted(view, namespace, name) or not_found("volume", name)
         originals = [volume for volume in matches if volume.state != COPY]
-        return pb.GetVolumeResponse(
+        response = pb.GetVolumeResponse(
             header=self._access.header(),
             volume=to_volume_message(originals[0]) if originals else None,
             copies=[to_volume_message(volume) for volume in matches if volume.state == COPY],
         )
+        _add_backup_times(view, [response.volume, *response.copies])
+        return response
 
     async def InspectVolumes(self, request: pb.InspectVolumesRequest, context: Any) -> pb.InspectVolumesResponse:
         view = await self._access.read_view(request.read, context)
@@ -233,6 +236,13 @@ def _find_by_name(view: View, namespace: str, name: str) -> list[VolumeStatus]:
 def check_volume_revision(view: View, namespace: str, name: str, request: Any) -> None:
     stored = view.entries_of(keys.Kind.VOLUME).get((namespace, name))
     check_revision(stored.mod_revision if stored else 0, request.options, f"volume {name}")
+
+
+def _add_backup_times(view: View, messages: list[pb.PersistentVolume]) -> None:
+    if view.entries_of(keys.Kind.BACKUP_REPOSITORY):  # other clusters do not load the backup code
+        from cloudless.coordinator.api.volume_backups.volume_ages import add_backup_times
+
+        add_backup_times(view, messages)
 
 
 def to_volume_message(volume: VolumeStatus) -> pb.PersistentVolume:
