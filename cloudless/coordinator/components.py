@@ -546,6 +546,8 @@ class Components:
                 members=self.members,
                 read_manifests=self._read_manifests,
                 planner=planner,
+                artifact_transfers=self.artifact_transfers,
+                get_backup_repositories=lambda: self.backup_repositories,
                 get_handler=self.get_handler,
             )
         )

@@ -56,6 +56,7 @@ class Kind(Enum):
     REQUEST = "request"
     BACKUP_SETTINGS = "backup-settings"
     BACKUP_STATUS = "backup-status"
+    STATE_BACKUP = "state-backup"
     AUTHORITY = "authority"
     IDENTITY = "identity"
     TOKEN = "token"
@@ -91,6 +92,7 @@ VOLUME_BACKUP_KINDS = (*BACKUP_SECRET_KINDS, Kind.BACKUP_POLICY, Kind.BACKUP_REP
 CONFIDENTIAL_KINDS = frozenset(
     {Kind.AUTHORITY, Kind.TOKEN, Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN, Kind.RELEASE, *CERTIFICATE_KINDS}
     | set(VOLUME_BACKUP_KINDS)
+    | {Kind.STATE_BACKUP}
 )
 """The record kinds that watches never deliver.
 
@@ -305,6 +307,10 @@ def backup_settings() -> str:
     return PREFIX + "backups/settings"
 
 
+def state_backup(target: str) -> str:
+    return f"{PREFIX}backups/targets/{target}"
+
+
 def backup_status() -> str:
     return PREFIX + "backups/status"
 
@@ -348,6 +354,8 @@ def parse(key: str) -> Key | None:
             return Key(Kind.CLUSTER, ())
         case ["backups", "settings"]:
             return Key(Kind.BACKUP_SETTINGS, ())
+        case ["backups", "targets", name]:
+            return Key(Kind.STATE_BACKUP, (name,))
         case ["backups", "status"]:
             return Key(Kind.BACKUP_STATUS, ())
         case ["autopilot", "spec"]:

@@ -28,6 +28,7 @@ from cloudless.etcd.version_policy import Version
 from cloudless.offline.backup_verification import require_free_space, verify_snapshot
 from cloudless.offline.etcdutl import REVISION_BUMP
 from cloudless.offline.member_rebuild import (
+    EditState,
     RebuildPlan,
     build_member,
     find_ready,
@@ -68,10 +69,11 @@ class RestoreTarget:
 
 
 async def restore_backup(
-    path: Path, secret: bytes | None, target: RestoreTarget, binary: EtcdBinary, *, prove: bool = True
+    path: Path, secret: bytes | None, target: RestoreTarget, binary: EtcdBinary, *, prove: bool = True, detach: EditState | None = None
 ) -> RestoreResult:
     """Restore a backup file into a coordinator's data directory.
 
+    `detach` removes the original hosts from the state. The new cluster then does not supersede the original cluster.
     Raises CorruptBackup, WrongKey, BackupVerificationFailed, DataDirInUse, DataDirLocked, ToolMissing or
     InsufficientDiskSpace.
     """
@@ -87,7 +89,7 @@ async def restore_backup(
         try:
             size_bytes = sum(part.size_bytes for part in manifest.parts)
             require_free_space(work_dir, (3 if prove else 2) * size_bytes)
-            return await _restore(path, secret, target, binary, tool, prove)
+            return await _restore(path, secret, target, binary, tool, prove, detach)
         except BaseException:
             if find_ready(datadir) is None:
                 shutil.rmtree(work_dir, ignore_errors=True)
@@ -97,7 +99,7 @@ async def restore_backup(
 
 
 async def _restore(
-    path: Path, secret: bytes | None, target: RestoreTarget, binary: EtcdBinary, tool: Path, prove: bool
+    path: Path, secret: bytes | None, target: RestoreTarget, binary: EtcdBinary, tool: Path, prove: bool, detach: EditState | None
 ) -> RestoreResult:
     datadir = DataDir(target.data_dir)
     parts_dir = rebuild_dir(datadir) / "parts"
@@ -110,13 +112,13 @@ async def _restore(
         peer_url=target.peer_url,
         token=new_token(),
         etcd_version=str(binary.version),
-        supersedes=(manifest.etcd_cluster_id,) if manifest.etcd_cluster_id else (),
+        supersedes=(manifest.etcd_cluster_id,) if manifest.etcd_cluster_id and detach is None else (),
     )
     # Install the other parts first, so that a failure cannot leave a member that starts without them.
     for name, content in parts.items():
         if name != STATE:
             install_part(target.identity_dir or datadir.path / IDENTITY_DIR, name, content.read_bytes())
-    await build_member(datadir, parts[STATE], rebuilt, binary, tool)
+    await build_member(datadir, parts[STATE], rebuilt, binary, tool, detach)
     finish(datadir, rebuilt)
     return RestoreResult(manifest, manifest.revision + REVISION_BUMP, tuple(name for name in parts if name != STATE))
 

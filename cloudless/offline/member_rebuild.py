@@ -22,7 +22,7 @@ from __future__ import annotations
 import json
 import secrets
 import shutil
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
@@ -47,6 +47,8 @@ _FORMAT = 1
 _LEASED_PREFIXES = (keys.COORDINATORS, keys.ELECTION, keys.SUSPICIONS)
 _DELETE_BATCH_SIZE = 100
 _PAGE_SIZE = 500
+
+EditState = Callable[[Store], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,7 +84,9 @@ def reset_rebuild_dir(datadir: DataDir) -> Path:
     return directory
 
 
-async def build_member(datadir: DataDir, snapshot: Path, rebuilt: RebuildPlan, binary: EtcdBinary, tool: Path) -> None:
+async def build_member(
+    datadir: DataDir, snapshot: Path, rebuilt: RebuildPlan, binary: EtcdBinary, tool: Path, edit: EditState | None = None
+) -> None:
     """Build a new etcd member from a snapshot, and mark the member as ready to install. `finish` then installs it."""
     etcd_dir = rebuild_dir(datadir) / "etcd"
     member = NewMember(name=rebuilt.node_id, peer_url=rebuilt.peer_url, token=rebuilt.token)
@@ -91,6 +95,8 @@ async def build_member(datadir: DataDir, snapshot: Path, rebuilt: RebuildPlan, b
         await _delete_leased_keys(store)
         await mark_stale(store)
         await abort_volume_moves(store)
+        if edit is not None:
+            await edit(store)
     write_ready(datadir, rebuilt)
 
 

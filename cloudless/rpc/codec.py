@@ -71,6 +71,7 @@ from cloudless.core.model import (
     ServiceAddress,
     ServiceSpec,
     SidecarOf,
+    StateBackupStatus,
     Suspicion,
     TaskDesired,
     TaskObserved,
@@ -371,6 +372,7 @@ _VARIANTS: dict[str, tuple[type[Any], Any]] = {
     "request": (RequestRecord, pb.RequestRecord),
     "backup_settings": (BackupSettings, pb.BackupSettings),
     "backup_status": (BackupStatus, pb.BackupStatus),
+    "state_backup": (StateBackupStatus, pb.StateBackupStatus),
     "authority": (AuthorityRecord, pb.AuthorityRecord),
     "token": (TokenRecord, pb.TokenRecord),
     "identity": (IdentityRecord, pb.IdentityRecord),
@@ -419,6 +421,7 @@ _VARIANT_BY_KIND: dict[Kind, str] = {
     Kind.REQUEST: "request",
     Kind.BACKUP_SETTINGS: "backup_settings",
     Kind.BACKUP_STATUS: "backup_status",
+    Kind.STATE_BACKUP: "state_backup",
     Kind.AUTHORITY: "authority",
     Kind.TOKEN: "token",
     Kind.IDENTITY: "identity",
@@ -521,6 +524,8 @@ def _check_names(key: Key, record: Record) -> None:
             names = (record.namespace, record.name)
         case ArtifactRecord():
             names = (record.namespace, record.kind.value, record.name.replace("/", "+"))
+        case StateBackupStatus():
+            names = (record.target,)
         case BackupTargetRecord():
             names = (record.name,)
         case BackupPolicy():

@@ -59,6 +59,7 @@ KEY_OF: dict[type[Any], Callable[[Any], Key]] = {
     model.CertificateIssuer: lambda r: Key(Kind.CERTIFICATE_ISSUER, (r.id,)),
     model.RegistryLogin: lambda r: Key(Kind.REGISTRY_LOGIN, (r.namespace, r.registry)),
     model.VolumeRecord: lambda r: Key(Kind.VOLUME, (r.namespace, r.name)),
+    model.StateBackupStatus: lambda r: Key(Kind.STATE_BACKUP, (r.target,)),
     model.RecoveryKeyRecord: lambda r: Key(Kind.RECOVERY_KEY, ()),
     model.BackupTargetRecord: lambda r: Key(Kind.BACKUP_TARGET, (r.name,)),
     model.BackupPolicy: lambda r: Key(Kind.BACKUP_POLICY, (r.namespace, r.volume)),

@@ -65,6 +65,7 @@ def _with_common_options(command: Any) -> Any:
     is_flag=True,
     help="Listen on the ports 7380 to 7383, so that workloads can publish 8080, 3000, 8081 and 9090.",
 )
+@click.option("--restore-request", is_flag=True, hidden=True, help="Read a request of `node add --restore` from stdin.")
 @rejects_cluster("use --join to specify the coordinators of an existing cluster.")
 @text_only
 def install_coordinator(
@@ -76,6 +77,7 @@ def install_coordinator(
     check: bool,
     with_agent: bool,
     free_ports: bool,
+    restore_request: bool,
 ) -> None:
     """Install and start a coordinator as a service on this host.
 
@@ -108,7 +110,12 @@ def install_coordinator(
                 InstallOptions(role=AGENT, join=choices.join or ("127.0.0.1",), name=name, settings=agent_settings)
             )
         return click.echo(_CHECK_PASSED.format(role=COORDINATOR))
-    result = installer.install(choices, _read_token(token))
+    if restore_request:
+        from cloudless.cli.install.restored_coordinator import install_restored_coordinator
+
+        result = install_restored_coordinator(installer, choices, sys.stdin.readline())
+    else:
+        result = installer.install(choices, _read_token(token))
     _print_installed(COORDINATOR, result)
     if with_agent:
         assert isinstance(result.settings, CoordinatorSettings)

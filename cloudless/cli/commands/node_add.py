@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import shutil
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
@@ -28,6 +30,16 @@ if TYPE_CHECKING:
     "--free-ports",
     is_flag=True,
     help="With --new-cluster, use the ports 7380 to 7383, so that workloads can publish 8080, 3000, 8081 and 9090.",
+)
+@click.option(
+    "--restore",
+    metavar="TARGET",
+    help="With --new-cluster, recover a lost cluster from the URL of its backup target. Implies --with-agent.",
+)
+@click.option(
+    "--key-file",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="With --restore, the file that contains the recovery key.",
 )
 @click.option("--replace", is_flag=True, help="Replace a dead host and take over its roles, labels and taints.")
 @click.option(
@@ -80,6 +92,8 @@ def add(
     with_agent: bool,
     new_cluster: bool,
     free_ports: bool,
+    restore: str | None,
+    key_file: Path | None,
     replace: bool,
     old_name: str,
     release_volumes: bool,
@@ -97,6 +111,10 @@ def add(
     Run the command again to retry failed steps, change settings or upgrade the hosts.
 
     With --new-cluster, you are signed in to the new cluster as an admin.
+
+    With --restore, the hosts must be empty. An S3 target needs AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and usually
+    AWS_ENDPOINT_URL in the environment, and an SFTP target needs SFTP_KEY_FILE. Schedules, backups and notifications
+    stay paused until you run `cloudless cluster resume`.
 
     With --replace, the host takes the place of a permanently lost host, and the lost host can no longer rejoin.
     The command fails while the old host is running or rebooting, and asks before it gives up a volume.
@@ -122,6 +140,8 @@ def add(
             "--free-ports requires --new-cluster. To free the ports of an existing cluster, run `cloudless cluster "
             "free-ports`; hosts that you add later follow the cluster"
         )
+    if (restore is not None or key_file) and not (restore and key_file and new_cluster):
+        raise click.UsageError("to recover a cluster, specify all of --new-cluster, --restore TARGET and --key-file")
     if not replace and (old_name or release_volumes or keep_volumes or force):
         raise click.UsageError("--old-name, --release-volumes, --keep-volumes and --force require --replace")
     if replace and (len(hosts) > 1 or new_cluster):
@@ -140,7 +160,7 @@ def add(
         )
     request = ProvisionRequest(
         role=COORDINATOR if coordinators else AGENT,
-        with_agent=with_agent,
+        with_agent=with_agent or bool(restore),
         name=name,
         address=address,
         settings=settings,
@@ -154,6 +174,8 @@ def add(
             if replace:
                 volume_action = RELEASE if release_volumes else KEEP if keep_volumes else ""
                 return _replace_host(machines[0], request, old_name, volume_action, assume_yes=yes, force=force)
+            if restore and key_file:
+                return _recover_cluster(machines, request, restore, key_file)
             Provisioner(options, request, machines).run()
         finally:
             for machine in machines:
@@ -166,12 +188,30 @@ def add(
                 machine.id,
                 f"joined: host {machine.ssh.target} is part of the cluster",
             )
+    _require_all_added(machines)
+
+
+def _require_all_added(machines: list[Machine]) -> None:
     failed = [machine.ssh.target for machine in machines if machine.error is not None]
     if failed:
         raise StartupError(
             f"{len(failed)} of {len(machines)} hosts could not be added to the cluster: {', '.join(failed)}",
             hint="fix the errors shown above and run the same command again",
         )
+
+
+def _recover_cluster(machines: list[Machine], request: ProvisionRequest, url: str, key_file: Path) -> None:
+    from cloudless.cli.machines.recovery_provisioner import RecoveryProvisioner
+    from cloudless.cli.machines.recovery_source import check_source, read_source
+    from cloudless.cli.output.recovery_report import show_report
+    from cloudless.client.operations.cluster.disaster_recovery import complete_recovery
+
+    options, source = current(), read_source(url, key_file, os.environ)
+    check_source(source)
+    RecoveryProvisioner(options, request, machines, source=source).run()
+    _require_all_added(machines)
+    with options.client() as client:
+        show_report(options, complete_recovery(client, source.target, source.credentials))
 
 
 def _replace_host(

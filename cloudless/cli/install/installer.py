@@ -84,7 +84,7 @@ class Installer:
         `create_token` is called if a token is required and none was given. Errors include a hint on how to fix them.
         """
         role, systemd = options.role, Systemd(self.layout.booted)
-        file = SettingsFile(self.layout.settings_file(role), _SETTINGS_HEADER.format(role=role, unit=unit_name(role)))
+        file = self._open_settings(role)
         self._disable_ignored_settings(role, file)
         desired = _resolve_service_settings(options, file)
         environ = {"PATH": PATH, **desired}
@@ -134,7 +134,7 @@ class Installer:
             if not _has_left(settings):
                 file.change({REJOIN: None})
         if bootstraps and settings.tls and isinstance(settings, CoordinatorSettings):
-            self._sign_in(settings)
+            self.sign_in(settings)
         file.change(dict.fromkeys(FIRST_START_SETTINGS))
         put_on_path(self.layout.programs_dir)
         return InstallResult(settings, has_changes or not is_running)
@@ -160,6 +160,20 @@ class Installer:
             detected[f"{PREFIX}ENROL_AT"] = ",".join((*enrollment_addresses, *coordinator.enrol_addresses))
         options = InstallOptions(role=AGENT, settings=settings, detected=detected)
         return self.install(options, create_token=partial(create_agent_token, coordinator))
+
+    def resolve_coordinator_settings(self, options: InstallOptions) -> CoordinatorSettings:
+        """Return the settings with which `install` would start a coordinator."""
+        desired = _resolve_service_settings(options, self._open_settings(COORDINATOR))
+        return read_coordinator_settings({"PATH": PATH, **desired})
+
+    def write_settings(self, options: InstallOptions) -> None:
+        """Write a service's settings file without installing the service."""
+        file = self._open_settings(options.role)
+        self.layout.settings_dir.mkdir(mode=0o755, parents=True, exist_ok=True)
+        file.change(_resolve_service_settings(options, file))
+
+    def _open_settings(self, role: str) -> SettingsFile:
+        return SettingsFile(self.layout.settings_file(role), _SETTINGS_HEADER.format(role=role, unit=unit_name(role)))
 
     def _disable_ignored_settings(self, role: str, file: SettingsFile) -> None:
         """Comment out the `export` lines of a service whose unit was written before release 0.5.
@@ -277,7 +291,7 @@ class Installer:
                 readiness.Service(systemd, unit_name(role)), check, self.timeout_s, report_status
             )
 
-    def _sign_in(self, settings: CoordinatorSettings) -> None:
+    def sign_in(self, settings: CoordinatorSettings) -> None:
         """Grant administrator access to the user who is bootstrapping the cluster.
 
         A failure only prints a warning, because the user can run `cloudless login` later.

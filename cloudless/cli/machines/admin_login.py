@@ -30,9 +30,22 @@ def sign_in_to_new_cluster(machine: Machine, person: str, options: Options) -> N
     file = ContextFile()
     contexts = file.load().contexts.values()
     existing = next((context for context in contexts if context.cluster_id == remote_context["clusterId"]), None)
-    if existing is not None:
-        file.save(file.load().use(existing.name))
-    selected = existing or _enroll(machine, person, remote_context, file)
+    _select(machine, existing or _enroll(machine, person, remote_context, file), file, options)
+
+
+def sign_in_to_restored_cluster(machine: Machine, person: str, options: Options, context_name: str) -> None:
+    """Sign in to a restored cluster with a context and a user name of its own.
+
+    An existing context with the same cluster ID is left unchanged, because it may lead to the original cluster.
+    """
+    file = ContextFile()
+    existing = file.load().contexts.get(context_name)
+    person = f"{person[:40]}-{context_name}"
+    _select(machine, existing or _enroll(machine, person, _find_context(machine), file, context_name), file, options)
+
+
+def _select(machine: Machine, selected: Context, file: ContextFile, options: Options) -> None:
+    file.save(file.load().use(selected.name))
     options.context, options.context_applied = selected.name, False
     options.apply_context()
     machine.report(f"you are signed in as {selected.person} (context {selected.name})")
@@ -50,7 +63,7 @@ def _find_context(machine: Machine) -> Mapping[str, Any]:
     return dict(current)
 
 
-def _enroll(machine: Machine, person: str, remote_context: Mapping[str, Any], file: ContextFile) -> Context:
+def _enroll(machine: Machine, person: str, remote_context: Mapping[str, Any], file: ContextFile, context_name: str = "") -> Context:
     users = machine.run(["identity", "list", "--kind", "person", "-o", "name"]).out.split()
     person = choose_user_name(person, socket.gethostname(), users)
     token = machine.run(["token", "create", "--role", "admin", "--ttl", "5m", "--name", person])
@@ -58,7 +71,7 @@ def _enroll(machine: Machine, person: str, remote_context: Mapping[str, Any], fi
     if token.code or not match:
         raise _sign_in_error(token, "the remote host did not return a sign-in token")
     context = Context(
-        name=_choose_context_name(file, machine.id, remote_context["clusterId"]),
+        name=context_name or _choose_context_name(file, machine.id, remote_context["clusterId"]),
         coordinators=tuple(remote_context["coordinators"]),
         join_addresses=tuple(remote_context["joinAddresses"]),
     )

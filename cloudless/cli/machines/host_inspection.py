@@ -23,6 +23,8 @@ REPLACEMENT_FILE = "/etc/cloudless/.replacement"
 """The file that exists on a host until `node add --replace` has finished. It contains the name and the roles of the
 replaced host.
 """
+RECOVERY_FILE = "/etc/cloudless/.recovery"
+"""The file that identifies the run of `node add --restore` that installed a host."""
 _MARK = "cloudless-host:"
 
 INSPECT_SCRIPT = rf"""
@@ -51,6 +53,7 @@ if found=$($sudo {PROGRAMS_DIR}/bin/python -c '{PRINT_ENVIRONMENT_VERSION}' 2>/d
 fi </dev/null
 [ ! -e {PROGRAMS_DIR}/pyvenv.cfg ] || say has_environment yes
 say replacement "$($sudo cat {REPLACEMENT_FILE} 2>/dev/null)"
+say recovery "$($sudo cat {RECOVERY_FILE} 2>/dev/null)"
 where=/opt
 [ -d "$where" ] || where=/
 say free_kb "$(df -Pk "$where" | awk 'END {{ print $4 }}')"
@@ -85,6 +88,7 @@ class Host:
     - `installed` maps each role to the node ID of the installed service, and `former` does the same for services that
       were uninstalled.
     - `replacement` is the content of `REPLACEMENT_FILE`, split into words.
+    - `recovery` is the content of `RECOVERY_FILE`.
     """
 
     name: str
@@ -97,6 +101,7 @@ class Host:
     installed: Mapping[str, str]
     former: Mapping[str, str]
     replacement: tuple[str, ...]
+    recovery: str = ""
 
 
 def parse_host(text: str, now_s: float) -> Host:
@@ -122,6 +127,7 @@ def parse_host(text: str, now_s: float) -> Host:
         installed=_read_ids(values, ""),
         former=_read_ids(values, "former-"),
         replacement=tuple(values.get("replacement", "").split()),
+        recovery=values.get("recovery", ""),
     )
 
 

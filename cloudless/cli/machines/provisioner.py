@@ -73,8 +73,7 @@ class Provisioner:
         _run_concurrently(self.machines, self._inspect)
         if outage is not None:
             self._repair_coordinators(outage)
-        self._reject_duplicate_names()
-        self._refuse_second_cluster()
+        self._check_hosts()
         if all(machine.error for machine in self.machines):
             return
         _ = self.bundle  # Build the cached bundle before multiple threads access it.
@@ -88,6 +87,10 @@ class Provisioner:
             self._bootstrap(first)
         self._upgrade_all(existing)
         _run_concurrently([machine for machine in new if machine is not first], self._join)
+
+    def _check_hosts(self) -> None:
+        self._reject_duplicate_names()
+        self._refuse_second_cluster()
 
     def _needs_serial_restart(self, machine: Machine) -> bool:
         """Return whether a host belongs to the group of hosts that are upgraded one at a time.

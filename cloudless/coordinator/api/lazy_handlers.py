@@ -15,8 +15,10 @@ from cloudless.coordinator.api.grpc_services import LAZY_HANDLERS
 if TYPE_CHECKING:
     from cloudless.adapters.grpc.channel import Dialer
     from cloudless.coordinator.api.state_access import StateAccess
+    from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfers
     from cloudless.coordinator.identity.certificate_issuer import Issuer
     from cloudless.coordinator.membership.members import Members
+    from cloudless.coordinator.volume_backups.repositories import Repositories
     from cloudless.coordinator.workers.manifest_cache import ReadManifests
     from cloudless.coordinator.workers.planner_thread import RequestPlanner
     from cloudless.settings import CoordinatorSettings
@@ -36,6 +38,8 @@ class HandlerContext:
     members: Members
     read_manifests: ReadManifests
     planner: RequestPlanner
+    artifact_transfers: ArtifactTransfers
+    get_backup_repositories: Callable[[], Repositories]
     get_handler: Callable[[str, str], Callable[..., Any]]
 
 

@@ -6,7 +6,7 @@ exception: during an automatic rollback, the leader restores an earlier template
 """
 
 from cloudless.core.model.artifact import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
-from cloudless.core.model.backup import BackupSettings, BackupStatus
+from cloudless.core.model.backup import BackupSettings, BackupStatus, StateBackupStatus
 from cloudless.core.model.certificate import (
     CertificateChain,
     CertificateIssuer,
@@ -146,6 +146,7 @@ Record = (
     | RequestRecord
     | BackupSettings
     | BackupStatus
+    | StateBackupStatus
     | AuthorityRecord
     | TokenRecord
     | IdentityRecord
@@ -286,6 +287,7 @@ __all__ = [
     "SpreadTopology",
     "StartAfter",
     "StartCondition",
+    "StateBackupStatus",
     "Suspicion",
     "Taint",
     "TaintEffect",

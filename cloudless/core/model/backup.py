@@ -53,3 +53,19 @@ class BackupStatus(Evolving):
     failures_in_a_row: int = 0
     copied_to: tuple[str, ...] = ()
     copy_error: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StateBackupStatus(Evolving):
+    """The results of storing the cluster state and the artifacts in one backup target. The leader writes the record.
+
+    `failures` counts consecutive failed attempts. Maintenance checks the stored data and applies the retention policy.
+    """
+
+    target: str
+    url: str = ""
+    attempted_at_ms: int = 0
+    failures: int = 0
+    error: str = ""
+    maintenance_due_ms: int = 0
+    maintenance_error: str = ""

@@ -16,6 +16,8 @@ class ClusterRecord(Evolving):
     `common_ports_freed` means that all coordinators must use the uncommon ports (`core.discovery.common_ports`). It is
     never reset. `automation_paused` is set in a cluster that was restored from a backup target. Until an admin resets
     it, the cluster runs no schedules, backups, pruning or notifications, because the original cluster may still exist.
+    `restored_from` is the name of that target, and `restored_state_at_ms` is the time of the backup. No task starts
+    while the cluster is still `recovering` its artifacts and volumes.
     """
 
     id: str
@@ -24,6 +26,9 @@ class ClusterRecord(Evolving):
     feature_level: str = ""
     common_ports_freed: bool = False
     automation_paused: bool = False
+    recovering: bool = False
+    restored_from: str = ""
+    restored_state_at_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

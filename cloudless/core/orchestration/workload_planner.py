@@ -34,6 +34,7 @@ from cloudless.core.plan import Change, Plan
 from cloudless.core.scheduling import Diagnosis, FreeCapacity
 from cloudless.core.state.cluster_view import View, Workload, find_runtime_failure
 from cloudless.core.volumes.drive_fencing import find_wait_for_task
+from cloudless.core.volumes.recovery_state import describe_recovery_wait
 
 WAITING_LINES_MAX = 20
 
@@ -156,6 +157,8 @@ def plan_workload(
         return _plan_orphaned_tasks(view, namespace, name, stamp, capacity)
     if workload.record.deleted_at_ms > 0:
         return _plan_deletion(view, workload, stamp, unreachable_s, capacity)
+    if reason := describe_recovery_wait(view, workload.record):
+        return WorkloadPlan(namespace, name, waiting=(reason,))
     if keys.rollout(namespace, name) in view.quarantined:
         return WorkloadPlan(
             namespace, name, waiting=("the rollout record cannot be read, so the workload is left unchanged",)

@@ -96,6 +96,15 @@ _VOLUME_BACKUPS = (
     ProblemKind("volume-backup-pruning-failed", WARNING, "Old backups cannot be removed from the target."),
     ProblemKind("recovery-key-unsaved", WARNING, "No admin has received the key that decrypts the backups."),
 )
+_RECOVERY = (
+    ProblemKind("state-backup-failing", ERROR,
+        "The cluster state or a pushed image or folder could not be stored in a backup target."),
+    ProblemKind("state-backup-check-failed", ERROR,
+        "The cluster states, images or folders in a backup target were damaged, or could not be checked or pruned."),
+    ProblemKind("recovery-unfinished", ERROR, "`node add --restore` is still running, or was interrupted."),
+    ProblemKind("automation-paused", WARNING,
+        "The cluster was restored from a backup target, and `cluster resume` has not been run yet.", True),
+)
 _WORKLOADS = (
     ProblemKind("workload-waiting", ERROR,
         "A replica cannot run, because the node that holds its volume has failed or has lost the volume, or because "
@@ -120,6 +129,7 @@ GROUPS = (
     ("Node conditions", _CONDITIONS),
     ("Backups", _BACKUPS),
     ("Volume backups", _VOLUME_BACKUPS),
+    ("Recovery from total loss", _RECOVERY),
     ("Workloads", _WORKLOADS),
 )
 KINDS = {kind.name: kind for _, kinds in GROUPS for kind in kinds}

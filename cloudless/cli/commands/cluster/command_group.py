@@ -34,6 +34,10 @@ _LAZY = {
         "cloudless.cli.commands.cluster.autopilot:autopilot",
         "Show or change how the leader manages etcd members.",
     ),
+    "resume": (
+        "cloudless.cli.commands.cluster.resume:resume",
+        "Resume schedules, backups and notifications after a recovery.",
+    ),
     "free-ports": (
         "cloudless.cli.commands.cluster.free_ports:free_ports",
         "Free the ports 8080, 3000, 8081 and 9090 for workloads.",

@@ -24,6 +24,7 @@ from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.claims import list_claimed_nodes, list_stored_volumes
 from cloudless.core.volumes.names import NODE_VOLUMES_MAX, is_claim
+from cloudless.core.volumes.recovery_state import LOST_NODE_PREFIX
 from cloudless.core.volumes.restore_state import find_restore, is_data_available
 from cloudless.errors import Conflict, NotFound
 
@@ -83,7 +84,7 @@ def _check_nodes(
     requests = _build_requests(view, capacity, namespace, group_names)
     incoming = _reserve_other_restores(view, capacity, namespace)
     needed = sum((request.requests for request in requests), Resources())
-    previous_nodes = {record.node_id for record in related}
+    previous_nodes = {record.node_id.removeprefix(LOST_NODE_PREFIX) for record in related}
     claim_nodes = list_claimed_nodes(view, namespace) if any(map(is_claim, names)) else ()
 
     def rank(node_id: str) -> tuple[int, ...]:

@@ -39,6 +39,7 @@ from cloudless.core.volumes.image_volumes import (
     keeps_image_volumes,
 )
 from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name
+from cloudless.core.volumes.recovery_state import is_lost_node
 from cloudless.core.volumes.restore_state import has_unfinished_restore, is_switching
 from cloudless.core.volumes.task_binding import Binding, VolumeLocation, find_binding
 from cloudless.core.volumes.volume_lookup import (
@@ -240,7 +241,7 @@ def _starts_with_empty_volume(
     """
     if not volume.node_id or find_move(volume) is not None or _find_database(view, volume):
         return False
-    if has_unfinished_restore(volume):
+    if has_unfinished_restore(volume) or is_lost_node(volume.node_id):
         return False
     if declared.place is not None:
         return (declared.place.node_id, declared.place.agent_id) != (volume.node_id, volume.agent_id)

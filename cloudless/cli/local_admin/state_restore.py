@@ -1,0 +1,59 @@
+"""Restore the cluster state from a backup target into the data directory of a new coordinator on this host."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from dataclasses import asdict, dataclass
+from functools import partial
+from pathlib import Path
+
+import click
+
+from cloudless.core.disaster_recovery.outcomes import format_time
+from cloudless.core.disaster_recovery.state_rewrite import StateRewrite
+from cloudless.core.model import BackupTargetRecord
+from cloudless.core.volume_backups.targets import TargetCredentials
+from cloudless.errors import UserError
+from cloudless.etcd.binary_lookup import EtcdBinary
+from cloudless.offline.backup_restore import RestoreTarget, restore_backup
+from cloudless.offline.target_restore import DownloadedState, RecoverySource, detach_state, download_newest_state
+
+
+@dataclass(frozen=True, slots=True)
+class StateRestoreRequest:
+    """The request that `node add --restore` sends to the first host's standard input, because it contains secrets."""
+
+    source: RecoverySource
+    node_ids: tuple[str, ...]
+
+    def encode(self) -> str:
+        document = asdict(self.source)
+        target = {name: value for name, value in document["target"].items() if isinstance(value, str)}
+        return json.dumps({**document, "target": target, "node_ids": self.node_ids})
+
+    @classmethod
+    def decode(cls, text: str) -> StateRestoreRequest:
+        try:
+            document = json.loads(text)
+            target, credentials = BackupTargetRecord(**document["target"]), TargetCredentials(**document["credentials"])
+            return cls(RecoverySource(target, credentials, document["recovery_key"]), tuple(document["node_ids"]))
+        except (ValueError, KeyError, TypeError) as error:
+            raise UserError("the restore request is malformed", hint="use `cloudless node add --restore`") from error
+
+
+def fetch_state(source: RecoverySource, directory: Path) -> DownloadedState:
+    click.echo(f"reading the cluster state from {source.target.url}", err=True)
+    state = asyncio.run(download_newest_state(source, directory, lambda text: click.echo(f"warning: {text}", err=True)))
+    click.echo(f"the cluster state of {format_time(state.manifest.created_at_ms)} is intact", err=True)
+    return state
+
+
+def restore_state(state: DownloadedState, node_ids: tuple[str, ...], target: RestoreTarget, binary: EtcdBinary) -> None:
+    rewrite = StateRewrite(
+        target=state.target_name,
+        saved_at_ms=state.manifest.created_at_ms,
+        node_ids=node_ids,
+        free_ports=state.free_ports,
+    )
+    asyncio.run(restore_backup(state.path, None, target, binary, detach=partial(detach_state, rewrite)))

@@ -1,0 +1,75 @@
+"""Create a cluster from the state in a backup target, for `node add --new-cluster --restore`.
+
+The hosts must be empty. A file on each host identifies the recovery, so that a repeated command can distinguish its own
+installations from the hosts of the original cluster, which has the same cluster ID and certificate authority.
+"""
+
+from __future__ import annotations
+
+import secrets
+from dataclasses import dataclass
+
+from cloudless.cli.local_admin.state_restore import StateRestoreRequest
+from cloudless.cli.machines.admin_login import sign_in_to_restored_cluster
+from cloudless.cli.machines.host_inspection import RECOVERY_FILE
+from cloudless.cli.machines.membership import query_membership
+from cloudless.cli.machines.provisioner import Provisioner
+from cloudless.cli.machines.remote_host import Machine
+from cloudless.cli.machines.remote_install import install
+from cloudless.errors import AlreadyExists, StartupError
+from cloudless.offline.target_restore import RecoverySource
+
+_WRITE_FILE = 'mkdir -p "${1%/*}" && cat >"$1" && sync "$1"'
+
+
+@dataclass(kw_only=True)
+class RecoveryProvisioner(Provisioner):
+    source: RecoverySource
+    recovery_id: str = ""
+
+    def _check_hosts(self) -> None:
+        """Stop before any host is changed, unless all hosts are usable. Then mark the hosts."""
+        super()._check_hosts()
+        if failed := [machine.ssh.target for machine in self.machines if machine.error]:
+            raise StartupError(
+                f"no host was changed, because these hosts cannot be used: {', '.join(failed)}",
+                hint="fix the errors shown above and run the same command again",
+            )
+        first = self.machines[0]
+        assert first.host is not None
+        self.recovery_id = first.host.recovery.partition(" ")[0] or secrets.token_hex(3)
+        marker = f"{self.recovery_id} {first.id} {self.source.target.url}"
+        for machine in self.machines:
+            _require_empty(machine, marker)
+        for machine in self.machines:
+            _write_marker(machine, marker)
+
+    def _needs_serial_restart(self, machine: Machine) -> bool:
+        """The hosts of an interrupted recovery join together, unless they need another build and have to restart."""
+        is_current = machine.host is not None and self.bundle.is_installed(machine.host.build)
+        return not is_current and super()._needs_serial_restart(machine)
+
+    def _start_cluster(self, machine: Machine) -> None:
+        request = StateRestoreRequest(self.source, tuple(machine.id for machine in self.machines))
+        port_options = ["--free-ports"] if self.request.free_ports else []
+        arguments = [*self.request.to_arguments(), *port_options, "--restore-request"]
+        install(machine, self.request.role, arguments, request.encode())
+        sign_in_to_restored_cluster(machine, self.request.first_admin, self.options, f"restored-{self.recovery_id}")
+        self.membership = query_membership(self.options)
+
+
+def _require_empty(machine: Machine, marker: str) -> None:
+    host = machine.host
+    if host is not None and (host.installed or host.former) and host.recovery != marker:
+        raise AlreadyExists(
+            f"cannot restore the cluster onto host {machine.ssh.target}, because it belongs or belonged to a cluster",
+            hint="use empty hosts. To continue an interrupted recovery, use the same target and the same first host",
+        )
+
+
+def _write_marker(machine: Machine, marker: str) -> None:
+    if machine.host is not None and machine.host.recovery == marker:
+        return
+    result = machine.ssh.run(machine.as_root(["sh", "-c", _WRITE_FILE, "sh", RECOVERY_FILE]), marker.encode())
+    if result.code:
+        raise StartupError(f"cannot write {RECOVERY_FILE} on host {machine.ssh.target}: {result.err.strip()}")

@@ -1,0 +1,61 @@
+"""Read the backup target and the recovery key of `node add --restore`, and test them before any host is contacted."""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+
+import click
+
+from cloudless.adapters.restic.ssh import scan_host_keys
+from cloudless.cli.local_admin.state_restore import fetch_state
+from cloudless.core.volume_backups.targets import find_ssh_server, is_directory, is_s3, parse_target, validate_target
+from cloudless.errors import InvalidSpec, Problem, ToolMissing
+from cloudless.offline.target_restore import RecoverySource
+
+SSH_KEY_VARIABLE, CA_VARIABLE = "SFTP_KEY_FILE", "AWS_CA_BUNDLE"
+
+
+def read_source(url: str, key_file: Path, environ: Mapping[str, str]) -> RecoverySource:
+    """Combine the options with the endpoint and the credentials in the environment. Raises InvalidSpec."""
+    target, credentials = parse_target(url, environ)
+    words = _read_text(key_file, "--key-file").split()
+    if len(words) != 1:
+        raise InvalidSpec([Problem("--key-file", f"{key_file} must contain the recovery key and nothing else")])
+    server = find_ssh_server(target.url)
+    if server and (path := environ.get(SSH_KEY_VARIABLE)):
+        credentials = replace(credentials, ssh_private_key=_read_text(Path(path), SSH_KEY_VARIABLE))
+    if is_s3(target.url) and (path := environ.get(CA_VARIABLE)):
+        target = replace(target, ca_pem=_read_text(Path(path), CA_VARIABLE))
+    if problems := validate_target(target, credentials):
+        variables = SSH_KEY_VARIABLE if server else "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL"
+        raise InvalidSpec(problems, hint=f"check {variables} in the environment")
+    if server:  # The recovery key authenticates the data, so another server could not forge a backup.
+        target = replace(target, ssh_known_hosts=asyncio.run(scan_host_keys(*server)))
+    return RecoverySource(target, credentials, words[0])
+
+
+def check_source(source: RecoverySource) -> None:
+    """Download and verify the cluster state if this machine is able to. Raises BackupError."""
+    url = source.target.url
+    if is_directory(url) and not Path(url).exists():
+        return _report_postponed(f"{url} does not exist on this machine")
+    try:
+        with tempfile.TemporaryDirectory(prefix="cloudless-recovery-") as directory:
+            fetch_state(source, Path(directory))
+    except ToolMissing as error:
+        _report_postponed(error.message)
+
+
+def _report_postponed(reason: str) -> None:
+    click.echo(f"note: {reason}; the first host checks the backup before any service is installed", err=True)
+
+
+def _read_text(path: Path, origin: str) -> str:
+    try:
+        return path.read_text(encoding="utf-8-sig", errors="replace")
+    except OSError as error:
+        raise InvalidSpec([Problem(origin, f"cannot read {path}: {error.strerror}")]) from error

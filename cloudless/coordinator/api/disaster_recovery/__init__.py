@@ -1,0 +1,1 @@
+"""Complete the recovery of a cluster whose state was restored from a backup target."""

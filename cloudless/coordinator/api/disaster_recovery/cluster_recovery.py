@@ -1,0 +1,177 @@
+"""Restore the artifacts and volumes of a recovered cluster, and then start its workloads.
+
+Each step derives its remaining work from the cluster state, so any coordinator can repeat the recovery at any point.
+An object that cannot be restored is reported and blocks only the tasks that need it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import asdict, replace
+from functools import partial
+
+from cloudless.coordinator.api.disaster_recovery.artifact_recovery import ArtifactRecovery
+from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.state_access import WriteDecision
+from cloudless.coordinator.volume_backups.secrets import decrypt_credentials, with_credentials
+from cloudless.core import keys
+from cloudless.core.disaster_recovery import outcomes, volume_sources
+from cloudless.core.disaster_recovery.target_layout import STATE_REPOSITORY
+from cloudless.core.model import BackupRepository, BackupTargetRecord, ClusterRecord, VolumeRecord
+from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.problems.catalog import join_names
+from cloudless.core.state import View
+from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volume_backups import catalog
+from cloudless.core.volume_backups.snapshot_list import merge_listing
+from cloudless.core.volume_backups.snapshot_tags import Snapshot
+from cloudless.core.volume_backups.targets import TargetCredentials
+from cloudless.errors import BackupError, Conflict, RepositoryMissing
+from cloudless.rpc.v1 import recovery_pb2 as pb
+from cloudless.rpc.v1.common_pb2 import WriteOptions
+
+POLL_PERIOD_S = 0.5
+START_TIMEOUT_S = 300.0
+
+
+class ClusterRecovery:
+    """One attempt to complete a recovery. `progress` describes the current step."""
+
+    def __init__(self, context: HandlerContext) -> None:
+        self.progress = "checking the backup target"
+        self._context = context
+        self._access = context.access
+        self._repositories = context.get_backup_repositories()
+        self._warnings: list[str] = []
+
+    async def run(self, source: BackupTargetRecord, credentials: TargetCredentials) -> pb.RecoveryReport:
+        target = await self._update_target(source, credentials)
+        artifact_errors = await self._restore_artifacts(target)
+        volume_errors = await self._restore_volumes()
+        await self._start_workloads()
+        view = self._access.view
+        results = (
+            *outcomes.list_artifact_outcomes(view, artifact_errors),
+            *outcomes.list_volume_outcomes(view, volume_errors),
+            *outcomes.list_workload_outcomes(view, self._access.clock.wall_ms()),
+        )
+        self._warnings += volume_sources.list_backup_warnings(view, catalog.list_volumes_with_data(view))
+        self._warnings += outcomes.list_host_path_warnings(view)
+        return pb.RecoveryReport(
+            state_saved_at_ms=self._cluster.restored_state_at_ms,
+            objects=[pb.RecoveredObject(**asdict(outcome)) for outcome in results],
+            warnings=self._warnings,
+            automation_paused=self._cluster.automation_paused,
+        )
+
+    @property
+    def _cluster(self) -> ClusterRecord:
+        cluster = self._access.view.cluster
+        if cluster is None or not cluster.restored_from:
+            raise Conflict(
+                "this cluster was not restored from a backup target",
+                hint="use `cloudless backup restore` to restore a volume in an existing cluster",
+            )
+        return cluster
+
+    async def _update_target(self, source: BackupTargetRecord, credentials: TargetCredentials) -> BackupTargetRecord:
+        """Return the target, with the caller's settings if the stored settings are outdated.
+
+        Working credentials are kept, because the caller's credentials may be temporary or have more permissions.
+        """
+        stored, issuer = catalog.get_target(self._access.view, self._cluster.restored_from), self._context.issuer
+        is_same_location = (stored.url, stored.s3_endpoint.rstrip("/")) == (source.url, source.s3_endpoint.rstrip("/"))
+        if not self._cluster.automation_paused or (is_same_location and await self._is_readable(stored)):
+            return stored
+        keeps_pruning = is_same_location and stored.has_pruning_credentials
+        pruning = decrypt_credentials(issuer, stored, pruning=True) if keeps_pruning else None
+        append_only = is_same_location and stored.append_only
+        named = replace(source, name=stored.name, created_at_ms=stored.created_at_ms, append_only=append_only)
+        target, key = with_credentials(issuer, named, credentials, pruning), keys.backup_target(stored.name)
+        await self._repositories.open_path(target, STATE_REPOSITORY).list_snapshots()
+        change = Change(puts=(PutRecord(key, target),), reason=f"update backup target {target.name} for the recovery")
+        await self._write(lambda view: replace(change, preconditions=(catalog.record_unchanged(view, key),)))
+        self._warnings.append(f"backup target {target.name} now uses {target.url} with the credentials of this command")
+        return target
+
+    async def _is_readable(self, target: BackupTargetRecord) -> bool:
+        with suppress(BackupError):
+            return await self._repositories.open_path(target, STATE_REPOSITORY).exists()
+        return False
+
+    async def _restore_artifacts(self, target: BackupTargetRecord) -> outcomes.Errors:
+        recovery = ArtifactRecovery(
+            self._access,
+            self._context.artifact_transfers,
+            partial(self._repositories.open_path, target),
+            self._context.settings.data_dir / "backups" / ".recovery",
+            self._report,
+        )
+        await recovery.run()
+        return recovery.errors
+
+    async def _restore_volumes(self) -> outcomes.Errors:
+        view, errors = self._access.view, {}
+        for volume in filter(volume_sources.needs_restore, catalog.list_volumes_with_data(view)):
+            self._report(f"finding the newest backup of volume {qualified(volume.namespace, volume.name)}")
+            try:
+                await self._request_restore(volume)
+            except (BackupError, Conflict) as error:
+                errors[volume.namespace, volume.name] = str(error)
+        while progress := outcomes.describe_active_restores(view):
+            await self._wait(progress)
+        return errors
+
+    async def _request_restore(self, volume: VolumeRecord) -> None:
+        """List the volume's repositories first, because they can have backups that are newer than the state."""
+        for record in volume_sources.list_source_repositories(self._access.view, volume):
+            listed: Sequence[Snapshot] = ()
+            with suppress(RepositoryMissing):
+                async with self._repositories.open(record) as repository:
+                    listed = await repository.list_snapshots()
+            await self._write(partial(self._plan_listing, record, listed))
+        order_id, now_ms = self._access.ids.new(), self._access.clock.wall_ms()
+        await self._write(
+            lambda view: volume_sources.plan_volume_recovery(view, volume.namespace, volume.name, order_id, now_ms)
+        )
+
+    def _plan_listing(self, record: BackupRepository, listed: Sequence[Snapshot], view: View) -> Change | None:
+        if (current := catalog.find_repository(view, record.namespace, record.id)) is None:
+            return None
+        updated = replace(current, snapshots=merge_listing(current.snapshots, listed, self._access.clock.wall_ms()))
+        return catalog.plan_repository_update(view, [updated], f"list the backups of volume {record.volume}")
+
+    async def _start_workloads(self) -> None:
+        await self._write(self._plan_start)
+        clock = self._access.clock
+        deadline_s = clock.monotonic_s() + START_TIMEOUT_S
+        while clock.monotonic_s() < deadline_s:
+            if not (starting := outcomes.list_starting_workloads(self._access.view, clock.wall_ms())):
+                return
+            await self._wait(f"waiting for workloads to become ready: {join_names(starting)}")
+
+    def _plan_start(self, view: View) -> Change | None:
+        if not self._cluster.recovering:
+            return None
+        message = f"the cluster was restored from backup target {self._cluster.restored_from}; starting its workloads"
+        return Change(
+            puts=(
+                PutRecord(keys.CLUSTER, replace(self._cluster, recovering=False)),
+                self._access.event("ClusterRestored", "cluster", message),
+            ),
+            preconditions=(Precondition(keys.CLUSTER, self._access.replica.machine.mod_revision(keys.CLUSTER)),),
+            reason=message,
+        )
+
+    def _report(self, progress: str) -> None:
+        self.progress = progress
+
+    async def _wait(self, progress: str) -> None:
+        """Pause until the next check. Raises Unavailable if this coordinator has lost contact with the majority."""
+        self._report(progress)
+        await self._access.clock.sleep(POLL_PERIOD_S)
+        await self._access.replica.linearize(timeout_s=10.0)
+
+    async def _write(self, plan: Callable[[View], Change | None]) -> None:
+        await self._access.write(WriteOptions(), b"", lambda view: WriteDecision(plan(view), {}), None)

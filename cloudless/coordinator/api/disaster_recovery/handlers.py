@@ -1,0 +1,86 @@
+"""Handlers of RecoveryService."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator
+from dataclasses import fields, replace
+from typing import Any
+
+from cloudless.coordinator.api.disaster_recovery.cluster_recovery import ClusterRecovery
+from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.state_access import WriteDecision
+from cloudless.core import keys
+from cloudless.core.model import BackupTargetRecord
+from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.state import View
+from cloudless.core.volume_backups.targets import TargetCredentials, parse_url, validate_target
+from cloudless.errors import Conflict, InvalidSpec
+from cloudless.rpc.v1 import recovery_pb2 as pb
+from cloudless.rpc.v1.common_pb2 import ReadOptions
+
+PROGRESS_PERIOD_S = 2.0
+
+
+class RecoveryHandlers:
+    def __init__(self, context: HandlerContext) -> None:
+        self._context = context
+        self._access = context.access
+        self._lock = asyncio.Lock()
+
+    async def CompleteRecovery(
+        self, request: pb.CompleteRecoveryRequest, context: Any
+    ) -> AsyncGenerator[pb.CompleteRecoveryResponse, None]:
+        target, credentials = _parse_target(request)
+        await self._access.read_view(ReadOptions(), context)
+        async with self._lock:
+            recovery = ClusterRecovery(self._context)
+            task = asyncio.create_task(recovery.run(target, credentials), name="recovery")
+            try:
+                while not task.done():
+                    yield pb.CompleteRecoveryResponse(progress=recovery.progress)
+                    await asyncio.wait([task], timeout=PROGRESS_PERIOD_S)
+            finally:
+                task.cancel()
+                await asyncio.gather(task, return_exceptions=True)
+        yield pb.CompleteRecoveryResponse(report=task.result())
+
+    async def ResumeAutomation(self, request: pb.ResumeAutomationRequest, context: Any) -> pb.ResumeAutomationResponse:
+        written = await self._access.write(request.options, b"resume-automation", self._plan_resume, context)
+        header = self._access.header(written.revision)
+        return pb.ResumeAutomationResponse(header=header, was_paused=written.answer["was_paused"])
+
+    def _plan_resume(self, view: View) -> WriteDecision:
+        if view.cluster is None or not view.cluster.automation_paused:
+            return WriteDecision(None, {"was_paused": False})
+        if view.cluster.recovering:
+            raise Conflict(
+                "cannot resume the cluster, because its recovery has not finished",
+                hint="wait for `cloudless node add --restore`, or run that command again if it was interrupted",
+            )
+        message = "schedules, backups, pruning and notifications were resumed"
+        change = Change(
+            puts=(
+                PutRecord(keys.CLUSTER, replace(view.cluster, automation_paused=False)),
+                self._access.event("AutomationResumed", "cluster", message),
+            ),
+            preconditions=(Precondition(keys.CLUSTER, self._access.replica.machine.mod_revision(keys.CLUSTER)),),
+            reason=message,
+        )
+        return WriteDecision(change, {"was_paused": True})
+
+
+def _parse_target(request: pb.CompleteRecoveryRequest) -> tuple[BackupTargetRecord, TargetCredentials]:
+    target = BackupTargetRecord(
+        name="",
+        url=parse_url(request.url),
+        s3_endpoint=request.s3_endpoint,
+        s3_region=request.s3_region,
+        ssh_known_hosts=request.ssh_known_hosts,
+        ca_pem=request.ca_pem,
+    )
+    values = {field.name: getattr(request.credentials, field.name) for field in fields(TargetCredentials)}
+    credentials = TargetCredentials(**values)
+    if problems := validate_target(target, credentials):
+        raise InvalidSpec(problems)
+    return target, credentials

@@ -1,0 +1,75 @@
+"""Detach a restored cluster state from the hosts of the original cluster, which may still be running.
+
+The result contains no address and no identity of those hosts. Their tasks and volumes look like the tasks and volumes
+of removed nodes, even if a new host has the same name. Finished tasks are kept, so completed jobs do not run again.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from cloudless.core.keys import Key, Kind
+from cloudless.core.model import (
+    ArtifactRecord,
+    ClusterRecord,
+    IdentityRecord,
+    NodeSpec,
+    Record,
+    Role,
+    TaskDesired,
+    TaskObserved,
+    VolumeRecord,
+)
+from cloudless.core.volumes.recovery_state import LOST_NODE_PREFIX, is_lost_node
+from cloudless.core.volumes.restore_state import has_unfinished_restore
+
+DISCARDED_KINDS = frozenset(
+    {Kind.NODE_INFO, Kind.NODE_STATUS, Kind.JOIN, Kind.REPLACEMENT, Kind.AUTOPILOT_STATUS, Kind.TOKEN}
+    | {Kind.BACKUP_STATUS, Kind.STATE_BACKUP}
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StateRewrite:
+    """The origin of a restored state, and the node IDs and ports of the new cluster."""
+
+    target: str
+    saved_at_ms: int
+    node_ids: tuple[str, ...]
+    free_ports: bool
+
+
+def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | None:
+    """Return the record for the new cluster, or None to delete the record."""
+    match record:
+        case ClusterRecord():
+            return replace(
+                record,
+                automation_paused=True,
+                recovering=True,
+                restored_from=rewrite.target,
+                restored_state_at_ms=rewrite.saved_at_ms,
+                common_ports_freed=rewrite.free_ports,
+            )
+        case NodeSpec():
+            is_inherited = key.parts[0] in rewrite.node_ids and (record.labels or record.taints)
+            return NodeSpec(labels=record.labels, taints=record.taints) if is_inherited else None
+        case IdentityRecord(role=Role.AGENT | Role.COORDINATOR, revoked_at_ms=0):
+            return None
+        case IdentityRecord(role=Role.AGENT | Role.COORDINATOR) if record.name in rewrite.node_ids:
+            return None
+        case TaskDesired():
+            # Writers to network drives wait for `cluster resume`, which confirms that this task no longer runs.
+            return replace(record, node_id=_mark_lost(record.node_id), given_up=True, prefetch=None)
+        case TaskObserved():
+            return replace(record, node_id=_mark_lost(record.node_id), host="", ports={}, ready=False)
+        case VolumeRecord() if record.node_id:
+            restore = record.restore if not has_unfinished_restore(record) else None
+            return replace(record, node_id=_mark_lost(record.node_id), move=None, restore=restore)
+        case ArtifactRecord():
+            return replace(record, versions=tuple(replace(version, holders=()) for version in record.versions))
+    return None if key.kind in DISCARDED_KINDS else record
+
+
+def _mark_lost(node_id: str) -> str:
+    return node_id if is_lost_node(node_id) else LOST_NODE_PREFIX + node_id

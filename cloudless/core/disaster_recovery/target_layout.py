@@ -1,0 +1,57 @@
+"""The repositories, files and tags with which a target stores the cluster state and the artifacts.
+
+::
+
+    TARGET/cluster               one snapshot per backup
+        state/cluster.backup     the file that `cloudless cluster snapshot restore` reads
+        state/artifacts.json     the artifact versions that this state refers to
+    TARGET/artifacts/NAMESPACE   one snapshot per artifact version
+        artifact/index           the version's file index
+        artifact/SHA256          the content of each file
+
+These names are stored in targets: never change one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from cloudless.core.volume_backups.snapshot_tags import Snapshot
+
+STATE_REPOSITORY = "cluster"
+STATE_DIR, STATE_FILE, ARTIFACT_LIST_FILE = "state", "cluster.backup", "artifacts.json"
+ARTIFACT_DIR, INDEX_FILE = "artifact", "index"
+FREE_PORTS_TAG = "free-ports"
+
+
+def format_artifact_repository(namespace: str) -> str:
+    return f"artifacts/{namespace}"
+
+
+def format_state_tags(target: str, namespaces: Iterable[str], *, free_ports: bool) -> list[str]:
+    """`namespaces` are the namespaces with artifacts. restic cannot list the repositories in a target."""
+    return [f"target={target}", *(f"namespace={name}" for name in namespaces), *[FREE_PORTS_TAG] * free_ports]
+
+
+def format_artifact_tags(digest: str, file_count: int) -> list[str]:
+    return [f"digest={digest}", f"files={file_count}"]
+
+
+def list_tag_values(snapshot: Snapshot, name: str) -> list[str]:
+    return [tag.partition("=")[2] for tag in snapshot.tags if tag.startswith(f"{name}=")]
+
+
+def select_states(snapshots: Iterable[Snapshot]) -> list[Snapshot]:
+    """Return the snapshots that contain a cluster state, newest first."""
+    states = (snapshot for snapshot in snapshots if list_tag_values(snapshot, "target"))
+    return sorted(states, key=lambda snapshot: snapshot.time_ms, reverse=True)
+
+
+def index_artifacts(snapshots: Iterable[Snapshot]) -> dict[str, Snapshot]:
+    """Return the last complete snapshot of each artifact version, by digest."""
+    return {
+        digest: snapshot
+        for snapshot in snapshots
+        for digest in list_tag_values(snapshot, "digest")
+        if list_tag_values(snapshot, "files") == [str(snapshot.file_count)]
+    }

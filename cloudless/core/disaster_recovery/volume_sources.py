@@ -1,0 +1,110 @@
+"""Select the backup from which a volume of the original cluster is restored."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import combinations
+from typing import NamedTuple
+
+from cloudless.core.model import BackupRepository, RestoreSource, VolumeRecord, VolumeSnapshot
+from cloudless.core.orchestration.restores.requests import plan_restore
+from cloudless.core.plan import Change
+from cloudless.core.state.cluster_view import View
+from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volume_backups import catalog
+from cloudless.core.volume_backups.snapshot_tags import DUMP_METHOD
+from cloudless.core.volumes.recovery_state import is_lost_node
+from cloudless.core.volumes.restore_state import find_restore
+from cloudless.core.volumes.volume_lookup import find_volume
+from cloudless.errors import Conflict
+
+
+class Backup(NamedTuple):
+    repository: BackupRepository
+    snapshot: VolumeSnapshot
+
+
+def needs_restore(volume: VolumeRecord) -> bool:
+    return is_lost_node(volume.node_id) and find_restore(volume) is None
+
+
+def list_source_repositories(view: View, volume: VolumeRecord) -> list[BackupRepository]:
+    """Return the volume's own repositories that have outlived the hosts."""
+    repositories = catalog.list_repositories(view, volume.namespace, volume.name)
+    return [record for record in repositories if record.volume_id == volume.id and not catalog.is_lost(view, record)]
+
+
+def select_backup(view: View, volume: VolumeRecord) -> Backup:
+    """Return the volume's newest backup. Raises Conflict if the volume cannot be restored automatically.
+
+    A volume that was not backed up since it was restored gets the same backup again. Other backups of earlier volumes
+    with the same name contain data that a user has replaced, so only a user may select them.
+    """
+    backups = (
+        Backup(repository, snapshot)
+        for repository in list_source_repositories(view, volume)
+        for snapshot in catalog.list_restorable(view, repository)
+    )
+    backup = max(backups, key=lambda backup: backup.snapshot.captured_at_ms, default=find_restored_backup(view, volume))
+    name = qualified(volume.namespace, volume.name)
+    if backup is None:
+        hint = f"run `cloudless volume release {name}` to start with an empty volume"
+        earlier = catalog.list_repositories(view, volume.namespace, volume.name)
+        if any(catalog.list_restorable(view, repository) for repository in earlier):
+            hint += f", or `cloudless backup restore {name}` to restore an earlier volume with this name"
+        raise Conflict("the volume has no backup", hint=hint)
+    policy = catalog.resolve_policy(view, volume.namespace, backup.repository.volume)
+    if backup.snapshot.method == DUMP_METHOD and not policy.restore_command:
+        raise Conflict(
+            "the backup is a dump, and the volume has no restore command",
+            hint=f"set one with `cloudless backup enable {name}`, then run `cloudless backup restore {name}`",
+        )
+    return backup
+
+
+def find_restored_backup(view: View, volume: VolumeRecord) -> Backup | None:
+    """Return the backup of the volume's last restore request, if that backup is still usable."""
+    source = volume.restore.source if volume.restore is not None else None
+    if source is None or (repository := catalog.find_repository(view, volume.namespace, source.repository_id)) is None:
+        return None
+    snapshots = catalog.list_restorable(view, repository)
+    return next((Backup(repository, snapshot) for snapshot in snapshots if snapshot.id == source.snapshot_id), None)
+
+
+def plan_volume_recovery(view: View, namespace: str, name: str, order_id: str, now_ms: int) -> Change | None:
+    """Return the restore request for a lost volume, or None if the volume does not need one. Raises Conflict."""
+    stored = find_volume(view, namespace, name)
+    if stored is None or not needs_restore(stored.record):
+        return None
+    repository, snapshot = select_backup(view, stored.record)
+    source = RestoreSource(
+        repository_id=repository.id,
+        snapshot_id=snapshot.id,
+        volume=repository.volume,
+        captured_at_ms=snapshot.captured_at_ms,
+        size_bytes=snapshot.size_bytes,
+    )
+    change, key = plan_restore(view, namespace, {name: source}, order_id, now_ms), catalog.repository_key(repository)
+    return replace(change, touches=(key,), preconditions=(*change.preconditions, catalog.record_unchanged(view, key)))
+
+
+def list_backup_warnings(view: View, volumes: Sequence[VolumeRecord]) -> Iterator[str]:
+    """Yield the reasons why a user should check the restored data."""
+    backups = {
+        qualified(volume.namespace, volume.name): backup
+        for volume in volumes
+        if (backup := find_restored_backup(view, volume)) is not None
+    }
+    for name, (repository, snapshot) in backups.items():
+        if snapshot.check_failed:
+            yield f"the backup of volume {name} failed its last verification"
+        if any(other.damage and other.captured_at_ms > snapshot.captured_at_ms for other in repository.snapshots):
+            yield f"a newer backup of volume {name} is damaged or missing from the target"
+    runs = {name: {snapshot.run_id for snapshot in backup.repository.snapshots} for name, backup in backups.items()}
+    for first, second in combinations(backups, 2):
+        if backups[first].snapshot.run_id != backups[second].snapshot.run_id and runs[first] & runs[second]:
+            yield (
+                f"the volumes {first} and {second} are usually backed up together, but their newest backups are from "
+                "different times; use `cloudless backup restore --at` if their data must match"
+            )

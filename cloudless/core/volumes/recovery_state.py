@@ -1,0 +1,24 @@
+"""Keep tasks from starting too early in a cluster that was restored from a backup target."""
+
+from __future__ import annotations
+
+from cloudless.core.model import WorkloadRecord
+from cloudless.core.state.cluster_view import View
+
+LOST_NODE_PREFIX = "lost_"
+"""Marks the nodes of the original cluster in task and volume records. No real node can have such a name."""
+
+
+def is_lost_node(node_id: str) -> bool:
+    return node_id.startswith(LOST_NODE_PREFIX)
+
+
+def describe_recovery_wait(view: View, record: WorkloadRecord) -> str:
+    """Return why a workload must not be scheduled yet, or ""."""
+    if view.cluster is None or not view.cluster.automation_paused:
+        return ""
+    if view.cluster.recovering:
+        return "waiting for `cloudless node add --restore` to restore the cluster's images and volumes"
+    if any(volume.on_drive and not volume.read_only for volume in record.spec.volumes):
+        return "waiting for `cloudless cluster resume`, because the original cluster may use the same network drive"
+    return ""
