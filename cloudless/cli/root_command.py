@@ -73,6 +73,10 @@ _COMMANDS = {
         "cloudless.cli.commands.volume:volume",
         "Manage persistent volumes: list, get, move, adopt, release, delete.",
     ),
+    "backup": (
+        "cloudless.cli.commands.backup.root:backup",
+        "Back up and restore volumes: target, enable, run, list, restore.",
+    ),
     "namespace": (
         "cloudless.cli.commands.namespace:namespace",
         "List namespaces and change their settings.",
@@ -138,7 +142,7 @@ _ALIASES = {
     "certificates": "certificate", "cert": "certificate", "certs": "certificate",
     "namespaces": "namespace", "ns": "namespace", "secrets": "secret", "volumes": "volume",
     "registries": "registry", "configs": "config", "images": "image", "folders": "folder",
-    "credentials": "credential",
+    "credentials": "credential", "backups": "backup",
 }  # fmt: skip
 
 

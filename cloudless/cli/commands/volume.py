@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import sys
-from contextlib import suppress
+from contextlib import nullcontext, suppress
+from pathlib import Path
 from typing import Any
 
 import click
@@ -11,6 +12,7 @@ import click
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options import confirmation
 from cloudless.cli.options.confirmation import accepts_yes
+from cloudless.cli.options.durations import DURATION
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE, VOLUME
 from cloudless.errors import NotFound
@@ -112,6 +114,52 @@ def import_(name: str, source: str, node_id: str, request_id: str) -> None:
         archive = read_archive_descriptor(sys.stdin.fileno(), source) if source == "-" else read_archive(source)
         node_id = import_volume(client, namespace, name, archive, node_id, request_id=request_id, warn_if_empty=True)
     show_done(options, "volume", qualified(namespace, name), f"imported on {node_id}")
+
+
+@volume.command("export", cls=Command)
+@click.argument("name", type=VOLUME)
+@click.option(
+    "--file",
+    "-f",
+    "destination",
+    required=True,
+    type=click.Path(dir_okay=False, readable=False, allow_dash=True),
+    metavar="ARCHIVE|-",
+    help="Tar archive to create (optionally .gz, .bz2 or .xz), or - for standard output.",
+)
+@click.option("--id", "volume_id", default="", metavar="ID", help="Export the copy of the volume that has this ID.")
+@click.option(
+    "--freeze-timeout",
+    type=DURATION,
+    default="10s",
+    show_default=True,
+    help="Fail the export if it would freeze the volume's tasks for longer.",
+)
+@click.option("--yes", "-y", is_flag=True, help="Replace an existing file without asking.")
+def export(name: str, destination: str, volume_id: str, freeze_timeout: float, yes: bool) -> None:
+    """Save the files of volume NAME as a tar archive, which `volume import` accepts.
+
+    The archive is consistent even if tasks are writing to the volume. As in a backup, the tasks may be frozen briefly.
+    """
+    from cloudless.cli.output.formats import show_done
+    from cloudless.cli.output.object_views import qualified
+    from cloudless.cli.output.terminal import echo_bytes
+    from cloudless.client.operations.volumes.volume_export import create_archive, export_volume
+    from cloudless.core.text.quantities import format_size
+
+    options, to_stdout = current(), destination == "-"
+    namespace, name = options.target(name)
+    if to_stdout and sys.stdout.isatty():
+        raise click.UsageError("cannot write an archive to a terminal; redirect the output, or specify a file")
+    if not to_stdout and not yes and Path(destination).is_file():
+        click.confirm(f"Replace the file {destination}?", abort=True, err=True)
+    output = nullcontext(echo_bytes) if to_stdout else create_archive(Path(destination))
+    with options.client() as client, output as write:
+        summary = export_volume(client, namespace, name, write, volume_id=volume_id, freeze_timeout_s=freeze_timeout)
+    files = f"{summary.file_count} file{'s' * (summary.file_count != 1)}"
+    click.echo(f"{files}, {format_size(summary.size_bytes)}; tasks were frozen for {summary.freeze_s:.2f} s", err=True)
+    if not to_stdout:
+        show_done(options, "volume", qualified(namespace, name), f"exported to {destination}")
 
 
 @volume.command("move", cls=Command)
@@ -237,6 +285,9 @@ def release(name: str, yes: bool, if_revision: int, request_id: str) -> None:
             response = get_volume(client, namespace, name, read=options.read())
             existing, note = response.volume, describe_remaining_data(response)
             question = f"Recreate volume {qualified(namespace, name)} without its data? {note}".rstrip()
+            if existing.last_backup_at_ms:
+                command = f"cloudless backup restore {qualified(namespace, name)}"
+                question = f"The volume has a backup. To use the backup instead, run `{command}`.\n{question}"
             if existing.drive:
                 question = (
                     f"Is {f'node {existing.node_id}' if existing.node_id else 'the node of its task'} powered off? "

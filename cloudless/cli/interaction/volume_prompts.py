@@ -18,6 +18,7 @@ from cloudless.core.text.quantities import format_size
 from cloudless.core.volumes.data_directory_selection import describe_data
 from cloudless.rpc.v1.volume_pb2 import GetVolumeResponse, PersistentVolume, VolumeDetails
 
+_WITHOUT_DATA = {"RELEASED": "released", "RESTORE_FAILED": "not restored"}
 _UNDO = (
     "You can undo the deletion within 24 hours with `cloudless volume undelete`, unless the node runs low on "
     "disk space."
@@ -40,7 +41,7 @@ def build_deletion_prompt(client: Client, volumes: Sequence[PersistentVolume], *
     """Build the confirmation prompt for deleting volumes. The prompt states whether the deletion can be undone."""
     details = inspect_volumes(client, volumes)
     with_data = [
-        (volume, detail) for volume, detail in zip(volumes, details, strict=True) if volume.state != "RELEASED"
+        (volume, detail) for volume, detail in zip(volumes, details, strict=True) if volume.state not in _WITHOUT_DATA
     ]
     permanent = [volume.name for volume, detail in with_data if not detail.undoable]
     subject = "this volume" if len(volumes) == 1 else f"these {len(volumes)} volumes"
@@ -104,6 +105,6 @@ def _describe_volume(volume: PersistentVolume, details: VolumeDetails) -> str:
     size = format_size(details.size_bytes) if details.HasField("size_bytes") else "size unknown"
     if volume.drive:
         return f"{volume.name} (on network drive {volume.drive}): {size}"
-    if volume.state == "RELEASED":
-        return f"{volume.name} (released): no data"
+    if volume.state in _WITHOUT_DATA:
+        return f"{volume.name} ({_WITHOUT_DATA[volume.state]}): no data"
     return f"{volume.name} ({describe_data(volume, now_ms())}): {size}" if volume.state else f"{volume.name}: {size}"

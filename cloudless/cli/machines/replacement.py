@@ -301,3 +301,5 @@ def _warn_about_kept_volumes(volumes: Sequence[PersistentVolume]) -> None:
         "See docs/guides/lost-host.md, or give up the data with `cloudless volume release NAME`",
         err=True,
     )
+    for name in (qualified(volume.namespace, volume.name) for volume in volumes if volume.last_backup_at_ms):
+        click.echo(f"note: volume {name} has a backup; restore it with `cloudless backup restore {name}`", err=True)

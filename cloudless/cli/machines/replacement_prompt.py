@@ -21,8 +21,8 @@ from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 RELEASE, KEEP = "release", "keep"
 _CHOICES = """\
-  release  The workloads start with EMPTY volumes. Restore their data from your backups.
-  keep     The workloads keep waiting. Choose this if you may still recover the disk."""
+  release  The workloads start with EMPTY volumes.
+  keep     The workloads keep waiting. Choose this to run `cloudless backup restore` or to recover the disk."""
 
 
 def confirm_replacement(client: Client, plan: ReplacementPlan, volume_action: str, *, assume_yes: bool) -> str:

@@ -54,6 +54,11 @@ _STYLES = {
     "ERROR": "red",
     "down": "red",
     "LOST": "red",
+    "RESTORING": "yellow",
+    "RESTORE_FAILED": "red",
+    "VERIFIED": "green",
+    "CHECK_FAILED": "red",
+    "DAMAGED": "red",
 }
 
 

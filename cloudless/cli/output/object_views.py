@@ -95,6 +95,13 @@ NAMESPACES: Listing[Namespace] = Listing(
 )
 
 
+def _describe_restore(volume: PersistentVolume) -> str:
+    restore = volume.restore
+    if volume.state != "RESTORING":
+        return f"failed: {restore.message}" if restore.message else "-"
+    return restore.message or f"{100 * restore.restored_bytes // max(1, restore.source.size_bytes)}%"
+
+
 VOLUMES: Listing[PersistentVolume] = Listing(
     kind="volume",
     name=lambda v: qualified(v.namespace, v.name),
@@ -108,6 +115,9 @@ VOLUMES: Listing[PersistentVolume] = Listing(
         Column("AGE", lambda v: format_age(v.created_at_ms, now_ms())),
         Column("DRIVE", lambda v: v.drive or "-", wide=True),
         Column("MOVE", describe_move),
+        Column("BACKUP", lambda v: format_age(v.last_backup_at_ms, now_ms())),
+        Column("VERIFIED", lambda v: format_age(v.last_verified_at_ms, now_ms())),
+        Column("RESTORE", _describe_restore),
         Column("ID", lambda v: v.id or "-", wide=True),
         Column("REVISION", lambda v: str(v.revision or "-"), wide=True),
     ],

@@ -24,6 +24,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.model.node_condition import SHUTTING_DOWN
 from cloudless.core.state import Task, Transition
+from cloudless.core.volumes.restore_state import find_restore
 from cloudless.core.volumes.volume_lookup import find_move
 
 EventMessage = tuple[str, str, str, Severity]
@@ -110,6 +111,7 @@ def describe_transition(transition: Transition) -> Iterator[EventMessage]:
             yield "TaskMoving", f"task/{task.id}", message, Severity.INFO
         case VolumeRecord() as volume, VolumeRecord() as updated:
             yield from _describe_move(volume, updated)
+            yield from _describe_restore(volume, updated)
             yield from _describe_replacement(volume, updated)
         case before, TaskObserved() as observed:
             yield from _describe_report(before if isinstance(before, TaskObserved) else None, observed)
@@ -143,6 +145,19 @@ def _describe_move(before: VolumeRecord, after: VolumeRecord) -> Iterator[EventM
             f"the move to node {move.node_id} failed and the volume remains on node {after.node_id}: {after.move.fault}"
         )
         yield "VolumeMoveFailed", subject, message, Severity.WARNING
+
+
+def _describe_restore(before: VolumeRecord, after: VolumeRecord) -> Iterator[EventMessage]:
+    """Yield an event when a restore from a backup completes or fails."""
+    subject, restore = f"volume/{after.namespace}/{after.name}", after.restore
+    if restore is None or find_restore(before) is None or find_restore(after) is not None:
+        return
+    if after.id == restore.id:
+        message = f"restored from backup {restore.source.snapshot_id[:8]} on node {after.node_id}"
+        previous = f"; the previous data on node {before.node_id} was not deleted" if before.node_id else ""
+        yield "VolumeRestored", subject, message + previous, Severity.INFO
+    else:
+        yield "VolumeRestoreFailed", subject, f"the volume was not restored: {restore.message}", Severity.WARNING
 
 
 def _describe_replacement(before: VolumeRecord, after: VolumeRecord) -> Iterator[EventMessage]:

@@ -26,10 +26,14 @@ NOT_RUN = {
     "compose down", "compose exec", "compose pull", "compose restart", "compose run", "compose start", "compose stop",
     "compose up", "folder push", "image push", "login", "task exec", "volume import", "workload exec",
     "workload port-forward",
-    "cluster free-ports",
+    "cluster free-ports", "backup key", "volume export",
     "cluster maintenance status", "compose logs", "compose cp", "compose port", "compose stats",
 }  # fmt: skip
 ARGUMENTS = {
+    "backup delete": "web --all",
+    "backup disable": "--all",
+    "backup enable": "--all",
+    "backup restore": "web --cancel",
     "ca rotate-key": "--no-wait",
     "cluster autopilot set": "--defaults",
     "cluster replace": "web --no-wait",

@@ -1,0 +1,110 @@
+"""The `backup enable` and `backup disable` commands."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import click
+
+from cloudless.cli.options.confirmation import accepts_yes
+from cloudless.cli.options.durations import DURATION
+from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.name_completion import VOLUME
+from cloudless.cli.options.volume_backups import parse_command, save_key_option
+
+_COUNT = click.IntRange(0, 10_000)
+_all_option = click.option(
+    "--all",
+    "all_volumes",
+    is_flag=True,
+    help="Select all current and future volumes. If a namespace is selected, only its volumes are affected.",
+)
+
+
+@click.command(cls=Command)
+@click.argument("volume", type=VOLUME, required=False)
+@_all_option
+@click.option("--target", metavar="NAME", help="Default: the oldest target, or another node if there is no target.")
+@click.option("--schedule", metavar="CRON", help="Cron expression. Default: '0 3 * * *'.")
+@click.option("--time-zone", metavar="ZONE", help="Time zone of the schedule, such as Europe/Berlin. Default: UTC.")
+@click.option("--keep-last", type=_COUNT, metavar="N", help="Keep the N newest backups. Default: 3.")
+@click.option("--keep-daily", type=_COUNT, metavar="N", help="Keep N daily backups. Default: 7.")
+@click.option("--keep-weekly", type=_COUNT, metavar="N", help="Keep N weekly backups. Default: 4.")
+@click.option("--keep-monthly", type=_COUNT, metavar="N", help="Keep N monthly backups. Default: 6.")
+@click.option(
+    "--verify-every",
+    "verify_interval_s",
+    type=DURATION,
+    help="Minimum time between two verifications. Default: 0, which verifies every backup.",
+)
+@click.option(
+    "--freeze-timeout",
+    "freeze_timeout_s",
+    type=DURATION,
+    help="Fail the backup if it would freeze the volume's tasks for longer. Default: 10s.",
+)
+@click.option(
+    "--dump-command",
+    callback=parse_command,
+    metavar="COMMAND",
+    help="Run COMMAND in the task, and back up its output instead of the volume's files.",
+)
+@click.option(
+    "--restore-command",
+    callback=parse_command,
+    metavar="COMMAND",
+    help="Command that loads a dump from standard input into an empty volume.",
+)
+@click.option(
+    "--check-command",
+    callback=parse_command,
+    metavar="COMMAND",
+    help="Command that tests the restored data during a verification, without network access.",
+)
+@click.option("--workload", metavar="NAME", help="Workload that runs the commands, if several write to the volume.")
+@save_key_option
+@accepts_yes
+def enable(volume: str | None, all_volumes: bool, save_key: Path | None, **settings: Any) -> None:
+    """Back up VOLUME or all volumes on a schedule. The first backup starts immediately.
+
+    Run the command again to change settings. An option that you omit keeps its current value, and an empty COMMAND
+    removes the command. The settings of one volume take precedence over the settings for all volumes.
+    """
+    from cloudless.cli.interaction.recovery_key import show_result_with_key
+    from cloudless.cli.output.serialization import to_plain
+    from cloudless.cli.output.volume_backup_views import describe_enabled, format_scope
+    from cloudless.client.operations.volume_backups.policies import enable_backups
+
+    options = current()
+    namespace, name = _select_volumes(volume, all_volumes)
+    with options.client() as client:
+        response = enable_backups(client, namespace, name, settings)
+        is_name_only = options.output == "name"
+        lines = [f"backup-policy/{format_scope(namespace, name)}"] if is_name_only else describe_enabled(response)
+        document = {key: to_plain(response)[key] for key in ("policy", "volumes", "uncovered")}
+        show_result_with_key(client, options, lines, document, save_key, is_pending=response.recovery_key_pending)
+
+
+@click.command(cls=Command)
+@click.argument("volume", type=VOLUME, required=False)
+@_all_option
+@accepts_yes
+def disable(volume: str | None, all_volumes: bool) -> None:
+    """Stop the scheduled backups of VOLUME or all volumes. The settings and the existing backups are kept."""
+    from cloudless.cli.output.formats import show_done
+    from cloudless.cli.output.volume_backup_views import format_scope
+    from cloudless.client.operations.volume_backups.policies import disable_backups
+
+    options = current()
+    namespace, name = _select_volumes(volume, all_volumes)
+    with options.client() as client:
+        disable_backups(client, namespace, name)
+    show_done(options, "backup-policy", format_scope(namespace, name), "disabled")
+
+
+def _select_volumes(volume: str | None, all_volumes: bool) -> tuple[str, str]:
+    namespace, name = current().target(volume) if volume else (current().namespace, "")
+    if bool(name) == all_volumes:
+        raise click.UsageError("specify either VOLUME or --all")
+    return namespace, name

@@ -1,0 +1,59 @@
+"""The `backup list` and `backup status` commands."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import click
+
+from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.name_completion import VOLUME
+
+if TYPE_CHECKING:
+    from cloudless.rpc.v1.volume_backup_pb2 import ListVolumeBackupsResponse
+
+
+@click.command("list", cls=Command)
+@click.argument("volume", type=VOLUME, required=False)
+def list_(volume: str | None) -> None:
+    """List the backups of VOLUME or of all volumes, oldest first. Backups of deleted volumes are included."""
+    from cloudless.cli.output.formats import show_list
+    from cloudless.cli.output.volume_backup_views import BACKUPS, list_backup_rows, warn_about_errors
+
+    response = _fetch(volume)
+    show_list(current(), BACKUPS, list_backup_rows(response), empty=_explain_empty(response))
+    warn_about_errors(response)
+
+
+@click.command(cls=Command)
+@click.argument("volume", type=VOLUME, required=False)
+def status(volume: str | None) -> None:
+    """Show the schedule, progress and errors of the backups of VOLUME or of all volumes."""
+    from cloudless.cli.output.formats import show_list, show_plain
+    from cloudless.cli.output.serialization import to_plain
+    from cloudless.cli.output.volume_backup_views import POLICIES, REPOSITORIES, warn_about_errors
+
+    options, response = current(), _fetch(volume)
+    if options.output in ("json", "yaml"):
+        return show_plain(options, to_plain(response))
+    show_list(options, REPOSITORIES, response.repositories, empty=_explain_empty(response))
+    if response.policies and options.output != "name":
+        click.echo()
+        show_list(options, POLICIES, response.policies)
+    warn_about_errors(response)
+
+
+def _fetch(volume: str | None) -> ListVolumeBackupsResponse:
+    from cloudless.client.operations.volume_backups.backups import list_backups
+
+    options = current()
+    namespace, name = options.target(volume) if volume else (options.namespace, "")
+    with options.client() as client:
+        return list_backups(client, namespace, name, read=options.read())
+
+
+def _explain_empty(response: ListVolumeBackupsResponse) -> str:
+    if response.repositories:
+        return "no backup has finished yet; run `cloudless backup status` to see the progress"
+    is_enabled = any(policy.enabled for policy in response.policies)
+    return "no backups found" if is_enabled else "no backups found; run `cloudless backup enable --all` to create them"

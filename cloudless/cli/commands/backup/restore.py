@@ -1,0 +1,94 @@
+"""The `backup restore` command."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.name_completion import NODE, VOLUME
+from cloudless.cli.options.volume_backups import parse_time_ms, request_id_option, wait_options
+
+
+@click.command(cls=Command)
+@click.argument("volume", type=VOLUME)
+@click.option(
+    "--at",
+    metavar="TIME",
+    help="Restore the newest backup up to TIME, such as '2026-03-01 14:30' (UTC), or 2h for two hours ago.",
+)
+@click.option("--id", metavar="ID", help="Restore the backup with this ID from `backup list`.")
+@click.option("--as", "new_name", metavar="NAME", help="Restore as a new volume, and leave VOLUME unchanged.")
+@click.option("--node", "node_id", type=NODE, metavar="NODE", help="Node to restore on. Default: chosen automatically.")
+@click.option("--only", is_flag=True, help="Do not restore the volumes that were backed up together with VOLUME.")
+@click.option("--again", is_flag=True, help="Restore even if VOLUME was last restored from the same backup.")
+@click.option("--cancel", is_flag=True, help="Cancel a restore in progress, or dismiss a failed restore.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@wait_options
+@request_id_option
+def restore(
+    volume: str, cancel: bool, yes: bool, wait: bool, wait_timeout: float, request_id: str, **flags: Any
+) -> None:
+    """Restore VOLUME from a backup. By default, the newest backup is used.
+
+    The backup is restored next to the current data while the tasks keep running. The tasks then restart with the
+    restored data. The previous data is kept as a copy until you delete it.
+
+    You can also restore a volume that was deleted, or whose node is lost.
+    """
+    from cloudless.cli.interaction.backup_prompts import confirm_restore, show_restore
+    from cloudless.client.operations.volume_backups import restores
+    from cloudless.client.progress import warn
+
+    options = current()
+    namespace, name = options.target(volume)
+    if cancel:
+        return _cancel(namespace, name, flags, request_id)
+    selection = _parse_selection(namespace, flags, request_id)
+    must_confirm = not yes and selection["new_name"] in ("", name)
+    with options.client() as client:
+        if must_confirm:
+            plan = restores.plan_restore(client, namespace, name, selection)
+            confirm_restore(plan)
+            if not request_id:  # A newer backup may finish during the prompt. A retry must send the same request.
+                selection |= {"id": plan.volumes[0].restore.source.snapshot_id, "at_ms": 0}
+        response = restores.start_restore(client, namespace, name, selection, request_id=request_id)
+        for warning in () if must_confirm else response.warnings:
+            warn(warning)
+        name, volumes = selection["new_name"] or name, list(response.volumes)
+        restores.require_not_aborted(name, volumes)
+        if wait and volumes[0].state == "RESTORING":
+            volumes = restores.wait_restored(client, namespace, name, response.order, wait_timeout)
+        show_restore(client, options, volumes)
+
+
+def _parse_selection(namespace: str, flags: dict[str, Any], request_id: str) -> dict[str, Any]:
+    from cloudless.cli.output.object_views import now_ms
+
+    at, new_name = flags.pop("at"), flags["new_name"]
+    if "" in (at, flags["id"], new_name) or new_name == f"{namespace}/":  # for example, an unset shell variable
+        raise click.UsageError("--at, --id and --as must not be empty")
+    if at and flags["id"]:
+        raise click.UsageError("--at cannot be combined with --id")
+    if at and request_id and "-" not in at:
+        raise click.UsageError("--request-id requires an absolute time in --at, so that a retry is the same request")
+    new_name = (new_name or "").removeprefix(f"{namespace}/")
+    if "/" in new_name:
+        raise click.UsageError(f"--as cannot restore the backup outside namespace {namespace}; specify only the name")
+    return flags | {"new_name": new_name, "at_ms": parse_time_ms(at, now_ms()) if at else 0}
+
+
+def _cancel(namespace: str, name: str, flags: dict[str, Any], request_id: str) -> None:
+    from cloudless.cli.output.formats import show_done
+    from cloudless.client.operations.volume_backups.restores import cancel_restore
+    from cloudless.core.text.qualified_names import qualified
+
+    if any(flags.values()):
+        raise click.UsageError("--cancel takes only the name of the volume that is being restored")
+    options = current()
+    with options.client() as client:
+        result = "restore canceled"
+        if not cancel_restore(client, namespace, name, request_id=request_id):
+            result = "has no restore in progress"
+    show_done(options, "volume", qualified(namespace, name), result)

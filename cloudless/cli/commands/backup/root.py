@@ -1,0 +1,29 @@
+"""The `backup` command group."""
+
+from __future__ import annotations
+
+import click
+
+from cloudless.cli.lazy_commands import LazyGroup
+
+_COMMANDS = {
+    "target": ("target:target", "Manage the locations that store backups: add, list, delete."),
+    "enable": ("enable:enable", "Back up one volume or all volumes on a schedule."),
+    "disable": ("enable:disable", "Stop the scheduled backups of one volume or all volumes."),
+    "run": ("run:run", "Back up a volume now."),
+    "verify": ("run:verify", "Test the newest backup of a volume by restoring it."),
+    "list": ("list:list_", "List backups."),
+    "status": ("list:status", "Show the schedule, progress and errors of each volume's backups."),
+    "restore": ("restore:restore", "Restore a volume from a backup."),
+    "delete": ("delete:delete", "Permanently delete backups of a volume."),
+    "key": ("key:key", "Show the recovery key, if it has not been shown before."),
+}
+
+
+@click.group(cls=LazyGroup, lazy={name: (f"{__package__}.{path}", text) for name, (path, text) in _COMMANDS.items()})
+def backup() -> None:
+    """Back up and restore the data in volumes.
+
+    To protect all volumes, run `backup target add` and then `backup enable --all`. For backups of only the cluster
+    state, see `cluster snapshot`.
+    """

@@ -1,0 +1,95 @@
+"""The `backup target` commands."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import click
+
+from cloudless.cli.lazy_commands import LazyGroup
+from cloudless.cli.options.confirmation import accepts_yes, describe_cluster
+from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.unsupported_options import ignores_namespace, rejects_namespace
+from cloudless.cli.options.volume_backups import save_key_option
+
+_CLUSTER_WIDE = "a backup target applies to all namespaces"
+
+
+@click.group(cls=LazyGroup)
+def target() -> None:
+    """Manage the locations that store backups."""
+
+
+@target.command("add", cls=Command)
+@click.argument("name")
+@click.argument("url")
+@click.option(
+    "--endpoint",
+    envvar=["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"],
+    show_envvar=True,
+    metavar="URL",
+    help="URL of an S3-compatible server. Default: Amazon S3.",
+)
+@click.option("--region", envvar=["AWS_REGION", "AWS_DEFAULT_REGION"], show_envvar=True, help="Region of the bucket.")
+@click.option("--ca-file", metavar="FILE", help="Certificates to trust for the S3 server, in PEM format.")
+@click.option("--ssh-key-file", metavar="FILE", help="Private key for SFTP, without a passphrase.")
+@click.option("--prune-ssh-key-file", metavar="FILE", help="Separate private key that may delete data.")
+@click.option("--known-hosts-file", metavar="FILE", help="Host keys of the SFTP server. Default: trust on first use.")
+@click.option("--append-only", is_flag=True, help="Declare that the credentials cannot delete data.")
+@save_key_option
+@accepts_yes
+@rejects_namespace(_CLUSTER_WIDE)
+def add(name: str, url: str, append_only: bool, save_key: Path | None, **flags: Any) -> None:
+    """Test and add a backup target, or replace the credentials of an existing target.
+
+    URL is s3://BUCKET/PREFIX, sftp://USER@HOST:PORT/PATH, or the absolute path of a directory that all hosts mount.
+
+    S3 credentials are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. If these credentials are append-only, also
+    set PRUNE_AWS_ACCESS_KEY_ID and PRUNE_AWS_SECRET_ACCESS_KEY, which only coordinators use to remove expired backups.
+    """
+    from cloudless.cli.interaction.recovery_key import show_result_with_key
+    from cloudless.cli.options.target_credentials import read_target_settings
+    from cloudless.client.operations.volume_backups.targets import set_target
+    from cloudless.client.progress import report_step
+
+    options, settings = current(), read_target_settings(url, flags) | {"append_only": append_only}
+    with options.client() as client:
+        with report_step(f"test of target {name}"):
+            response = set_target(client, name, url, settings)
+        line = f"backup-target/{name}" if options.output == "name" else f"backup-target/{name} configured"
+        document = {"kind": "backup-target", "name": name, "done": "configured"}
+        show_result_with_key(client, options, [line], document, save_key, is_pending=response.recovery_key_pending)
+
+
+@target.command("list", cls=Command)
+@ignores_namespace(_CLUSTER_WIDE)
+def list_() -> None:
+    """List the backup targets."""
+    from cloudless.cli.output.formats import show_list
+    from cloudless.cli.output.volume_backup_views import TARGETS
+    from cloudless.client.operations.volume_backups.targets import list_targets
+
+    options = current()
+    with options.client() as client:
+        targets = list_targets(client, read=options.read())
+    show_list(options, TARGETS, targets, empty="no backup targets; add one with `cloudless backup target add NAME URL`")
+
+
+@target.command("delete", cls=Command)
+@click.argument("name")
+@click.option("--force", is_flag=True, help="Remove the target even if it contains backups.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@rejects_namespace(_CLUSTER_WIDE)
+def delete(name: str, force: bool, yes: bool) -> None:
+    """Remove target NAME from the cluster. The data in the target is not deleted."""
+    from cloudless.cli.output.formats import show_done
+    from cloudless.client.operations.volume_backups.targets import delete_target
+
+    options = current()
+    if not yes:
+        question = f"Remove target {name} from cluster {describe_cluster()}? Its backups will no longer be listed."
+        click.confirm(question, abort=True, err=True)
+    with options.client() as client:
+        delete_target(client, name, force=force)
+    show_done(options, "backup-target", name, "deleted")

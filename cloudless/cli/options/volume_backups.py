@@ -1,0 +1,65 @@
+"""Options and argument parsers that the `backup` commands share."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import click
+
+_SHELL_OPERATOR = re.compile(r"\|\|?|&&?|;|\d?[<>].*")
+
+request_id_option = click.option(
+    "--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent."
+)
+save_key_option = click.option(
+    "--save-key",
+    type=click.Path(path_type=Path, dir_okay=False),
+    metavar="FILE",
+    help="Write the recovery key to this new file instead of printing it.",
+)
+
+
+def wait_options(command: Any) -> Any:
+    command = click.option(
+        "--wait-timeout", default=86400.0, show_default=True, metavar="SECONDS", help="Maximum time to wait."
+    )(command)
+    return click.option("--wait", is_flag=True, help="Wait for the result, and show the progress.")(command)
+
+
+def parse_command(_: click.Context, __: click.Parameter, text: str | None) -> dict[str, list[str]] | None:
+    """Split a command into arguments. Shell syntax is rejected, because the command does not run in a shell."""
+    if text is None:
+        return None
+    try:
+        args = shlex.split(text)
+    except ValueError as error:
+        raise click.BadParameter(f"cannot split the command into arguments: {error}") from error
+    if operator := next(filter(_SHELL_OPERATOR.fullmatch, args), None):
+        raise click.BadParameter(f"`{operator}` requires a shell; write the command as `sh -c '...'`")
+    return {"args": args}
+
+
+def parse_time_ms(text: str, now_ms: int) -> int:
+    """Parse a duration before now, or an ISO 8601 time that defaults to UTC.
+
+    The result is the end of the given day, minute or second, so the time that `backup list` prints for a backup selects
+    that backup.
+    """
+    with suppress(ValueError, OverflowError):
+        if re.fullmatch(r"(\d+[smhd])+", text):
+            units_s = {"s": 1, "m": 60, "h": 3600, "d": 86400}
+            return max(1, now_ms - sum(1000 * int(n) * units_s[unit] for n, unit in re.findall(r"(\d+)(\D)", text)))
+        if match := re.match(r"\d{4}-\d\d-\d\d(?:$|[T ](\d\d:\d\d)(:\d\d)?)", text):
+            moment = datetime.fromisoformat(text.removesuffix(" UTC"))
+            precision = timedelta(seconds=1 if match[2] else 60 if match[1] else 86400)
+            end = moment.replace(tzinfo=moment.tzinfo or UTC, microsecond=0) + precision
+            return max(1, int(end.timestamp()) * 1000 - 1)
+    raise click.BadParameter(
+        "expected a time such as 2026-03-01, '2026-03-01 14:30' or 2026-03-01T14:30+01:00, or an age such as 2h or 3d",
+        param_hint="--at",
+    )

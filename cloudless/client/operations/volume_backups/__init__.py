@@ -1,0 +1,1 @@
+"""Configure, run, list and restore the backups of volumes."""

@@ -1,0 +1,84 @@
+"""Run, verify, list and delete the backups of volumes, and wait for these operations."""
+
+from __future__ import annotations
+
+from cloudless.client.operations.polling import wait_for
+from cloudless.client.operations.volume_backups.transfer_progress import report_transfer
+from cloudless.client.progress import report_step
+from cloudless.client.transport import rpc_catalog as rpc
+from cloudless.client.transport.sync_client import Client
+from cloudless.errors import BackupError, BackupVerificationFailed, Conflict
+from cloudless.rpc.v1 import volume_backup_pb2 as pb
+from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
+from cloudless.rpc.v1.objects_pb2 import BackupRepository
+
+
+def list_backups(
+    client: Client, namespace: str, volume: str = "", *, read: ReadOptions | None = None
+) -> pb.ListVolumeBackupsResponse:
+    request = pb.ListVolumeBackupsRequest(read=read, namespace=namespace, volume=volume)
+    return client.call(rpc.LIST_VOLUME_BACKUPS, request)
+
+
+def request_run(
+    client: Client, namespace: str, volume: str, *, verify: bool = False, request_id: str = ""
+) -> pb.RunVolumeBackupResponse:
+    """Request a backup, or a verification of the newest backup."""
+    options = WriteOptions(request_id=request_id)
+    request = pb.RunVolumeBackupRequest(options=options, namespace=namespace, volume=volume, verify=verify)
+    return client.call(rpc.RUN_VOLUME_BACKUP, request)
+
+
+def wait_for_run(
+    client: Client, namespace: str, volume: str, run: pb.RunVolumeBackupResponse, timeout_s: float, *, verify: bool
+) -> BackupRepository:
+    """Wait for the result of `request_run`. Raises BackupError if the operation failed, Conflict or WaitTimeout."""
+    noun = "verification" if verify else "backup"
+
+    def poll() -> tuple[bool, BackupRepository, str]:
+        repositories = (info.repository for info in list_backups(client, namespace, volume).repositories)
+        matches = [found for found in repositories if (found.id, found.target) == (run.repository_id, run.target)]
+        if not matches:
+            raise Conflict(f"the {noun} of volume {volume} did not finish, because its repository was deleted")
+        operation = matches[0].verification if verify else matches[0].backup
+        if operation.completed < run.request_number:
+            action = f"{operation.phase} on node {operation.node_id}" if operation.phase else f"the {noun} is queued"
+            return False, matches[0], report_transfer(action, operation.done_bytes, operation.total_bytes)
+        if operation.error:
+            error_type = BackupVerificationFailed if verify else BackupError
+            raise error_type(f"the {noun} of volume {volume} failed: {operation.error}")
+        return True, matches[0], ""
+
+    with report_step(f"{noun} of volume {volume}"):
+        return wait_for(poll, timeout_s, f"finished: the {noun} of volume {volume}")
+
+
+def delete_backups(
+    client: Client, namespace: str, volume: str, *, backup_id: str, delete_all: bool, target: str, request_id: str = ""
+) -> int:
+    """Request the permanent deletion of backups, and return their number."""
+    request = pb.DeleteVolumeBackupsRequest(
+        options=WriteOptions(request_id=request_id),
+        namespace=namespace,
+        volume=volume,
+        id=backup_id,
+        all=delete_all,
+        target=target,
+    )
+    return client.call(rpc.DELETE_VOLUME_BACKUPS, request).backup_count
+
+
+def wait_backups_deleted(client: Client, namespace: str, volume: str, timeout_s: float) -> None:
+    """Wait until no backup of the volume is marked for deletion. Raises BackupError or WaitTimeout."""
+
+    def poll() -> tuple[bool, None, str]:
+        for info in list_backups(client, namespace, volume).repositories:
+            repository, pruning = info.repository, info.repository.pruning
+            if repository.deleting or any(snapshot.deleting for snapshot in repository.snapshots):
+                if pruning.error and pruning.completed >= pruning.requested:
+                    message = f"cannot delete the backups of volume {volume}: {pruning.error}"
+                    raise BackupError(message, hint="the deletion is retried in the background")
+                return False, None, f"removing the data from target {repository.target}"
+        return True, None, ""
+
+    wait_for(poll, timeout_s, f"deleted: the backups of volume {volume}")

@@ -1,0 +1,74 @@
+"""Export a consistent tar archive of a volume. An incomplete archive never appears under the requested file name."""
+
+from __future__ import annotations
+
+import bz2
+import gzip
+import hashlib
+import lzma
+import os
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
+from pathlib import Path
+from typing import Any
+
+from cloudless.client.operations.volume_backups.transfer_progress import report_transfer
+from cloudless.client.progress import report_detail, report_step
+from cloudless.client.transport.rpc_catalog import EXPORT_VOLUME
+from cloudless.client.transport.sync_client import Client
+from cloudless.errors import BackupError, InvalidSpec, Problem, Unavailable
+from cloudless.rpc.v1.volume_restore_pb2 import ExportVolumeRequest, ExportVolumeResponse
+
+Write = Callable[[bytes], object]
+_COMPRESSORS: dict[str, Callable[[Any], Any]] = {
+    **dict.fromkeys((".gz", ".tgz"), lambda file: gzip.GzipFile("", "wb", compresslevel=6, fileobj=file)),
+    ".bz2": lambda file: bz2.BZ2File(file, "wb"),
+    ".xz": lambda file: lzma.LZMAFile(file, "wb"),
+}
+
+
+def export_volume(
+    client: Client, namespace: str, name: str, write: Write, *, volume_id: str = "", freeze_timeout_s: float = 0.0
+) -> ExportVolumeResponse.Summary:
+    """Pass the chunks of the archive to `write`. Raises Unavailable if the archive is incomplete.
+
+    The last chunk is written only after the checksum has matched, so that the reader of a pipe also detects a failure.
+    """
+    request = ExportVolumeRequest(namespace=namespace, name=name, id=volume_id, freeze_timeout_s=freeze_timeout_s)
+    summary, checksum, received_bytes, last_chunk = ExportVolumeResponse.Summary(), hashlib.sha256(), 0, b""
+    with report_step(f"export of volume {name}"):
+        report_detail("creating a consistent copy")
+        for response in client.stream(EXPORT_VOLUME, request):
+            if response.HasField("summary"):
+                summary = response.summary
+            elif response.HasField("data"):
+                write(last_chunk)
+                last_chunk = response.data
+                checksum.update(last_chunk)
+                received_bytes += len(last_chunk)
+                report_transfer("downloading", min(received_bytes, summary.size_bytes), summary.size_bytes)
+            elif response.sha256 == checksum.digest():
+                write(last_chunk)
+                return summary
+        raise Unavailable(f"the archive of volume {name} is incomplete or corrupted", hint="repeat the export")
+
+
+@contextmanager
+def create_archive(path: Path) -> Iterator[Write]:
+    """Write a private file, which replaces `path` only if the block succeeds. Its suffix selects the compression."""
+    try:
+        if path.is_symlink() or (path.exists() and not path.is_file()):
+            raise InvalidSpec([Problem("--file", f"{path} is not a regular file; use `--file -` for standard output")])
+        descriptor, partial = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")
+        try:
+            with open(descriptor, "wb") as file:
+                with _COMPRESSORS.get(path.suffix, nullcontext)(file) as output:
+                    yield output.write
+                file.flush()
+                os.fsync(descriptor)
+            Path(partial).replace(path)
+        finally:
+            Path(partial).unlink(missing_ok=True)
+    except OSError as error:
+        raise BackupError(f"cannot write the archive {path}: {error.strerror or error}") from error
