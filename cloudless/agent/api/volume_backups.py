@@ -15,12 +15,14 @@ from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.agent.volume_backups.capture import VolumeCapture
 from cloudless.agent.volume_backups.command_runner import CommandRunner
 from cloudless.agent.volume_backups.download import SnapshotDownloader
+from cloudless.agent.volume_backups.export import stream_archive
 from cloudless.agent.volume_backups.operations import Connect, Operations
 from cloudless.agent.volume_backups.upload import VolumeUploader
 from cloudless.core import keys
 from cloudless.core.volumes.names import is_valid_name
 from cloudless.errors import InvalidSpec, Problem, Unavailable
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
+from cloudless.rpc.v1.volume_restore_pb2 import ExportVolumeResponse
 
 SERVICE = pb.DESCRIPTOR.services_by_name["AgentBackupService"]
 _RUN_ID = re.compile(r"[\w.:-]{1,128}", re.ASCII)
@@ -39,7 +41,8 @@ class AgentBackups:
         connect: Connect = nullcontext,
     ) -> None:
         self._runner = runner
-        self._uploader = VolumeUploader(VolumeCapture(data_dir, reserve_mb, volumes, runner, images), connect)
+        self._capture = VolumeCapture(data_dir, reserve_mb, volumes, runner, images)
+        self._uploader = VolumeUploader(self._capture, connect)
         self._downloader = SnapshotDownloader(volumes, reserve_mb, CommandRunner(data_dir, reserve_mb, runner), connect)
         self._operations = Operations()
 
@@ -68,6 +71,11 @@ class AgentBackups:
             raise InvalidSpec([Problem("volume", "must have a valid ID, namespace and name")])
         key = ("restore", volume.id)
         return self._operations.stream(key, partial(self._downloader.restore, request), pb.RestoreSnapshotResponse)
+
+    def ArchiveVolume(
+        self, request: pb.ArchiveVolumeRequest, context: Any
+    ) -> AsyncGenerator[ExportVolumeResponse, None]:
+        return stream_archive(self._capture, request)
 
     def _require_ready(self) -> None:
         if not self._runner.tasks_loaded:

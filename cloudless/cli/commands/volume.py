@@ -12,7 +12,7 @@ import click
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options import confirmation
 from cloudless.cli.options.confirmation import accepts_yes
-from cloudless.cli.options.durations import DURATION
+from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE, VOLUME
 from cloudless.errors import NotFound
@@ -130,7 +130,7 @@ def import_(name: str, source: str, node_id: str, request_id: str) -> None:
 @click.option("--id", "volume_id", default="", metavar="ID", help="Export the copy of the volume that has this ID.")
 @click.option(
     "--freeze-timeout",
-    type=DURATION,
+    type=Duration(),
     default="10s",
     show_default=True,
     help="Fail the export if it would freeze the volume's tasks for longer.",
@@ -156,8 +156,8 @@ def export(name: str, destination: str, volume_id: str, freeze_timeout: float, y
     output = nullcontext(echo_bytes) if to_stdout else create_archive(Path(destination))
     with options.client() as client, output as write:
         summary = export_volume(client, namespace, name, write, volume_id=volume_id, freeze_timeout_s=freeze_timeout)
-    files = f"{summary.file_count} file{'s' * (summary.file_count != 1)}"
-    click.echo(f"{files}, {format_size(summary.size_bytes)}; tasks were frozen for {summary.freeze_s:.2f} s", err=True)
+    freeze = f"; the tasks were frozen for {summary.freeze_s:.2f} s" if summary.freeze_s else ""
+    click.echo(f"exported {format_size(summary.size_bytes)}{freeze}", err=True)
     if not to_stdout:
         show_done(options, "volume", qualified(namespace, name), f"exported to {destination}")
 

@@ -99,6 +99,8 @@ def _format_newest(repository: BackupRepository, time_field: str) -> str:
 def _get_state(row: BackupRow) -> str:
     if row.snapshot.deleting or row.repository.deleting:
         return "DELETING"
+    if row.data == "lost":
+        return "LOST"
     if row.snapshot.damage:
         return "DAMAGED"
     if row.snapshot.check_failed:

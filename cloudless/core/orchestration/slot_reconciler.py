@@ -105,6 +105,7 @@ from cloudless.core.scheduling import (
 from cloudless.core.state.cluster_view import Task
 from cloudless.core.tasks.network_drives import DataLocation, find_exclusive_locations
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volume_backups.restore_advice import suggest_restore
 from cloudless.core.volumes.drive_fencing import find_wait, find_writers
 from cloudless.core.volumes.task_binding import Binding, bind, describe_blocking_task, find_stop_reason
 from cloudless.core.volumes.volume_lookup import list_stale_nodes
@@ -548,6 +549,8 @@ class SlotReconciler(StopPlanner):
         node = self.view.nodes.get(location.node_id)
         volume = qualified(self.workload.record.namespace, location.volume)
         release = f"run `cloudless volume release {volume}` to abandon the data and start the task with an empty volume"
+        if restore := suggest_restore(self.view, self.workload.record.namespace, location.volume):
+            release = f"{restore}, or {release}"
         if node is None or not node.reachable:
             reason = (
                 f"waiting for node {location.node_id}, which stores volume {location.volume}; if the node is "

@@ -10,6 +10,7 @@ from cloudless.core.keys import Kind
 from cloudless.core.model import TaskDesired, VolumeRecord
 from cloudless.core.problems.catalog import join_names
 from cloudless.core.state.cluster_view import View
+from cloudless.core.volume_backups.restore_advice import suggest_restore
 
 REPLACE_COMMAND = "`cloudless node add --replace root@HOST`"
 
@@ -19,11 +20,13 @@ class NodeContents:
     """The active tasks and the volumes of one node.
 
     `hidden_volumes` counts the volumes in namespaces that the caller may not see. They are not listed in `volumes`.
+    `backed_up` lists those of `volumes` that have a backup.
     """
 
     tasks: tuple[TaskDesired, ...] = ()
     volumes: tuple[str, ...] = ()
     hidden_volumes: int = 0
+    backed_up: tuple[str, ...] = ()
 
     def describe_recovery(self, host: str) -> str:
         """Return the advice for a host that cannot be restarted. The advice names the data that would be lost."""
@@ -33,6 +36,12 @@ class NodeContents:
         parts = [f"volume{'s' * (len(self.volumes) > 1)} {join_names(self.volumes)}"] if self.volumes else []
         if self.hidden_volumes:
             parts.append(f"{self.hidden_volumes} volume{'s' * (self.hidden_volumes > 1)} in other namespaces")
+        if self.backed_up:
+            return (
+                f"Node {host} holds the current data of {', and of '.join(parts)}, so recover its disk if you can. "
+                f"{replace}. There are backups of {join_names(self.backed_up)}, which you can restore on another node "
+                "with `cloudless backup restore VOLUME`."
+            )
         return (
             f"Node {host} holds the only copy of {', and of '.join(parts)}, so recover its disk if you can. "
             f"{replace} and restore the data from a backup."
@@ -54,6 +63,7 @@ class ContentsIndex:
             tuple(task.desired for task in tasks if task.active and self._may_see(task.desired.namespace)),
             tuple(visible),
             len(records) - len(visible),
+            tuple(name for name in visible if suggest_restore(self._view, *name.split("/"))),
         )
 
     @cached_property

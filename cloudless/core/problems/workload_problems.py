@@ -25,8 +25,10 @@ from cloudless.core.problems.catalog import OBJECTS_MAX, build_problem, join_nam
 from cloudless.core.state.cluster_view import Task, View, Workload
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volumes.image_volumes import build_image_volume_name
+from cloudless.core.volume_backups.restore_advice import suggest_restore
+from cloudless.core.volumes.image_volumes import IMAGE_MOUNT, build_image_volume_name
 from cloudless.core.volumes.names import build_volume_name
+from cloudless.core.volumes.restore_state import describe_restore_wait
 from cloudless.core.volumes.volume_lookup import find_volume
 
 Blockers = Mapping[str, Sequence[ClusterProblem]]
@@ -61,7 +63,8 @@ class WorkloadAnalysis:
 
     def find_problem(self) -> ClusterProblem | None:
         return (
-            self._find_volume_wait()
+            self._find_restore_wait()
+            or self._find_volume_wait()
             or self._find_blocked_start()
             or self._find_crash_loop()
             or self._find_unplaced()
@@ -70,6 +73,16 @@ class WorkloadAnalysis:
             or self._find_unready()
             or self._find_unavailable_image()
         )
+
+    def _find_restore_wait(self) -> ClusterProblem | None:
+        namespace, name = self._record.namespace, self._record.name
+        mounts = [*(mount for mount in self._record.spec.volumes if mount.persistent), IMAGE_MOUNT]
+        names = (build_volume_name(name, mount, slot.number) for slot in self._unready for mount in mounts)
+        if not (reason := describe_restore_wait(self._view, namespace, names)):
+            return None
+        fix = "Run `cloudless volume list` to see the state of the restore."
+        tasks = [task for slot in self._unready for task in _tasks_in(slot)]
+        return self._report("workload-waiting", f"{self._name} cannot start a task: {reason}", fix, 0, tasks=tasks)
 
     def _find_volume_wait(self) -> ClusterProblem | None:
         stopped = [slot for slot in self._unready if slot.outcome.done is None and not _is_started(slot)]
@@ -83,18 +96,22 @@ class WorkloadAnalysis:
         causes = [] if is_lost else self._list_causes([node_id])
         argument = qualified(self._record.namespace, names[0])
         release = f"run `cloudless volume release {argument}` to start with an empty volume"
+        restore = suggest_restore(self._view, self._record.namespace, names[0])
         if is_lost:
             message = f"{self._name} is waiting for its {noun}, whose disk on {node_id} is no longer in the cluster"
+            without_backup = (
+                f"To restore an archive, scale the workload to 0, and run `cloudless volume delete {argument}` and "
+                f"`cloudless volume import {argument} --file ARCHIVE`. Otherwise, {release}."
+            )
             fix = (
                 f"If the old disk still works, add its host under a new name and run `cloudless volume adopt "
-                f"{argument}`. To restore an archive, scale the workload to 0, and run `cloudless volume delete "
-                f"{argument}` and `cloudless volume import {argument} --file ARCHIVE`. Otherwise, {release}."
+                f"{argument}`. {f'Otherwise, {restore}.' if restore else without_backup}"
             )
         else:
             message = f"{self._name} is waiting for {node_id}, which holds its {noun}"
             is_offline = causes[0].kind == "node-offline"
-            restore = f"{release}, and restore the data from a backup."
-            fix = f"Bring node {node_id} back. If its disk is permanently lost, {restore}" if is_offline else ""
+            restore = restore or f"{release}, and restore the data from a backup"
+            fix = f"Bring node {node_id} back. If its disk is permanently lost, {restore}." if is_offline else ""
         return self._report(
             "workload-waiting",
             message,

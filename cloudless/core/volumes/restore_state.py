@@ -48,6 +48,14 @@ def mark_failed(record: VolumeRecord, message: str) -> VolumeRecord:
     return replace(record, restore=replace(record.restore, phase=RestorePhase.FAILED, message=message))
 
 
+def format_retry_command(record: VolumeRecord) -> str:
+    """Return the command that repeats a volume's failed restore."""
+    assert record.restore is not None, "cannot repeat the restore: the volume has no restore request"
+    source = record.restore.source
+    flags = f"--id {source.snapshot_id[:8]}" + (f" --as {record.name}" if record.name != source.volume else "")
+    return f"`cloudless backup restore {qualified(record.namespace, source.volume)} {flags}`"
+
+
 def require_not_restoring(stored: StoredVolume | None, action: str) -> None:
     """Raise Conflict if the volume has an active restore. `action` is a participle, such as "deleted"."""
     if stored is not None and find_restore(stored.record) is not None:
@@ -76,7 +84,7 @@ def _describe_wait(view: View, record: VolumeRecord) -> str:
     if not is_data_available(view, record):
         full_name = qualified(record.namespace, record.name)
         return (
-            f"volume {record.name} was not restored: {restore.message}. Run `cloudless backup restore {full_name}` "
+            f"volume {record.name} was not restored: {restore.message}. Run {format_retry_command(record)} "
             f"to try again, or `cloudless volume release {full_name}` to start with an empty volume"
         )
     if restore.node_id in list_stale_nodes(view):

@@ -46,7 +46,7 @@ def list_volumes(view: View) -> list[VolumeStatus]:
     arriving: set[str] = set()
     for entry in view.entries_of(Kind.VOLUME).values():
         if isinstance(entry.record, VolumeRecord):
-            recorded.append(_describe(view, entry.record, entry.mod_revision))
+            recorded.append(describe_volume(view, entry.record, entry.mod_revision))
             records[entry.record.id] = entry.record
             if (move := find_move(entry.record)) is not None:
                 arriving.add(move.id)
@@ -76,7 +76,7 @@ def _iterate_tasks_using(view: View, volume_id: str, node_id: str) -> Iterator[T
             yield task
 
 
-def _describe(view: View, record: VolumeRecord, revision: int) -> VolumeStatus:
+def describe_volume(view: View, record: VolumeRecord, revision: int) -> VolumeStatus:
     users = find_tasks_using(view, record.id, record.node_id) if record.node_id else ()
     return VolumeStatus(
         namespace=record.namespace,

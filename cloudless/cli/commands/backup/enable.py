@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from cloudless.cli.options.confirmation import accepts_yes
-from cloudless.cli.options.durations import DURATION
+from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import VOLUME
 from cloudless.cli.options.volume_backups import parse_command, save_key_option
@@ -35,13 +35,13 @@ _all_option = click.option(
 @click.option(
     "--verify-every",
     "verify_interval_s",
-    type=DURATION,
+    type=Duration(),
     help="Minimum time between two verifications. Default: 0, which verifies every backup.",
 )
 @click.option(
     "--freeze-timeout",
     "freeze_timeout_s",
-    type=DURATION,
+    type=Duration(),
     help="Fail the backup if it would freeze the volume's tasks for longer. Default: 10s.",
 )
 @click.option(

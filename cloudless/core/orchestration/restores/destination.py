@@ -19,9 +19,10 @@ from cloudless.core.orchestration.volumes.colocation import (
 from cloudless.core.scheduling import FreeCapacity, PlacementRequest
 from cloudless.core.scheduling.filters import find_obstacles
 from cloudless.core.state.cluster_view import Node, View
-from cloudless.core.tasks.node_features import MOVE_VOLUMES
+from cloudless.core.tasks.node_features import MOVE_VOLUMES, field_feature_of
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volume_backups.catalog import LEVEL
 from cloudless.core.volumes.claims import list_claimed_nodes, list_stored_volumes
 from cloudless.core.volumes.names import NODE_VOLUMES_MAX, is_claim
 from cloudless.core.volumes.recovery_state import LOST_NODE_PREFIX
@@ -90,6 +91,7 @@ def _check_nodes(
     def rank(node_id: str) -> tuple[int, ...]:
         node, free = view.nodes[node_id], capacity.nodes.get(node_id)
         return (
+            node.info is None or MOVE_VOLUMES not in node.info.capabilities,  # Only root can restore file owners.
             free is None or not needed.fits_in(free.free),
             node_id not in previous_nodes,
             node_id not in claim_nodes,
@@ -136,8 +138,8 @@ def _build_requests(view: View, capacity: FreeCapacity, namespace: str, names: S
 def _check_agent(node: Node, volume_count: int) -> str:
     if node.info is None or not node.reachable or node.info.stale:
         return "is offline"
-    if MOVE_VOLUMES not in node.info.capabilities:
-        return f"cannot restore volumes: {node.info.unable.get(MOVE_VOLUMES, 'the agent is older than version 0.9')}"
+    if field_feature_of(LEVEL) not in node.info.capabilities:
+        return f"runs an agent that is older than version {LEVEL}"
     if len(node.info.volumes) + volume_count > NODE_VOLUMES_MAX:
         return f"has reached the limit of {NODE_VOLUMES_MAX} persistent volumes"
     return ""

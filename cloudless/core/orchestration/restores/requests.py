@@ -15,6 +15,7 @@ from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.versions import has_reached
+from cloudless.core.volume_backups.catalog import LEVEL, record_unchanged
 from cloudless.core.volumes.network_drive_volumes import find_drive_volume
 from cloudless.core.volumes.restore_state import (
     find_restore,
@@ -24,8 +25,6 @@ from cloudless.core.volumes.restore_state import (
 )
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_move, find_volume, monotonic_timestamp_ms
 from cloudless.errors import Conflict, NotFound
-
-LEVEL = "0.9"
 
 
 def plan_restore(
@@ -62,7 +61,11 @@ def plan_restore(
         )
         volumes.append(replace(stored, record=replace(stored.record, restore=restore)))
     backups = ", ".join(f"volume {name} from backup {source.snapshot_id[:8]}" for name, source in sources.items())
-    return write_records(volumes, f"restore {backups}")
+    change = write_records(volumes, f"restore {backups}")
+    # Touching the repositories makes a concurrent decision to remove these backups fail.
+    guards = [record_unchanged(view, keys.backup_repository(namespace, s.repository_id)) for s in sources.values()]
+    touches = tuple(guard.key for guard in guards if guard.mod_revision)
+    return replace(change, touches=touches, preconditions=(*change.preconditions, *guards))
 
 
 def cancel_restore(view: View, namespace: str, name: str) -> Change | None:

@@ -1,0 +1,53 @@
+"""Call an agent to restore a backup into a new volume directory."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from cloudless.adapters.grpc.channel import Dialer
+from cloudless.coordinator.api.agent_channels import connect_to_node_agent
+from cloudless.coordinator.volume_backups.repositories import Repositories
+from cloudless.core.model import VolumeRecord, VolumeRestore
+from cloudless.core.orchestration.restores.backup_selection import select_by_id
+from cloudless.core.state import View
+from cloudless.errors import Unavailable
+from cloudless.rpc.v1.agent_backup_pb2 import RestoreSnapshotRequest
+from cloudless.rpc.v1.agent_backup_pb2_grpc import AgentBackupServiceStub
+from cloudless.rpc.v1.objects_pb2 import HeldVolume
+
+
+class RestoreDownloads:
+    """Runs the downloads of `controllers.volume_restorer`."""
+
+    def __init__(self, view: View, repositories: Repositories, dialer: Dialer) -> None:
+        self._view = view
+        self._repositories = repositories
+        self._dialer = dialer
+
+    async def download(
+        self, record: VolumeRecord, restore: VolumeRestore, on_progress: Callable[[int, str], None]
+    ) -> None:
+        repository, snapshot = select_by_id(
+            self._view, record.namespace, restore.source.volume, restore.source.snapshot_id
+        )
+        directory = HeldVolume(
+            id=restore.id, namespace=record.namespace, name=record.name, created_at_ms=restore.ordered_at_ms
+        )
+        lock = self._repositories.lock(repository)
+        if lock.locked():
+            on_progress(0, "waiting for another operation on the volume's backups")
+        async with (
+            lock,
+            self._repositories.grant_snapshot(repository, snapshot, restore.node_id) as source,
+            connect_to_node_agent(self._view, restore.node_id, self._dialer) as channel,
+        ):
+            is_new_volume = record.name != restore.source.volume
+            request = RestoreSnapshotRequest(source=source, volume=directory, allow_dump_file=is_new_volume)
+            async for response in AgentBackupServiceStub(channel).RestoreSnapshot(request):  # type: ignore[no-untyped-call]
+                if response.HasField("result"):
+                    return
+                if response.progress.phase == "loading":
+                    on_progress(snapshot.size_bytes, "running the restore command")
+                else:
+                    on_progress(response.progress.done_bytes, "")
+        raise Unavailable(f"node {restore.node_id} did not confirm that it restored volume {record.name}")
