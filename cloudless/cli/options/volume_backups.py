@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import json
 import re
-import shlex
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -11,7 +11,7 @@ from typing import Any
 
 import click
 
-_SHELL_OPERATOR = re.compile(r"\|\|?|&&?|;|\d?[<>].*")
+_PIPE = re.compile(r"(?<!\|)\|(?!\|)")
 
 request_id_option = click.option(
     "--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent."
@@ -31,17 +31,16 @@ def wait_options(command: Any) -> Any:
     return click.option("--wait", is_flag=True, help="Wait for the result, and show the progress.")(command)
 
 
-def parse_command(_: click.Context, __: click.Parameter, text: str | None) -> dict[str, list[str]] | None:
-    """Split a command into arguments. Shell syntax is rejected, because the command does not run in a shell."""
+def parse_command(_: click.Context, option: click.Parameter, text: str | None) -> dict[str, list[str]] | None:
+    """Parse a command as in a Dockerfile: a JSON array runs directly, and any other text runs in a shell."""
     if text is None:
         return None
-    try:
-        args = shlex.split(text)
-    except ValueError as error:
-        raise click.BadParameter(f"cannot split the command into arguments: {error}") from error
-    if operator := next(filter(_SHELL_OPERATOR.fullmatch, args), None):
-        raise click.BadParameter(f"`{operator}` requires a shell; write the command as `sh -c '...'`")
-    return {"args": args}
+    with suppress(ValueError):
+        if isinstance(args := json.loads(text), list) and all(isinstance(arg, str) for arg in args):
+            return {"args": args}
+    if option.name == "dump_command" and _PIPE.search(text) and "pipefail" not in text:
+        click.echo("warning: a pipeline can hide a failed dump; remove the pipe, or use `set -o pipefail`", err=True)
+    return {"args": ["sh", "-c", text] if text.strip() else []}
 
 
 def parse_time_ms(text: str, now_ms: int) -> int:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import shlex
+from collections.abc import Sequence
+from textwrap import shorten
 from typing import Any, NamedTuple
 
 from cloudless.cli.options.durations import format_age, format_duration
@@ -16,6 +17,7 @@ from cloudless.core.text.quantities import format_size
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 from cloudless.rpc.v1.objects_pb2 import BackupOperation, BackupPolicy, BackupRepository, VolumeSnapshot
 
+COMMAND_LENGTH_MAX = 60
 _DATA_LABELS = {"ACTIVE": "current", "DISABLED": "current"}
 
 
@@ -73,6 +75,10 @@ def _format_schedule(policy: BackupPolicy) -> str:
 def _format_retention(policy: BackupPolicy) -> str:
     periods = f"{policy.keep_daily} daily, {policy.keep_weekly} weekly, {policy.keep_monthly} monthly"
     return f"{policy.keep_last} newest, {periods}"
+
+
+def _format_command(args: Sequence[str]) -> str:
+    return shorten(" ".join(args), COMMAND_LENGTH_MAX, placeholder="…") or "-"
 
 
 def _get_operations(repository: BackupRepository) -> dict[str, BackupOperation]:
@@ -169,9 +175,9 @@ POLICIES: Listing[BackupPolicy] = Listing(
         Column("RETENTION", _format_retention),
         Column("VERIFY-EVERY", lambda policy: format_duration(policy.verify_interval_s), wide=True),
         Column("FREEZE-TIMEOUT", lambda policy: format_duration(policy.freeze_timeout_s), wide=True),
-        Column("DUMP", lambda policy: shlex.join(policy.dump_command) or "-", wide=True),
-        Column("RESTORE", lambda policy: shlex.join(policy.restore_command) or "-", wide=True),
-        Column("CHECK", lambda policy: shlex.join(policy.check_command) or "-", wide=True),
+        Column("DUMP", lambda policy: _format_command(policy.dump_command), wide=True),
+        Column("RESTORE", lambda policy: _format_command(policy.restore_command), wide=True),
+        Column("CHECK", lambda policy: _format_command(policy.check_command), wide=True),
     ],
 )
 

@@ -70,6 +70,8 @@ def enable(volume: str | None, all_volumes: bool, save_key: Path | None, **setti
 
     Run the command again to change settings. An option that you omit keeps its current value, and an empty COMMAND
     removes the command. The settings of one volume take precedence over the settings for all volumes.
+
+    COMMAND runs with `sh -c`. To run a program without a shell, pass a JSON array of its arguments.
     """
     from cloudless.cli.interaction.recovery_key import show_result_with_key
     from cloudless.cli.output.serialization import to_plain

@@ -1,0 +1,161 @@
+"""The `backup` commands and `volume export`, against a scripted coordinator."""
+
+import gzip
+import hashlib
+import json
+import shlex
+
+import pytest
+from click.testing import CliRunner
+
+from cloudless.cli.main import cli
+from cloudless.cli.options.volume_backups import parse_time_ms
+from cloudless.client.transport import rpc_catalog as rpc
+from cloudless.errors import Denied
+from tests.unit.cli.command_tree import start_coordinator
+from tests.unit.cli.test_option_effects import sent
+
+S3 = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
+
+
+@pytest.fixture
+def coordinator():
+    coordinator = start_coordinator()
+    yield coordinator
+    coordinator.stop()
+
+
+@pytest.fixture
+def run(coordinator, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+    def run(line, stdin=None, **variables):
+        arguments = ["-c", coordinator.address, *shlex.split(line)]
+        return CliRunner().invoke(cli, arguments, input=stdin, env=dict.fromkeys(S3) | variables)
+
+    return run
+
+
+def answer(coordinator, method, **fields):
+    coordinator.answer(method, method.response(**fields))
+
+
+def restoring(phase="DOWNLOADING", **fields):
+    restore = {"order": "o", "phase": f"RESTORE_PHASE_{phase}", "source": {"snapshot_id": "abc"}, **fields}
+    state = "RESTORING" if phase == "DOWNLOADING" else "IN_USE"
+    return {"namespace": "default", "name": "data", "state": state, "restore": restore}
+
+
+def test_a_target_gets_its_credentials_from_the_environment(coordinator, run):
+    answer(coordinator, rpc.SET_BACKUP_TARGET, recovery_key_pending=True)
+    answer(coordinator, rpc.GET_RECOVERY_KEY, recovery_key="KEY")
+    pruning = {f"PRUNE_{name}": "pruner" for name in S3}
+    result = run("backup target add offsite s3://bucket -o json", **S3, **pruning, AWS_REGION="north")
+    (request,) = sent(coordinator, rpc.SET_BACKUP_TARGET)
+    assert (request.credentials.s3_secret_access_key, request.s3_region) == ("secret", "north")
+    assert request.pruning_credentials.s3_access_key_id == "pruner"
+    assert json.loads(result.stdout)["recoveryKey"] == sent(coordinator, rpc.CONFIRM_RECOVERY_KEY)[0].recovery_key
+
+
+def test_the_recovery_key_is_confirmed_only_after_its_delivery(coordinator, run, tmp_path):
+    answer(coordinator, rpc.ENABLE_VOLUME_BACKUPS, recovery_key_pending=True)
+    coordinator.answer(rpc.GET_RECOVERY_KEY, Denied("not an admin"))
+    assert "cloudless backup key" in run("backup enable --all").stderr
+    answer(coordinator, rpc.GET_RECOVERY_KEY, recovery_key="KEY")
+    assert "cloudless backup key" in run("backup enable --all -o name").stderr
+    (tmp_path / "taken").write_text("another key")
+    assert run("backup enable --all --save-key taken").exit_code != 0
+    assert not sent(coordinator, rpc.CONFIRM_RECOVERY_KEY)
+    assert "KEY" not in run("backup key --save-key key").output
+    assert ((tmp_path / "key").read_text(), (tmp_path / "key").stat().st_mode & 0o777) == ("KEY\n", 0o600)
+    assert sent(coordinator, rpc.CONFIRM_RECOVERY_KEY)
+
+
+def test_enable_sends_only_the_given_settings_and_lists_uncovered_data(coordinator, run):
+    answer(coordinator, rpc.ENABLE_VOLUME_BACKUPS, uncovered=[{"subject": "bind mount /srv"}])
+    result = run("""backup enable db --keep-daily 0 --dump-command 'a | b' --check-command '' --restore-command '["c"]'""")
+    (request,) = coordinator.requests
+    assert list(map(request.HasField, ("keep_daily", "check_command", "schedule"))) == [True, True, False]
+    assert (request.dump_command.args, request.restore_command.args) == (["sh", "-c", "a | b"], ["c"])
+    assert "bind mount /srv" in result.stdout
+    assert "can hide a failed dump" in result.stderr
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "target add t s3://bucket",
+        "target add t sftp://host.invalid/path",
+        "target add t /backups --region north",
+        "enable",
+        "enable shop/",
+        "disable data --all",
+        "delete data",
+        "restore data -y --as ''",
+        "restore data -y --at ''",
+        "restore data --at 2026-02-30",
+        "restore data --at 1h --id abc",
+        "restore data --as other/data",
+        "restore data --cancel --as copy",
+    ],
+)
+def test_invalid_arguments_send_no_request(coordinator, run, line):
+    assert (run(f"backup {line}").exit_code, coordinator.requests) == (2, [])
+
+
+@pytest.mark.parametrize(
+    ("text", "expected_ms"),
+    [
+        ("1970-01-01T00:00:05Z", 5_999),
+        ("1970-01-01 01:01+01:00", 119_999),
+        ("1970-01-01", 86_399_999),
+        ("1m30s", 10_000),
+    ],
+)
+def test_a_time_includes_its_last_unit(text, expected_ms):
+    assert parse_time_ms(text, now_ms=100_000) == expected_ms
+
+
+@pytest.mark.parametrize("error", ["", "the target is full"])
+def test_run_waits_for_the_result_of_its_own_request(coordinator, run, error):
+    answer(coordinator, rpc.RUN_VOLUME_BACKUP, request_number=2)
+    states = [{"completed": 1, "error": "earlier", "phase": "uploading"}, {"completed": 2, "error": error}]
+    infos = ({"repository": {"backup": state, "snapshots": [{"id": "abc"}]}} for state in states)
+    coordinator.answer(rpc.LIST_VOLUME_BACKUPS, lambda _: rpc.LIST_VOLUME_BACKUPS.response(repositories=[next(infos)]))
+    result = run("backup run data --wait")
+    assert (result.exit_code == 0, "abc" in result.stdout) == (not error, not error)
+    assert all(text in result.stderr for text in ("uploading", error))
+
+
+def test_restore_uses_exactly_the_confirmed_backup(coordinator, run):
+    answer(coordinator, rpc.RESTORE_VOLUME_BACKUP, volumes=[restoring()], order="o")
+    assert run("backup restore data", "n\n").exit_code == 130
+    assert run("backup restore data --at 1h", "y\n").exit_code == 0
+    assert [(request.id, request.at_ms) for request in coordinator.requests if not request.dry_run] == [("abc", 0)]
+
+
+@pytest.mark.parametrize(
+    ("volumes", "succeeds", "message"),
+    [
+        ([restoring("COMPLETED", displaced_id="old")], True, "volume adopt data --id old"),
+        ([restoring("FAILED", message="bad pack")], False, "bad pack"),
+        ([restoring("COMPLETED", order="another")], False, "was canceled"),
+    ],
+)
+def test_restore_reports_its_outcome(coordinator, run, volumes, succeeds, message):
+    answer(coordinator, rpc.RESTORE_VOLUME_BACKUP, volumes=[restoring()], order="o")
+    answer(coordinator, rpc.LIST_VOLUMES, volumes=volumes)
+    answer(coordinator, rpc.GET_VOLUME, copies=[{"id": "old"}])
+    result = run("backup restore data -y --wait")
+    assert (result.exit_code == 0, message in result.stderr) == (succeeds, True)
+
+
+def test_an_incomplete_export_never_replaces_a_file(coordinator, run, tmp_path):
+    part = rpc.EXPORT_VOLUME.response
+    coordinator.answer(rpc.EXPORT_VOLUME, [part(data=b"tar"), part(sha256=hashlib.sha256(b"tar").digest())])
+    assert run("volume export data -f -").stdout == "tar"
+    assert [run("volume export data -f data.tar.gz").exit_code for _ in range(2)] == [0, 130]
+    for ending in ([], [part(sha256=b"wrong")]):
+        coordinator.answer(rpc.EXPORT_VOLUME, [part(data=b"other"), *ending])
+        assert "incomplete" in run("volume export data -f data.tar.gz -y").stderr
+    assert [gzip.decompress(path.read_bytes()) for path in tmp_path.glob("*data*")] == [b"tar"]
