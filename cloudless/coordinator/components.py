@@ -340,10 +340,18 @@ class Components:
             BackupController(own_id, self.backups, replica, events, clock, ids, self.problems.is_last_backup_missing),
             RouteCertificateController(ledger, self.backoff, self.map_progress.wait_applied),
             VolumeBackupController(replica, self._build_backup_reconciler),
+            VolumeBackupController(replica, self._build_volume_restorer),
             ComposeProjectController(replica, clock),
             VolumeMover(replica, self.transfers, clock),
             ArtifactKeeper(replica, self.artifact_transfers, clock),
         )
+
+    def _build_volume_restorer(self) -> Controller:
+        from cloudless.coordinator.api.volume_backups.restore_downloads import RestoreDownloads
+        from cloudless.coordinator.controllers.volume_restorer import VolumeRestorer
+
+        downloads = RestoreDownloads(self.replica.machine, self.backup_repositories, self.credentials.dialler)
+        return VolumeRestorer(self.replica, downloads, self.clock)
 
     def _build_backup_reconciler(self) -> Controller:
         from cloudless.coordinator.volume_backups.agent_calls import BackupAgents

@@ -126,9 +126,10 @@ def list_problems(
 def _find_volume_backup_problems(view: View, now_ms: int, may_see: Callable[[str], bool]) -> list[ClusterProblem]:
     if not view.entries_of(Kind.RECOVERY_KEY):  # a cluster without volume backups does not load their code
         return []
+    from cloudless.core.problems.restore_problems import find_restore_problems
     from cloudless.core.problems.volume_backup_problems import find_volume_backup_problems
 
-    return find_volume_backup_problems(view, now_ms, may_see)
+    return [*find_restore_problems(view, may_see), *find_volume_backup_problems(view, now_ms, may_see)]
 
 
 def _link_to_host(problem: ClusterProblem, node_problems: Sequence[ClusterProblem]) -> ClusterProblem:

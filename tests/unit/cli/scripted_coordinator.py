@@ -19,7 +19,7 @@ from cloudless.rpc.v1.common_pb2 import ErrorDetail, Problem
 METHODS = {value.path: value for value in vars(rpc_catalog).values() if isinstance(value, Method)}
 STREAMS = {
     rpc_catalog.WATCH.path, rpc_catalog.READ_LOGS.path, rpc_catalog.SAVE_BACKUP.path, rpc_catalog.FETCH_BACKUP.path,
-    rpc_catalog.WATCH_ENDPOINTS.path, rpc_catalog.INSPECT_ARTIFACT.path,
+    rpc_catalog.WATCH_ENDPOINTS.path, rpc_catalog.INSPECT_ARTIFACT.path, rpc_catalog.EXPORT_VOLUME.path,
 }  # fmt: skip
 Answer = Callable[[Any], Any]
 

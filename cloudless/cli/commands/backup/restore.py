@@ -46,16 +46,18 @@ def restore(
     if cancel:
         return _cancel(namespace, name, flags, request_id)
     selection = _parse_selection(namespace, flags, request_id)
-    must_confirm = not yes and selection["new_name"] in ("", name)
     with options.client() as client:
-        if must_confirm:
-            plan = restores.plan_restore(client, namespace, name, selection)
-            confirm_restore(plan)
+        if yes or selection["new_name"] not in ("", name):
+            response = restores.start_restore(client, namespace, name, selection, request_id=request_id)
+            for warning in response.warnings:
+                warn(warning)
+        else:
+            response = restores.plan_restore(client, namespace, name, selection)
+            confirm_restore(response)
             if not request_id:  # A newer backup may finish during the prompt. A retry must send the same request.
-                selection |= {"id": plan.volumes[0].restore.source.snapshot_id, "at_ms": 0}
-        response = restores.start_restore(client, namespace, name, selection, request_id=request_id)
-        for warning in () if must_confirm else response.warnings:
-            warn(warning)
+                selection |= {"id": response.volumes[0].restore.source.snapshot_id, "at_ms": 0}
+            if not response.unchanged:
+                response = restores.start_restore(client, namespace, name, selection, request_id=request_id)
         name, volumes = selection["new_name"] or name, list(response.volumes)
         restores.require_not_aborted(name, volumes)
         if wait and volumes[0].state == "RESTORING":
