@@ -85,7 +85,10 @@ def _describe_volumes(client: Client, plan: ReplacementPlan) -> list[str]:
         line = f"  {qualified(volume.namespace, volume.name)} (used by {workloads})"
         (on_drives if volume.drive else on_disk).append(line)
     if on_disk:
-        on_disk.insert(0, f"The only copy of these volumes is on {plan.old_name}:")
+        backed_up = [f"{volume.namespace}/{volume.name}" for volume in plan.volumes if volume.last_backup_at_ms]
+        on_disk.insert(0, f"The {'current data' if backed_up else 'only copy'} of these volumes is on {plan.old_name}:")
+        if backed_up:
+            on_disk.append(f"`cloudless backup restore` can restore these volumes: {', '.join(backed_up)}")
     if on_drives:
         on_drives.insert(
             0,

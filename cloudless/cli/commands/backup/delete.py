@@ -33,6 +33,7 @@ def delete(
     from cloudless.client.operations.volume_backups.backups import delete_backups, list_backups, wait_backups_deleted
     from cloudless.core.text.qualified_names import qualified
 
+    backup_id = backup_id.removeprefix("backup/")
     if bool(backup_id) == delete_all:
         raise click.UsageError("specify either --id ID or --all")
     options = current()

@@ -69,7 +69,7 @@ def _parse_selection(namespace: str, flags: dict[str, Any], request_id: str) -> 
     from cloudless.cli.output.object_views import now_ms
 
     at, new_name = flags.pop("at"), flags["new_name"]
-    if "" in (at, flags["id"], new_name) or new_name == f"{namespace}/":  # for example, an unset shell variable
+    if "" in (at, flags["id"], new_name) or new_name == f"{namespace}/" or flags["id"] == "backup/":
         raise click.UsageError("--at, --id and --as must not be empty")
     if at and flags["id"]:
         raise click.UsageError("--at cannot be combined with --id")
@@ -78,7 +78,8 @@ def _parse_selection(namespace: str, flags: dict[str, Any], request_id: str) -> 
     new_name = (new_name or "").removeprefix(f"{namespace}/")
     if "/" in new_name:
         raise click.UsageError(f"--as cannot restore the backup outside namespace {namespace}; specify only the name")
-    return flags | {"new_name": new_name, "at_ms": parse_time_ms(at, now_ms()) if at else 0}
+    backup_id = (flags["id"] or "").removeprefix("backup/")
+    return flags | {"id": backup_id, "new_name": new_name, "at_ms": parse_time_ms(at, now_ms()) if at else 0}
 
 
 def _cancel(namespace: str, name: str, flags: dict[str, Any], request_id: str) -> None:

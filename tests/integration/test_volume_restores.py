@@ -1,0 +1,135 @@
+"""The CLI backs up, restores and exports the volumes of a running task, with real agents and restic."""
+
+import json
+import shlex
+import tarfile
+from contextlib import closing
+
+import pytest
+
+from tests.integration.cloudless_cli import must, run_cli
+from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.timers import FAST_NODE_TIMEOUT
+from tests.integration.trusted import Trusted
+from tests.restic_binary import needs_restic
+
+pytestmark = [pytest.mark.integration, pytest.mark.root, needs_restic]
+
+SERVER = 'echo "$VERSION" >> /mnt/rows; cp /mnt/rows "$SEEN.new"; mv "$SEEN.new" "$SEEN"; exec sleep 1000000'
+
+
+class Database:
+    """A task that appends its version to a file in the claim `data` whenever it starts."""
+
+    def __init__(self, cluster):
+        self.cluster, self.seen = cluster, cluster.root / "seen"
+
+    def run(self, line):
+        text = must(run_cli(self.cluster, *shlex.split(line)))
+        print(f"$ cloudless {line}\n{text}")
+        return text
+
+    def deploy(self, version, claim="data"):
+        manifest = manifest_of(
+            "db",
+            command=["sh", "-c", SERVER],
+            env={"SEEN": str(self.seen), "VERSION": version},
+            volumes=[{"name": "data", "mountPath": "/mnt", "persistent": True, "claim": claim}],
+            securityContext={"runAsNonRoot": False},
+        )
+        self.cluster.apply(manifest)
+
+    def expect(self, rows):
+        self.cluster.until(lambda: self.seen.exists() and self.seen.read_text().split() == list(rows), f"rows {rows}")
+
+    def get_volume(self):
+        return json.loads(must(run_cli(self.cluster, "volume", "get", "data", "-o", "json")))["volume"]
+
+    def export(self, arguments, member="rows"):
+        self.run(f"volume export {arguments} -y -f {self.cluster.root}/data.tar.gz")
+        with tarfile.open(self.cluster.root / "data.tar.gz") as archive:
+            return archive.extractfile(f"./{member}").read().decode().replace("\n", "")
+
+    def add_target(self):
+        (self.cluster.root / "target").mkdir()
+        assert "Recovery key: " in self.run(f"backup target add disk {self.cluster.root}/target")
+
+
+@pytest.fixture
+def database(tmp_path, binary):
+    with closing(LocalCluster(tmp_path, binary.path, trust=Trusted(tmp_path), timers=FAST_NODE_TIMEOUT)) as cluster:
+        cluster.add_coordinators(["coordinator-1"])
+        cluster.bootstrap_with("coordinator-1")
+        cluster.start("coordinator-1")
+        cluster.wait_formed()
+        for name in ("agent-1", "agent-2"):
+            cluster.add_agent(name)
+            cluster.start(name)
+        cluster.wait_ready()
+        database = Database(cluster)
+        database.deploy("1")
+        database.expect("1")
+        yield database
+
+
+def test_a_backup_is_restored_and_the_previous_data_can_be_exported_and_imported(database):
+    database.run("backup run data --wait")
+    database.deploy("2")
+    database.expect("12")
+    database.deploy("3")
+    database.expect("123")
+    previous_id = database.get_volume()["id"]
+    assert f"volume adopt data --id {previous_id}" in database.run("backup restore data -y --wait")
+    database.expect("13")
+    assert "nothing was changed" in database.run("backup restore data -y --wait")
+    assert database.export("data") == "13"
+    assert database.export(f"data --id {previous_id}") == "123"
+    database.run(f"volume import imported -f {database.cluster.root}/data.tar.gz")
+    database.deploy("4", claim="imported")
+    database.expect("1234")
+
+
+@pytest.mark.slow
+def test_a_restore_survives_the_loss_of_the_node_and_a_crash_of_the_leader(database):
+    cluster, old = database.cluster, database.get_volume()
+    database.add_target()
+    for line in ("enable --all", "run data --wait", "verify data --wait", "status -o wide", "target list"):
+        database.run(f"backup {line}")
+    cluster.kill(old["nodeId"])
+    cluster.until(lambda: "cloudless backup restore data" in run_cli(cluster, "status").text, "advice to restore")
+    database.run("backup restore data -y")
+    cluster.kill("coordinator-1")
+    cluster.start("coordinator-1")
+    cluster.wait_formed()
+    database.run("backup restore data -y --wait")
+    database.expect("11")
+    assert cluster.task_pids(old["nodeId"])
+    cluster.start(old["nodeId"])
+    cluster.until(lambda: not cluster.task_pids(old["nodeId"]), "the old task has stopped")
+    assert "COPY" in database.run("volume list")
+    assert "replaced" in database.run("backup list")
+    assert database.export(f"data --id {old['id']}") == "1"
+
+
+@pytest.mark.slow
+def test_a_dump_restores_a_deleted_volume_only_through_a_successful_command(database):
+    database.add_target()
+    database.run("backup enable data --dump-command 'cat /mnt/rows'")
+    database.run("backup run data --wait")
+    database.run("backup restore data --as file --wait")
+    assert database.export("file", member="dump") == "1"
+    database.run("backup enable data --restore-command 'echo broken; exit 3'")
+    backup_id = database.run("backup list data -o name").split()[0]
+    database.run("workload scale db 0 --wait")
+    database.run("volume delete data --purge -y")
+    failed = run_cli(database.cluster, "backup", "restore", "data", "--id", backup_id, "-y", "--wait")
+    assert failed.code and "broken" in failed.text
+    database.deploy("2")
+    database.cluster.until(lambda: "db cannot start" in run_cli(database.cluster, "status").text, "the task waits")
+    assert "RESTORE_FAILED" in database.run("volume list")
+    database.run("backup enable data --restore-command 'cat > /mnt/rows'")
+    database.run(f"backup restore data --id {backup_id} -y --wait")
+    database.expect("12")
+    database.run("backup disable data")
+    database.run("backup delete data --all -y --wait")
+    assert not database.run("backup list data -o name")
