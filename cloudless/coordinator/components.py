@@ -134,6 +134,7 @@ from cloudless.settings import CoordinatorSettings
 
 if TYPE_CHECKING:
     from cloudless.coordinator.api.storage.node_storage import NodeStorage
+    from cloudless.coordinator.disaster_recovery.state_backups import StateBackups
     from cloudless.coordinator.volume_backups.repositories import Repositories
 
 CRITICAL_TASKS = frozenset({"replica", "committer", "leadership", "member-supervision"})
@@ -212,6 +213,16 @@ class Components:
         from cloudless.coordinator.volume_backups.repositories import Repositories
 
         return Repositories(self.replica.machine, self.issuer, self.node_storage)
+
+    @cached_property
+    def state_backups(self) -> StateBackups:
+        """The backups of the cluster state in the backup targets. The code is imported on first use."""
+        from cloudless.coordinator.disaster_recovery.state_backups import StateBackups
+        from cloudless.coordinator.disaster_recovery.state_uploader import StateUploader
+
+        view, read_artifact = self.replica.machine, self.artifact_transfers.read
+        uploader = StateUploader(view, self.backups, self.backup_repositories, read_artifact)
+        return StateBackups(self.replica, uploader, self.clock, self.settings.data_dir)
 
     # --- background tasks and controllers ---
 
@@ -341,6 +352,7 @@ class Components:
             RouteCertificateController(ledger, self.backoff, self.map_progress.wait_applied),
             VolumeBackupController(replica, self._build_backup_reconciler),
             VolumeBackupController(replica, self._build_volume_restorer),
+            VolumeBackupController(replica, lambda: self.state_backups),
             ComposeProjectController(replica, clock),
             VolumeMover(replica, self.transfers, clock),
             ArtifactKeeper(replica, self.artifact_transfers, clock),
@@ -364,6 +376,7 @@ class Components:
             agents=BackupAgents(partial(connect_to_node_agent, self.replica.machine, dialler=self.credentials.dialler)),
             clock=self.clock,
             ids=self.ids,
+            save_state=self.state_backups.save,
         )
         return VolumeBackupReconciler(dependencies)
 

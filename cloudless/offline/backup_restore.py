@@ -69,7 +69,13 @@ class RestoreTarget:
 
 
 async def restore_backup(
-    path: Path, secret: bytes | None, target: RestoreTarget, binary: EtcdBinary, *, prove: bool = True, detach: EditState | None = None
+    path: Path,
+    secret: bytes | None,
+    target: RestoreTarget,
+    binary: EtcdBinary,
+    *,
+    prove: bool = True,
+    detach: EditState | None = None,
 ) -> RestoreResult:
     """Restore a backup file into a coordinator's data directory.
 
@@ -99,7 +105,13 @@ async def restore_backup(
 
 
 async def _restore(
-    path: Path, secret: bytes | None, target: RestoreTarget, binary: EtcdBinary, tool: Path, prove: bool, detach: EditState | None
+    path: Path,
+    secret: bytes | None,
+    target: RestoreTarget,
+    binary: EtcdBinary,
+    tool: Path,
+    prove: bool,
+    detach: EditState | None,
 ) -> RestoreResult:
     datadir = DataDir(target.data_dir)
     parts_dir = rebuild_dir(datadir) / "parts"

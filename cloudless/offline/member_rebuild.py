@@ -85,7 +85,12 @@ def reset_rebuild_dir(datadir: DataDir) -> Path:
 
 
 async def build_member(
-    datadir: DataDir, snapshot: Path, rebuilt: RebuildPlan, binary: EtcdBinary, tool: Path, edit: EditState | None = None
+    datadir: DataDir,
+    snapshot: Path,
+    rebuilt: RebuildPlan,
+    binary: EtcdBinary,
+    tool: Path,
+    edit: EditState | None = None,
 ) -> None:
     """Build a new etcd member from a snapshot, and mark the member as ready to install. `finish` then installs it."""
     etcd_dir = rebuild_dir(datadir) / "etcd"

@@ -1,4 +1,4 @@
-"""Download the cluster state from a backup target, and restore it as the first coordinator of an independent cluster."""
+"""Download the cluster state from a backup target, and restore it as the first coordinator of a separate cluster."""
 
 from __future__ import annotations
 
@@ -58,7 +58,9 @@ async def download_state(repository: Repository, snapshot: Snapshot, directory: 
     return DownloadedState(path, header.manifest, target_name, layout.FREE_PORTS_TAG in snapshot.tags)
 
 
-async def download_newest_state(source: RecoverySource, directory: Path, warn: Callable[[str], None]) -> DownloadedState:
+async def download_newest_state(
+    source: RecoverySource, directory: Path, warn: Callable[[str], None]
+) -> DownloadedState:
     """Download the newest cluster state that is intact. Nothing is written to the target. Raises BackupError."""
     access = build_access(source.target, source.credentials, layout.STATE_REPOSITORY, source.recovery_key)
     repository = Repository(access)

@@ -41,6 +41,7 @@ def sign_in_to_restored_cluster(machine: Machine, person: str, options: Options,
     file = ContextFile()
     existing = file.load().contexts.get(context_name)
     person = f"{person[:40]}-{context_name}"
+    options.ci_credential = None  # It would take precedence, and contains the addresses of the original cluster.
     _select(machine, existing or _enroll(machine, person, _find_context(machine), file, context_name), file, options)
 
 
@@ -63,7 +64,9 @@ def _find_context(machine: Machine) -> Mapping[str, Any]:
     return dict(current)
 
 
-def _enroll(machine: Machine, person: str, remote_context: Mapping[str, Any], file: ContextFile, context_name: str = "") -> Context:
+def _enroll(
+    machine: Machine, person: str, remote_context: Mapping[str, Any], file: ContextFile, context_name: str = ""
+) -> Context:
     users = machine.run(["identity", "list", "--kind", "person", "-o", "name"]).out.split()
     person = choose_user_name(person, socket.gethostname(), users)
     token = machine.run(["token", "create", "--role", "admin", "--ttl", "5m", "--name", person])

@@ -25,10 +25,13 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1 import names_pb2
     from cloudless.rpc.v1 import network_pb2
     from cloudless.rpc.v1 import node_pb2
+    from cloudless.rpc.v1 import recovery_pb2
     from cloudless.rpc.v1 import release_pb2
     from cloudless.rpc.v1 import secret_pb2
     from cloudless.rpc.v1 import usage_pb2
     from cloudless.rpc.v1 import volume_pb2
+    from cloudless.rpc.v1 import volume_backup_pb2
+    from cloudless.rpc.v1 import volume_restore_pb2
     from cloudless.rpc.v1 import workload_pb2
 
 PUSH_ARTIFACT: Method[artifact_pb2.PushArtifactRequest, artifact_pb2.PushArtifactResponse] = Method("ArtifactService/PushArtifact", "artifact")
@@ -97,6 +100,8 @@ LIST_NODES: Method[node_pb2.ListNodesRequest, node_pb2.ListNodesResponse] = Meth
 GET_NODE: Method[node_pb2.GetNodeRequest, node_pb2.GetNodeResponse] = Method("NodeService/GetNode", "node")
 UPDATE_NODE: Method[node_pb2.UpdateNodeRequest, node_pb2.UpdateNodeResponse] = Method("NodeService/UpdateNode", "node")
 REMOVE_NODE: Method[node_pb2.RemoveNodeRequest, node_pb2.RemoveNodeResponse] = Method("NodeService/RemoveNode", "node")
+COMPLETE_RECOVERY: Method[recovery_pb2.CompleteRecoveryRequest, recovery_pb2.CompleteRecoveryResponse] = Method("RecoveryService/CompleteRecovery", "recovery")
+RESUME_AUTOMATION: Method[recovery_pb2.ResumeAutomationRequest, recovery_pb2.ResumeAutomationResponse] = Method("RecoveryService/ResumeAutomation", "recovery")
 LIST_RELEASES: Method[release_pb2.ListReleasesRequest, release_pb2.ListReleasesResponse] = Method("ReleaseService/ListReleases", "release")
 RESTORE_RELEASE: Method[release_pb2.RestoreReleaseRequest, release_pb2.RestoreReleaseResponse] = Method("ReleaseService/RestoreRelease", "release", attempt_s=10.0)
 DELETE_RELEASES: Method[release_pb2.DeleteReleasesRequest, release_pb2.DeleteReleasesResponse] = Method("ReleaseService/DeleteReleases", "release")
@@ -123,6 +128,19 @@ INSPECT_VOLUMES: Method[volume_pb2.InspectVolumesRequest, volume_pb2.InspectVolu
 MOVE_VOLUME: Method[volume_pb2.MoveVolumeRequest, volume_pb2.MoveVolumeResponse] = Method("VolumeService/MoveVolume", "volume")
 CANCEL_VOLUME_MOVE: Method[volume_pb2.CancelVolumeMoveRequest, volume_pb2.CancelVolumeMoveResponse] = Method("VolumeService/CancelVolumeMove", "volume")
 IMPORT_VOLUME: Method[volume_pb2.ImportVolumeRequest, volume_pb2.ImportVolumeResponse] = Method("VolumeService/ImportVolume", "volume")
+SET_BACKUP_TARGET: Method[volume_backup_pb2.SetBackupTargetRequest, volume_backup_pb2.SetBackupTargetResponse] = Method("VolumeBackupService/SetBackupTarget", "volume_backup", attempt_s=180.0)
+LIST_BACKUP_TARGETS: Method[volume_backup_pb2.ListBackupTargetsRequest, volume_backup_pb2.ListBackupTargetsResponse] = Method("VolumeBackupService/ListBackupTargets", "volume_backup")
+DELETE_BACKUP_TARGET: Method[volume_backup_pb2.DeleteBackupTargetRequest, volume_backup_pb2.DeleteBackupTargetResponse] = Method("VolumeBackupService/DeleteBackupTarget", "volume_backup")
+GET_RECOVERY_KEY: Method[volume_backup_pb2.GetRecoveryKeyRequest, volume_backup_pb2.GetRecoveryKeyResponse] = Method("VolumeBackupService/GetRecoveryKey", "volume_backup")
+CONFIRM_RECOVERY_KEY: Method[volume_backup_pb2.ConfirmRecoveryKeyRequest, volume_backup_pb2.ConfirmRecoveryKeyResponse] = Method("VolumeBackupService/ConfirmRecoveryKey", "volume_backup")
+ENABLE_VOLUME_BACKUPS: Method[volume_backup_pb2.EnableVolumeBackupsRequest, volume_backup_pb2.EnableVolumeBackupsResponse] = Method("VolumeBackupService/EnableVolumeBackups", "volume_backup")
+DISABLE_VOLUME_BACKUPS: Method[volume_backup_pb2.DisableVolumeBackupsRequest, volume_backup_pb2.DisableVolumeBackupsResponse] = Method("VolumeBackupService/DisableVolumeBackups", "volume_backup")
+RUN_VOLUME_BACKUP: Method[volume_backup_pb2.RunVolumeBackupRequest, volume_backup_pb2.RunVolumeBackupResponse] = Method("VolumeBackupService/RunVolumeBackup", "volume_backup")
+LIST_VOLUME_BACKUPS: Method[volume_backup_pb2.ListVolumeBackupsRequest, volume_backup_pb2.ListVolumeBackupsResponse] = Method("VolumeBackupService/ListVolumeBackups", "volume_backup")
+DELETE_VOLUME_BACKUPS: Method[volume_backup_pb2.DeleteVolumeBackupsRequest, volume_backup_pb2.DeleteVolumeBackupsResponse] = Method("VolumeBackupService/DeleteVolumeBackups", "volume_backup")
+RESTORE_VOLUME_BACKUP: Method[volume_restore_pb2.RestoreVolumeBackupRequest, volume_restore_pb2.RestoreVolumeBackupResponse] = Method("VolumeRestoreService/RestoreVolumeBackup", "volume_restore")
+CANCEL_VOLUME_RESTORE: Method[volume_restore_pb2.CancelVolumeRestoreRequest, volume_restore_pb2.CancelVolumeRestoreResponse] = Method("VolumeRestoreService/CancelVolumeRestore", "volume_restore")
+EXPORT_VOLUME: Method[volume_restore_pb2.ExportVolumeRequest, volume_restore_pb2.ExportVolumeResponse] = Method("VolumeRestoreService/ExportVolume", "volume_restore")
 APPLY_WORKLOAD: Method[workload_pb2.ApplyWorkloadRequest, workload_pb2.ApplyWorkloadResponse] = Method("WorkloadService/ApplyWorkload", "workload")
 LIST_WORKLOADS: Method[workload_pb2.ListWorkloadsRequest, workload_pb2.ListWorkloadsResponse] = Method("WorkloadService/ListWorkloads", "workload")
 GET_WORKLOAD: Method[workload_pb2.GetWorkloadRequest, workload_pb2.GetWorkloadResponse] = Method("WorkloadService/GetWorkload", "workload")

@@ -20,11 +20,15 @@ from cloudless.rpc.v1 import maintenance_pb2
 from cloudless.rpc.v1 import names_pb2
 from cloudless.rpc.v1 import network_pb2
 from cloudless.rpc.v1 import node_pb2
+from cloudless.rpc.v1 import node_storage_pb2
 from cloudless.rpc.v1 import peer_pb2
+from cloudless.rpc.v1 import recovery_pb2
 from cloudless.rpc.v1 import release_pb2
 from cloudless.rpc.v1 import secret_pb2
 from cloudless.rpc.v1 import usage_pb2
+from cloudless.rpc.v1 import volume_backup_pb2
 from cloudless.rpc.v1 import volume_pb2
+from cloudless.rpc.v1 import volume_restore_pb2
 from cloudless.rpc.v1 import workload_pb2
 
 SERVICES: dict[str, ServiceDescriptor] = {
@@ -40,13 +44,17 @@ SERVICES: dict[str, ServiceDescriptor] = {
     "names": names_pb2.DESCRIPTOR.services_by_name["NameService"],
     "network": network_pb2.DESCRIPTOR.services_by_name["NetworkService"],
     "nodes": node_pb2.DESCRIPTOR.services_by_name["NodeService"],
+    "node_storage": node_storage_pb2.DESCRIPTOR.services_by_name["NodeStorageService"],
     "peers": peer_pb2.DESCRIPTOR.services_by_name["PeerService"],
+    "recovery": recovery_pb2.DESCRIPTOR.services_by_name["RecoveryService"],
     "releases": release_pb2.DESCRIPTOR.services_by_name["ReleaseService"],
     "secrets": secret_pb2.DESCRIPTOR.services_by_name["SecretService"],
     "configs": secret_pb2.DESCRIPTOR.services_by_name["ConfigService"],
     "registries": secret_pb2.DESCRIPTOR.services_by_name["RegistryService"],
     "usage": usage_pb2.DESCRIPTOR.services_by_name["UsageService"],
     "volumes": volume_pb2.DESCRIPTOR.services_by_name["VolumeService"],
+    "volume-backups": volume_backup_pb2.DESCRIPTOR.services_by_name["VolumeBackupService"],
+    "volume-restores": volume_restore_pb2.DESCRIPTOR.services_by_name["VolumeRestoreService"],
     "workloads": workload_pb2.DESCRIPTOR.services_by_name["WorkloadService"],
     "tasks": workload_pb2.DESCRIPTOR.services_by_name["TaskService"],
 }
@@ -55,9 +63,25 @@ LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("cluster", "FreePorts"): "network.free_ports.FreePortsHandler",
     ("compose", "PlanCompose"): "compose_plan.handler.ComposePlanHandler",
     ("identity", "CreateCiCredential"): "ci_credentials.CiCredentialHandlers",
+    ("node_storage", "RelayRepositoryOperation"): "storage.node_storage.NodeStorage",
+    ("recovery", "CompleteRecovery"): "disaster_recovery.handlers.RecoveryHandlers",
+    ("recovery", "ResumeAutomation"): "disaster_recovery.handlers.RecoveryHandlers",
     ("releases", "ListReleases"): "releases.handlers.ReleaseHandlers",
     ("releases", "RestoreRelease"): "releases.handlers.ReleaseHandlers",
     ("releases", "DeleteReleases"): "releases.handlers.ReleaseHandlers",
+    ("volume-backups", "SetBackupTarget"): "volume_backups.targets.TargetHandlers",
+    ("volume-backups", "ListBackupTargets"): "volume_backups.targets.TargetHandlers",
+    ("volume-backups", "DeleteBackupTarget"): "volume_backups.targets.TargetHandlers",
+    ("volume-backups", "GetRecoveryKey"): "volume_backups.recovery_key.RecoveryKeyHandlers",
+    ("volume-backups", "ConfirmRecoveryKey"): "volume_backups.recovery_key.RecoveryKeyHandlers",
+    ("volume-backups", "EnableVolumeBackups"): "volume_backups.policies.PolicyHandlers",
+    ("volume-backups", "DisableVolumeBackups"): "volume_backups.policies.PolicyHandlers",
+    ("volume-backups", "RunVolumeBackup"): "volume_backups.backups.VolumeBackupHandlers",
+    ("volume-backups", "ListVolumeBackups"): "volume_backups.backups.VolumeBackupHandlers",
+    ("volume-backups", "DeleteVolumeBackups"): "volume_backups.backups.VolumeBackupHandlers",
+    ("volume-restores", "RestoreVolumeBackup"): "volume_backups.restores.RestoreHandlers",
+    ("volume-restores", "CancelVolumeRestore"): "volume_backups.restores.RestoreHandlers",
+    ("volume-restores", "ExportVolume"): "volume_backups.export.ExportHandler",
     ("tasks", "ForwardPort"): "task_streams.port_forward.PortForwardHandlers",
     ("tasks", "CopyTaskFiles"): "task_streams.copy_files.CopyHandlers",
     ("tasks", "ListTaskProcesses"): "task_streams.agent_requests.AgentRequestHandlers",

@@ -80,7 +80,9 @@ class StateUploader:
         require_free_space(work_dir, 2 * entry.version.size_bytes)  # etcd needs the same disk
         async with staging_directory(work_dir / layout.ARTIFACT_DIR) as directory:
             file_count = await self._stage(entry, directory)
-            snapshot = await repository.back_up(directory, layout.format_artifact_tags(entry.version.digest, file_count))
+            snapshot = await repository.back_up(
+                directory, layout.format_artifact_tags(entry.version.digest, file_count)
+            )
         async with staging_directory(work_dir / "verification") as directory:
             await repository.restore(snapshot.id, directory)
 

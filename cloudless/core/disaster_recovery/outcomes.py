@@ -51,7 +51,9 @@ def describe_active_restores(view: View) -> str:
 
 def list_starting_workloads(view: View, now_ms: int) -> list[str]:
     """Return the workloads that are not ready, but may become ready without a user's action."""
-    return [qualified(*ref) for ref, entry in sorted(view.workloads.items()) if _is_starting(view, entry.record, now_ms)]
+    return [
+        qualified(*ref) for ref, entry in sorted(view.workloads.items()) if _is_starting(view, entry.record, now_ms)
+    ]
 
 
 def _is_starting(view: View, record: WorkloadRecord, now_ms: int) -> bool:
@@ -74,7 +76,10 @@ def list_artifact_outcomes(view: View, errors: Errors) -> Iterator[Outcome]:
     """Yield one outcome per artifact. Versions that only a rollback needs do not count."""
     for namespace, entries in list_retained_versions(view).items():
         for artifact in {entry.artifact.key: entry.artifact for entry in entries}.values():
-            needed = [artifact.newest, *(entry.version for entry in entries if entry.artifact is artifact and entry.live)]
+            needed = [
+                artifact.newest,
+                *(entry.version for entry in entries if entry.artifact is artifact and entry.live),
+            ]
             missing = [version.digest for version in needed if not list_reachable(view, version)]
             message = format_size(artifact.newest.size_bytes)
             if missing:

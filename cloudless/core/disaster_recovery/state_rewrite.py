@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from cloudless.core.keys import Key, Kind
 from cloudless.core.model import (
     ArtifactRecord,
+    BackupRepository,
     ClusterRecord,
     IdentityRecord,
     NodeSpec,
@@ -66,6 +67,10 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
         case VolumeRecord() if record.node_id:
             restore = record.restore if not has_unfinished_restore(record) else None
             return replace(record, node_id=_mark_lost(record.node_id), move=None, restore=restore)
+        case BackupRepository():
+            operations = (record.backup, record.verification, record.pruning)
+            backup, verification, pruning = (replace(op, phase="", completed=op.requested) for op in operations)
+            return replace(record, backup=backup, verification=verification, pruning=pruning)
         case ArtifactRecord():
             return replace(record, versions=tuple(replace(version, holders=()) for version in record.versions))
     return None if key.kind in DISCARDED_KINDS else record

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from itertools import combinations
 from typing import NamedTuple
 
@@ -85,8 +84,7 @@ def plan_volume_recovery(view: View, namespace: str, name: str, order_id: str, n
         captured_at_ms=snapshot.captured_at_ms,
         size_bytes=snapshot.size_bytes,
     )
-    change, key = plan_restore(view, namespace, {name: source}, order_id, now_ms), catalog.repository_key(repository)
-    return replace(change, touches=(key,), preconditions=(*change.preconditions, catalog.record_unchanged(view, key)))
+    return plan_restore(view, namespace, {name: source}, order_id, now_ms)
 
 
 def list_backup_warnings(view: View, volumes: Sequence[VolumeRecord]) -> Iterator[str]:

@@ -26,7 +26,7 @@ from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__
 from cloudless.rpc.v1 import objects_pb2 as cloudless_dot_rpc_dot_v1_dot_objects__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/rpc/v1/backup.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"\'\n\x11SaveBackupRequest\x12\x12\n\nskip_proof\x18\x01 \x01(\x08\"7\n\x12SaveBackupResponse\x12\x10\n\x08manifest\x18\x01 \x01(\x0c\x12\x0f\n\x07\x63ontent\x18\x02 \x01(\x0c\"\x14\n\x12StoreBackupRequest\"\x87\x01\n\x13StoreBackupResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12.\n\x06\x62\x61\x63kup\x18\x02 \x01(\x0b\x32\x1e.cloudless.rpc.v1.StoredBackup\x12\x0e\n\x06pruned\x18\x03 \x03(\t\"}\n\x0cStoredBackup\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08location\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x10\n\x08revision\x18\x05 \x01(\x03\x12\x10\n\x08verified\x18\x06 \x01(\x08\"\x14\n\x12ListBackupsRequest\"\x9a\x01\n\x13ListBackupsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12/\n\x07\x62\x61\x63kups\x18\x02 \x03(\x0b\x32\x1e.cloudless.rpc.v1.StoredBackup\x12\x10\n\x08location\x18\x03 \x01(\t\x12\x0e\n\x06shared\x18\x04 \x01(\x08\"\"\n\x12\x46\x65tchBackupRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"&\n\x13\x46\x65tchBackupResponse\x12\x0f\n\x07\x63ontent\x18\x01 \x01(\x0c\"&\n\x13PruneBackupsRequest\x12\x0f\n\x07\x64ry_run\x18\x01 \x01(\x08\"k\n\x14PruneBackupsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0f\n\x07\x64\x65leted\x18\x02 \x03(\t\x12\x10\n\x08location\x18\x03 \x01(\t\"G\n\x18GetBackupScheduleRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\"\xd4\x01\n\x19GetBackupScheduleResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x32\n\x08settings\x18\x02 \x01(\x0b\x32 .cloudless.rpc.v1.BackupSettings\x12.\n\x06status\x18\x03 \x01(\x0b\x32\x1e.cloudless.rpc.v1.BackupStatus\x12\x11\n\tdue_at_ms\x18\x04 \x01(\x03\x12\x0e\n\x06reason\x18\x05 \x01(\t\"\x7f\n\x18SetBackupScheduleRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x32\n\x08settings\x18\x02 \x01(\x0b\x32 .cloudless.rpc.v1.BackupSettings\"\x81\x01\n\x19SetBackupScheduleResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x32\n\x08settings\x18\x02 \x01(\x0b\x32 .cloudless.rpc.v1.BackupSettings2\xbb\x05\n\rBackupService\x12Y\n\nSaveBackup\x12#.cloudless.rpc.v1.SaveBackupRequest\x1a$.cloudless.rpc.v1.SaveBackupResponse0\x01\x12Z\n\x0bStoreBackup\x12$.cloudless.rpc.v1.StoreBackupRequest\x1a%.cloudless.rpc.v1.StoreBackupResponse\x12Z\n\x0bListBackups\x12$.cloudless.rpc.v1.ListBackupsRequest\x1a%.cloudless.rpc.v1.ListBackupsResponse\x12\\\n\x0b\x46\x65tchBackup\x12$.cloudless.rpc.v1.FetchBackupRequest\x1a%.cloudless.rpc.v1.FetchBackupResponse0\x01\x12]\n\x0cPruneBackups\x12%.cloudless.rpc.v1.PruneBackupsRequest\x1a&.cloudless.rpc.v1.PruneBackupsResponse\x12l\n\x11GetBackupSchedule\x12*.cloudless.rpc.v1.GetBackupScheduleRequest\x1a+.cloudless.rpc.v1.GetBackupScheduleResponse\x12l\n\x11SetBackupSchedule\x12*.cloudless.rpc.v1.SetBackupScheduleRequest\x1a+.cloudless.rpc.v1.SetBackupScheduleResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/rpc/v1/backup.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"\'\n\x11SaveBackupRequest\x12\x12\n\nskip_proof\x18\x01 \x01(\x08\"7\n\x12SaveBackupResponse\x12\x10\n\x08manifest\x18\x01 \x01(\x0c\x12\x0f\n\x07\x63ontent\x18\x02 \x01(\x0c\"\x14\n\x12StoreBackupRequest\"\xb0\x01\n\x13StoreBackupResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12.\n\x06\x62\x61\x63kup\x18\x02 \x01(\x0b\x32\x1e.cloudless.rpc.v1.StoredBackup\x12\x0e\n\x06pruned\x18\x03 \x03(\t\x12\x12\n\tcopied_to\x18\xce\x04 \x03(\t\x12\x13\n\ncopy_error\x18\xcf\x04 \x01(\t\"}\n\x0cStoredBackup\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08location\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x10\n\x08revision\x18\x05 \x01(\x03\x12\x10\n\x08verified\x18\x06 \x01(\x08\"\x14\n\x12ListBackupsRequest\"\x9a\x01\n\x13ListBackupsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12/\n\x07\x62\x61\x63kups\x18\x02 \x03(\x0b\x32\x1e.cloudless.rpc.v1.StoredBackup\x12\x10\n\x08location\x18\x03 \x01(\t\x12\x0e\n\x06shared\x18\x04 \x01(\x08\"\"\n\x12\x46\x65tchBackupRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"&\n\x13\x46\x65tchBackupResponse\x12\x0f\n\x07\x63ontent\x18\x01 \x01(\x0c\"]\n\x11\x43opyBackupRequest\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06sha256\x18\x03 \x01(\t\x12\x12\n\nsize_bytes\x18\x04 \x01(\x03\"\x14\n\x12\x43opyBackupResponse\"&\n\x13PruneBackupsRequest\x12\x0f\n\x07\x64ry_run\x18\x01 \x01(\x08\"k\n\x14PruneBackupsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0f\n\x07\x64\x65leted\x18\x02 \x03(\t\x12\x10\n\x08location\x18\x03 \x01(\t\"G\n\x18GetBackupScheduleRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\"\xd4\x01\n\x19GetBackupScheduleResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x32\n\x08settings\x18\x02 \x01(\x0b\x32 .cloudless.rpc.v1.BackupSettings\x12.\n\x06status\x18\x03 \x01(\x0b\x32\x1e.cloudless.rpc.v1.BackupStatus\x12\x11\n\tdue_at_ms\x18\x04 \x01(\x03\x12\x0e\n\x06reason\x18\x05 \x01(\t\"\x7f\n\x18SetBackupScheduleRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x32\n\x08settings\x18\x02 \x01(\x0b\x32 .cloudless.rpc.v1.BackupSettings\"\x81\x01\n\x19SetBackupScheduleResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x32\n\x08settings\x18\x02 \x01(\x0b\x32 .cloudless.rpc.v1.BackupSettings2\x94\x06\n\rBackupService\x12Y\n\nSaveBackup\x12#.cloudless.rpc.v1.SaveBackupRequest\x1a$.cloudless.rpc.v1.SaveBackupResponse0\x01\x12Z\n\x0bStoreBackup\x12$.cloudless.rpc.v1.StoreBackupRequest\x1a%.cloudless.rpc.v1.StoreBackupResponse\x12Z\n\x0bListBackups\x12$.cloudless.rpc.v1.ListBackupsRequest\x1a%.cloudless.rpc.v1.ListBackupsResponse\x12\\\n\x0b\x46\x65tchBackup\x12$.cloudless.rpc.v1.FetchBackupRequest\x1a%.cloudless.rpc.v1.FetchBackupResponse0\x01\x12W\n\nCopyBackup\x12#.cloudless.rpc.v1.CopyBackupRequest\x1a$.cloudless.rpc.v1.CopyBackupResponse\x12]\n\x0cPruneBackups\x12%.cloudless.rpc.v1.PruneBackupsRequest\x1a&.cloudless.rpc.v1.PruneBackupsResponse\x12l\n\x11GetBackupSchedule\x12*.cloudless.rpc.v1.GetBackupScheduleRequest\x1a+.cloudless.rpc.v1.GetBackupScheduleResponse\x12l\n\x11SetBackupSchedule\x12*.cloudless.rpc.v1.SetBackupScheduleRequest\x1a+.cloudless.rpc.v1.SetBackupScheduleResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,29 +40,33 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_STOREBACKUPREQUEST']._serialized_start=212
   _globals['_STOREBACKUPREQUEST']._serialized_end=232
   _globals['_STOREBACKUPRESPONSE']._serialized_start=235
-  _globals['_STOREBACKUPRESPONSE']._serialized_end=370
-  _globals['_STOREDBACKUP']._serialized_start=372
-  _globals['_STOREDBACKUP']._serialized_end=497
-  _globals['_LISTBACKUPSREQUEST']._serialized_start=499
-  _globals['_LISTBACKUPSREQUEST']._serialized_end=519
-  _globals['_LISTBACKUPSRESPONSE']._serialized_start=522
-  _globals['_LISTBACKUPSRESPONSE']._serialized_end=676
-  _globals['_FETCHBACKUPREQUEST']._serialized_start=678
-  _globals['_FETCHBACKUPREQUEST']._serialized_end=712
-  _globals['_FETCHBACKUPRESPONSE']._serialized_start=714
-  _globals['_FETCHBACKUPRESPONSE']._serialized_end=752
-  _globals['_PRUNEBACKUPSREQUEST']._serialized_start=754
-  _globals['_PRUNEBACKUPSREQUEST']._serialized_end=792
-  _globals['_PRUNEBACKUPSRESPONSE']._serialized_start=794
-  _globals['_PRUNEBACKUPSRESPONSE']._serialized_end=901
-  _globals['_GETBACKUPSCHEDULEREQUEST']._serialized_start=903
-  _globals['_GETBACKUPSCHEDULEREQUEST']._serialized_end=974
-  _globals['_GETBACKUPSCHEDULERESPONSE']._serialized_start=977
-  _globals['_GETBACKUPSCHEDULERESPONSE']._serialized_end=1189
-  _globals['_SETBACKUPSCHEDULEREQUEST']._serialized_start=1191
-  _globals['_SETBACKUPSCHEDULEREQUEST']._serialized_end=1318
-  _globals['_SETBACKUPSCHEDULERESPONSE']._serialized_start=1321
-  _globals['_SETBACKUPSCHEDULERESPONSE']._serialized_end=1450
-  _globals['_BACKUPSERVICE']._serialized_start=1453
-  _globals['_BACKUPSERVICE']._serialized_end=2152
+  _globals['_STOREBACKUPRESPONSE']._serialized_end=411
+  _globals['_STOREDBACKUP']._serialized_start=413
+  _globals['_STOREDBACKUP']._serialized_end=538
+  _globals['_LISTBACKUPSREQUEST']._serialized_start=540
+  _globals['_LISTBACKUPSREQUEST']._serialized_end=560
+  _globals['_LISTBACKUPSRESPONSE']._serialized_start=563
+  _globals['_LISTBACKUPSRESPONSE']._serialized_end=717
+  _globals['_FETCHBACKUPREQUEST']._serialized_start=719
+  _globals['_FETCHBACKUPREQUEST']._serialized_end=753
+  _globals['_FETCHBACKUPRESPONSE']._serialized_start=755
+  _globals['_FETCHBACKUPRESPONSE']._serialized_end=793
+  _globals['_COPYBACKUPREQUEST']._serialized_start=795
+  _globals['_COPYBACKUPREQUEST']._serialized_end=888
+  _globals['_COPYBACKUPRESPONSE']._serialized_start=890
+  _globals['_COPYBACKUPRESPONSE']._serialized_end=910
+  _globals['_PRUNEBACKUPSREQUEST']._serialized_start=912
+  _globals['_PRUNEBACKUPSREQUEST']._serialized_end=950
+  _globals['_PRUNEBACKUPSRESPONSE']._serialized_start=952
+  _globals['_PRUNEBACKUPSRESPONSE']._serialized_end=1059
+  _globals['_GETBACKUPSCHEDULEREQUEST']._serialized_start=1061
+  _globals['_GETBACKUPSCHEDULEREQUEST']._serialized_end=1132
+  _globals['_GETBACKUPSCHEDULERESPONSE']._serialized_start=1135
+  _globals['_GETBACKUPSCHEDULERESPONSE']._serialized_end=1347
+  _globals['_SETBACKUPSCHEDULEREQUEST']._serialized_start=1349
+  _globals['_SETBACKUPSCHEDULEREQUEST']._serialized_end=1476
+  _globals['_SETBACKUPSCHEDULERESPONSE']._serialized_start=1479
+  _globals['_SETBACKUPSCHEDULERESPONSE']._serialized_end=1608
+  _globals['_BACKUPSERVICE']._serialized_start=1611
+  _globals['_BACKUPSERVICE']._serialized_end=2399
 # @@protoc_insertion_point(module_scope)

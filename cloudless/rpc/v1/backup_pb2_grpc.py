@@ -54,6 +54,11 @@ class BackupServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_backup__pb2.FetchBackupRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_backup__pb2.FetchBackupResponse.FromString,
                 _registered_method=True)
+        self.CopyBackup = channel.unary_unary(
+                '/cloudless.rpc.v1.BackupService/CopyBackup',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_backup__pb2.CopyBackupRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_backup__pb2.CopyBackupResponse.FromString,
+                _registered_method=True)
         self.PruneBackups = channel.unary_unary(
                 '/cloudless.rpc.v1.BackupService/PruneBackups',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_backup__pb2.PruneBackupsRequest.SerializeToString,
@@ -104,6 +109,13 @@ class BackupServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CopyBackup(self, request, context):
+        """Used by a coordinator to have another coordinator download and keep a backup from its data directory. Since 0.9.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def PruneBackups(self, request, context):
         """Delete the backups in the target that the retention settings do not keep.
         """
@@ -145,6 +157,11 @@ def add_BackupServiceServicer_to_server(servicer, server):
                     servicer.FetchBackup,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_backup__pb2.FetchBackupRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_backup__pb2.FetchBackupResponse.SerializeToString,
+            ),
+            'CopyBackup': grpc.unary_unary_rpc_method_handler(
+                    servicer.CopyBackup,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_backup__pb2.CopyBackupRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_backup__pb2.CopyBackupResponse.SerializeToString,
             ),
             'PruneBackups': grpc.unary_unary_rpc_method_handler(
                     servicer.PruneBackups,
@@ -270,6 +287,33 @@ class BackupService:
             '/cloudless.rpc.v1.BackupService/FetchBackup',
             cloudless_dot_rpc_dot_v1_dot_backup__pb2.FetchBackupRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_backup__pb2.FetchBackupResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CopyBackup(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.BackupService/CopyBackup',
+            cloudless_dot_rpc_dot_v1_dot_backup__pb2.CopyBackupRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_backup__pb2.CopyBackupResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -193,6 +193,33 @@ ARTIFACT_KIND_IMAGE: ArtifactKind.ValueType  # 1
 ARTIFACT_KIND_FOLDER: ArtifactKind.ValueType  # 2
 Global___ArtifactKind: _TypeAlias = ArtifactKind  # noqa: Y015
 
+class _RestorePhase:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _RestorePhaseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RestorePhase.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    RESTORE_PHASE_UNSPECIFIED: _RestorePhase.ValueType  # 0
+    RESTORE_PHASE_DOWNLOADING: _RestorePhase.ValueType  # 1
+    """Default. An agent restores the backup into a new directory while the volume's tasks keep running."""
+    RESTORE_PHASE_SWITCHING: _RestorePhase.ValueType  # 2
+    """The new directory is complete, and the volume's tasks are being stopped."""
+    RESTORE_PHASE_COMPLETED: _RestorePhase.ValueType  # 3
+    RESTORE_PHASE_FAILED: _RestorePhase.ValueType  # 4
+    """The restore failed or was canceled, and the volume is unchanged."""
+
+class RestorePhase(_RestorePhase, metaclass=_RestorePhaseEnumTypeWrapper): ...
+
+RESTORE_PHASE_UNSPECIFIED: RestorePhase.ValueType  # 0
+RESTORE_PHASE_DOWNLOADING: RestorePhase.ValueType  # 1
+"""Default. An agent restores the backup into a new directory while the volume's tasks keep running."""
+RESTORE_PHASE_SWITCHING: RestorePhase.ValueType  # 2
+"""The new directory is complete, and the volume's tasks are being stopped."""
+RESTORE_PHASE_COMPLETED: RestorePhase.ValueType  # 3
+RESTORE_PHASE_FAILED: RestorePhase.ValueType  # 4
+"""The restore failed or was canceled, and the volume is unchanged."""
+Global___RestorePhase: _TypeAlias = RestorePhase  # noqa: Y015
+
 class _ImagePullPolicy:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -664,6 +691,10 @@ class ClusterRecord(_message.Message):
     CREATED_BY_FIELD_NUMBER: _builtins.int
     FEATURE_LEVEL_FIELD_NUMBER: _builtins.int
     COMMON_PORTS_FREED_FIELD_NUMBER: _builtins.int
+    AUTOMATION_PAUSED_FIELD_NUMBER: _builtins.int
+    RECOVERING_FIELD_NUMBER: _builtins.int
+    RESTORED_FROM_FIELD_NUMBER: _builtins.int
+    RESTORED_STATE_AT_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     created_at_ms: _builtins.int
     created_by: _builtins.str
@@ -673,6 +704,13 @@ class ClusterRecord(_message.Message):
     """
     common_ports_freed: _builtins.bool
     """Whether all coordinators must use the ports 7380 to 7383 instead of 8080, 8081, 9090 and 3000. Since 0.7."""
+    automation_paused: _builtins.bool
+    """Whether schedules, backups, pruning and notifications are paused after a recovery. Since 0.9."""
+    recovering: _builtins.bool
+    """Whether tasks wait until the images and volumes of a restored cluster have been downloaded. Since 0.9."""
+    restored_from: _builtins.str
+    """The backup target that the cluster was restored from, and the time of that backup. Since 0.9."""
+    restored_state_at_ms: _builtins.int
     def __init__(
         self,
         *,
@@ -681,10 +719,14 @@ class ClusterRecord(_message.Message):
         created_by: _builtins.str = ...,
         feature_level: _builtins.str = ...,
         common_ports_freed: _builtins.bool = ...,
+        automation_paused: _builtins.bool = ...,
+        recovering: _builtins.bool = ...,
+        restored_from: _builtins.str = ...,
+        restored_state_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["common_ports_freed", b"common_ports_freed", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "feature_level", b"feature_level", "id", b"id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["automation_paused", b"automation_paused", "common_ports_freed", b"common_ports_freed", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "feature_level", b"feature_level", "id", b"id", "recovering", b"recovering", "restored_from", b"restored_from", "restored_state_at_ms", b"restored_state_at_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1666,6 +1708,7 @@ class VolumeRecord(_message.Message):
     MOVE_FIELD_NUMBER: _builtins.int
     DATABASE_FIELD_NUMBER: _builtins.int
     REPLACED_ID_FIELD_NUMBER: _builtins.int
+    RESTORE_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it."""
@@ -1685,6 +1728,8 @@ class VolumeRecord(_message.Message):
     """Image volumes only: the ID of the directory that was left on another node when this empty volume was created."""
     @_builtins.property
     def move(self) -> Global___VolumeMove: ...
+    @_builtins.property
+    def restore(self) -> Global___VolumeRestore: ...
     def __init__(
         self,
         *,
@@ -1698,14 +1743,438 @@ class VolumeRecord(_message.Message):
         move: Global___VolumeMove | None = ...,
         database: _builtins.str = ...,
         replaced_id: _builtins.str = ...,
+        restore: Global___VolumeRestore | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move", "restore", b"restore"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___VolumeRecord: _TypeAlias = VolumeRecord  # noqa: Y015
+
+@_typing.final
+class RecoveryKeyRecord(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SECRET_FIELD_NUMBER: _builtins.int
+    CONFIRMED_FIELD_NUMBER: _builtins.int
+    confirmed: _builtins.bool
+    @_builtins.property
+    def secret(self) -> Global___SecretVersion: ...
+    def __init__(
+        self,
+        *,
+        secret: Global___SecretVersion | None = ...,
+        confirmed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirmed", b"confirmed", "secret", b"secret"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RecoveryKeyRecord: _TypeAlias = RecoveryKeyRecord  # noqa: Y015
+
+@_typing.final
+class BackupTargetRecord(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    URL_FIELD_NUMBER: _builtins.int
+    SECRET_FIELD_NUMBER: _builtins.int
+    S3_ENDPOINT_FIELD_NUMBER: _builtins.int
+    S3_REGION_FIELD_NUMBER: _builtins.int
+    SSH_KNOWN_HOSTS_FIELD_NUMBER: _builtins.int
+    CA_PEM_FIELD_NUMBER: _builtins.int
+    APPEND_ONLY_FIELD_NUMBER: _builtins.int
+    HAS_PRUNING_CREDENTIALS_FIELD_NUMBER: _builtins.int
+    CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    UPDATED_AT_MS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    url: _builtins.str
+    s3_endpoint: _builtins.str
+    s3_region: _builtins.str
+    ssh_known_hosts: _builtins.str
+    ca_pem: _builtins.str
+    append_only: _builtins.bool
+    has_pruning_credentials: _builtins.bool
+    created_at_ms: _builtins.int
+    updated_at_ms: _builtins.int
+    @_builtins.property
+    def secret(self) -> Global___SecretVersion: ...
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        url: _builtins.str = ...,
+        secret: Global___SecretVersion | None = ...,
+        s3_endpoint: _builtins.str = ...,
+        s3_region: _builtins.str = ...,
+        ssh_known_hosts: _builtins.str = ...,
+        ca_pem: _builtins.str = ...,
+        append_only: _builtins.bool = ...,
+        has_pruning_credentials: _builtins.bool = ...,
+        created_at_ms: _builtins.int = ...,
+        updated_at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only", b"append_only", "ca_pem", b"ca_pem", "created_at_ms", b"created_at_ms", "has_pruning_credentials", b"has_pruning_credentials", "name", b"name", "s3_endpoint", b"s3_endpoint", "s3_region", b"s3_region", "secret", b"secret", "ssh_known_hosts", b"ssh_known_hosts", "updated_at_ms", b"updated_at_ms", "url", b"url"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupTargetRecord: _TypeAlias = BackupTargetRecord  # noqa: Y015
+
+@_typing.final
+class BackupPolicy(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    VOLUME_FIELD_NUMBER: _builtins.int
+    ENABLED_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    SCHEDULE_FIELD_NUMBER: _builtins.int
+    TIME_ZONE_FIELD_NUMBER: _builtins.int
+    KEEP_LAST_FIELD_NUMBER: _builtins.int
+    KEEP_DAILY_FIELD_NUMBER: _builtins.int
+    KEEP_WEEKLY_FIELD_NUMBER: _builtins.int
+    KEEP_MONTHLY_FIELD_NUMBER: _builtins.int
+    VERIFY_INTERVAL_S_FIELD_NUMBER: _builtins.int
+    FREEZE_TIMEOUT_S_FIELD_NUMBER: _builtins.int
+    DUMP_COMMAND_FIELD_NUMBER: _builtins.int
+    RESTORE_COMMAND_FIELD_NUMBER: _builtins.int
+    CHECK_COMMAND_FIELD_NUMBER: _builtins.int
+    WORKLOAD_FIELD_NUMBER: _builtins.int
+    PRIVILEGED_FIELD_NUMBER: _builtins.int
+    UPDATED_AT_MS_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    volume: _builtins.str
+    enabled: _builtins.bool
+    target: _builtins.str
+    schedule: _builtins.str
+    time_zone: _builtins.str
+    keep_last: _builtins.int
+    keep_daily: _builtins.int
+    keep_weekly: _builtins.int
+    keep_monthly: _builtins.int
+    verify_interval_s: _builtins.float
+    freeze_timeout_s: _builtins.float
+    workload: _builtins.str
+    privileged: _builtins.bool
+    updated_at_ms: _builtins.int
+    @_builtins.property
+    def dump_command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def restore_command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def check_command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        volume: _builtins.str = ...,
+        enabled: _builtins.bool = ...,
+        target: _builtins.str = ...,
+        schedule: _builtins.str | None = ...,
+        time_zone: _builtins.str = ...,
+        keep_last: _builtins.int | None = ...,
+        keep_daily: _builtins.int | None = ...,
+        keep_weekly: _builtins.int | None = ...,
+        keep_monthly: _builtins.int | None = ...,
+        verify_interval_s: _builtins.float = ...,
+        freeze_timeout_s: _builtins.float | None = ...,
+        dump_command: _abc.Iterable[_builtins.str] | None = ...,
+        restore_command: _abc.Iterable[_builtins.str] | None = ...,
+        check_command: _abc.Iterable[_builtins.str] | None = ...,
+        workload: _builtins.str = ...,
+        privileged: _builtins.bool = ...,
+        updated_at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_schedule", b"_schedule", "freeze_timeout_s", b"freeze_timeout_s", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "schedule", b"schedule"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_schedule", b"_schedule", "check_command", b"check_command", "dump_command", b"dump_command", "enabled", b"enabled", "freeze_timeout_s", b"freeze_timeout_s", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "namespace", b"namespace", "privileged", b"privileged", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "updated_at_ms", b"updated_at_ms", "verify_interval_s", b"verify_interval_s", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__freeze_timeout_s: _TypeAlias = _typing.Literal["freeze_timeout_s"]  # noqa: Y015
+    _WhichOneofArgType__freeze_timeout_s: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s"]  # noqa: Y015
+    _WhichOneofReturnType__keep_daily: _TypeAlias = _typing.Literal["keep_daily"]  # noqa: Y015
+    _WhichOneofArgType__keep_daily: _TypeAlias = _typing.Literal["_keep_daily", b"_keep_daily"]  # noqa: Y015
+    _WhichOneofReturnType__keep_last: _TypeAlias = _typing.Literal["keep_last"]  # noqa: Y015
+    _WhichOneofArgType__keep_last: _TypeAlias = _typing.Literal["_keep_last", b"_keep_last"]  # noqa: Y015
+    _WhichOneofReturnType__keep_monthly: _TypeAlias = _typing.Literal["keep_monthly"]  # noqa: Y015
+    _WhichOneofArgType__keep_monthly: _TypeAlias = _typing.Literal["_keep_monthly", b"_keep_monthly"]  # noqa: Y015
+    _WhichOneofReturnType__keep_weekly: _TypeAlias = _typing.Literal["keep_weekly"]  # noqa: Y015
+    _WhichOneofArgType__keep_weekly: _TypeAlias = _typing.Literal["_keep_weekly", b"_keep_weekly"]  # noqa: Y015
+    _WhichOneofReturnType__schedule: _TypeAlias = _typing.Literal["schedule"]  # noqa: Y015
+    _WhichOneofArgType__schedule: _TypeAlias = _typing.Literal["_schedule", b"_schedule"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__freeze_timeout_s) -> _WhichOneofReturnType__freeze_timeout_s | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_daily) -> _WhichOneofReturnType__keep_daily | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_last) -> _WhichOneofReturnType__keep_last | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_monthly) -> _WhichOneofReturnType__keep_monthly | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_weekly) -> _WhichOneofReturnType__keep_weekly | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__schedule) -> _WhichOneofReturnType__schedule | None: ...
+
+Global___BackupPolicy: _TypeAlias = BackupPolicy  # noqa: Y015
+
+@_typing.final
+class VolumeSnapshot(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
+    RUN_ID_FIELD_NUMBER: _builtins.int
+    METHOD_FIELD_NUMBER: _builtins.int
+    FILE_COUNT_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    ADDED_BYTES_FIELD_NUMBER: _builtins.int
+    FREEZE_S_FIELD_NUMBER: _builtins.int
+    VERIFIED_AT_MS_FIELD_NUMBER: _builtins.int
+    VERIFIED_ON_FIELD_NUMBER: _builtins.int
+    CHECK_FAILED_FIELD_NUMBER: _builtins.int
+    DAMAGE_FIELD_NUMBER: _builtins.int
+    DELETING_FIELD_NUMBER: _builtins.int
+    ADOPTED_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    captured_at_ms: _builtins.int
+    run_id: _builtins.str
+    method: _builtins.str
+    file_count: _builtins.int
+    size_bytes: _builtins.int
+    added_bytes: _builtins.int
+    freeze_s: _builtins.float
+    verified_at_ms: _builtins.int
+    verified_on: _builtins.str
+    check_failed: _builtins.bool
+    damage: _builtins.str
+    deleting: _builtins.bool
+    adopted: _builtins.bool
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        captured_at_ms: _builtins.int = ...,
+        run_id: _builtins.str = ...,
+        method: _builtins.str = ...,
+        file_count: _builtins.int = ...,
+        size_bytes: _builtins.int = ...,
+        added_bytes: _builtins.int = ...,
+        freeze_s: _builtins.float = ...,
+        verified_at_ms: _builtins.int = ...,
+        verified_on: _builtins.str = ...,
+        check_failed: _builtins.bool = ...,
+        damage: _builtins.str = ...,
+        deleting: _builtins.bool = ...,
+        adopted: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "adopted", b"adopted", "captured_at_ms", b"captured_at_ms", "check_failed", b"check_failed", "damage", b"damage", "deleting", b"deleting", "file_count", b"file_count", "freeze_s", b"freeze_s", "id", b"id", "method", b"method", "run_id", b"run_id", "size_bytes", b"size_bytes", "verified_at_ms", b"verified_at_ms", "verified_on", b"verified_on"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeSnapshot: _TypeAlias = VolumeSnapshot  # noqa: Y015
+
+@_typing.final
+class BackupOperation(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REQUESTED_FIELD_NUMBER: _builtins.int
+    COMPLETED_FIELD_NUMBER: _builtins.int
+    FINISHED_AT_MS_FIELD_NUMBER: _builtins.int
+    FAILURES_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    PHASE_FIELD_NUMBER: _builtins.int
+    DONE_BYTES_FIELD_NUMBER: _builtins.int
+    TOTAL_BYTES_FIELD_NUMBER: _builtins.int
+    requested: _builtins.int
+    completed: _builtins.int
+    finished_at_ms: _builtins.int
+    failures: _builtins.int
+    error: _builtins.str
+    node_id: _builtins.str
+    phase: _builtins.str
+    done_bytes: _builtins.int
+    total_bytes: _builtins.int
+    def __init__(
+        self,
+        *,
+        requested: _builtins.int = ...,
+        completed: _builtins.int = ...,
+        finished_at_ms: _builtins.int = ...,
+        failures: _builtins.int = ...,
+        error: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        phase: _builtins.str = ...,
+        done_bytes: _builtins.int = ...,
+        total_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed", b"completed", "done_bytes", b"done_bytes", "error", b"error", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "node_id", b"node_id", "phase", b"phase", "requested", b"requested", "total_bytes", b"total_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupOperation: _TypeAlias = BackupOperation  # noqa: Y015
+
+@_typing.final
+class BackupRepository(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    VOLUME_FIELD_NUMBER: _builtins.int
+    VOLUME_ID_FIELD_NUMBER: _builtins.int
+    STORAGE_AGENT_ID_FIELD_NUMBER: _builtins.int
+    CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    SNAPSHOTS_FIELD_NUMBER: _builtins.int
+    BACKUP_FIELD_NUMBER: _builtins.int
+    VERIFICATION_FIELD_NUMBER: _builtins.int
+    PRUNING_FIELD_NUMBER: _builtins.int
+    DAMAGE_FIELD_NUMBER: _builtins.int
+    DAMAGED_AT_MS_FIELD_NUMBER: _builtins.int
+    NEEDS_REPAIR_FIELD_NUMBER: _builtins.int
+    DELETING_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    id: _builtins.str
+    target: _builtins.str
+    volume: _builtins.str
+    volume_id: _builtins.str
+    storage_agent_id: _builtins.str
+    created_at_ms: _builtins.int
+    damage: _builtins.str
+    damaged_at_ms: _builtins.int
+    needs_repair: _builtins.bool
+    deleting: _builtins.bool
+    @_builtins.property
+    def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeSnapshot]: ...
+    @_builtins.property
+    def backup(self) -> Global___BackupOperation: ...
+    @_builtins.property
+    def verification(self) -> Global___BackupOperation: ...
+    @_builtins.property
+    def pruning(self) -> Global___BackupOperation: ...
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        id: _builtins.str = ...,
+        target: _builtins.str = ...,
+        volume: _builtins.str = ...,
+        volume_id: _builtins.str = ...,
+        storage_agent_id: _builtins.str = ...,
+        created_at_ms: _builtins.int = ...,
+        snapshots: _abc.Iterable[Global___VolumeSnapshot] | None = ...,
+        backup: Global___BackupOperation | None = ...,
+        verification: Global___BackupOperation | None = ...,
+        pruning: Global___BackupOperation | None = ...,
+        damage: _builtins.str = ...,
+        damaged_at_ms: _builtins.int = ...,
+        needs_repair: _builtins.bool = ...,
+        deleting: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "pruning", b"pruning", "verification", b"verification"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "created_at_ms", b"created_at_ms", "damage", b"damage", "damaged_at_ms", b"damaged_at_ms", "deleting", b"deleting", "id", b"id", "namespace", b"namespace", "needs_repair", b"needs_repair", "pruning", b"pruning", "snapshots", b"snapshots", "storage_agent_id", b"storage_agent_id", "target", b"target", "verification", b"verification", "volume", b"volume", "volume_id", b"volume_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupRepository: _TypeAlias = BackupRepository  # noqa: Y015
+
+@_typing.final
+class RestoreSource(_message.Message):
+    """The backup that a restore reads."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REPOSITORY_ID_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    VOLUME_FIELD_NUMBER: _builtins.int
+    CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    repository_id: _builtins.str
+    snapshot_id: _builtins.str
+    volume: _builtins.str
+    """The name of the volume that was backed up."""
+    captured_at_ms: _builtins.int
+    size_bytes: _builtins.int
+    def __init__(
+        self,
+        *,
+        repository_id: _builtins.str = ...,
+        snapshot_id: _builtins.str = ...,
+        volume: _builtins.str = ...,
+        captured_at_ms: _builtins.int = ...,
+        size_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured_at_ms", b"captured_at_ms", "repository_id", b"repository_id", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestoreSource: _TypeAlias = RestoreSource  # noqa: Y015
+
+@_typing.final
+class VolumeRestore(_message.Message):
+    """A request to restore a volume from a backup. Since 0.9."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ORDER_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
+    PHASE_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    AGENT_ID_FIELD_NUMBER: _builtins.int
+    RESTORED_BYTES_FIELD_NUMBER: _builtins.int
+    ORDERED_AT_MS_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    DISPLACED_ID_FIELD_NUMBER: _builtins.int
+    order: _builtins.str
+    """Identifies the request. Volumes with the same value switch to their restored data together."""
+    id: _builtins.str
+    """The ID of the new directory."""
+    phase: Global___RestorePhase.ValueType
+    node_id: _builtins.str
+    """The node that receives the data. Empty until a node has been chosen."""
+    agent_id: _builtins.str
+    restored_bytes: _builtins.int
+    ordered_at_ms: _builtins.int
+    message: _builtins.str
+    """The reason why the restore is waiting or has failed."""
+    displaced_id: _builtins.str
+    """The ID of the directory that the volume used before the restore completed. It is kept as a copy."""
+    @_builtins.property
+    def source(self) -> Global___RestoreSource: ...
+    def __init__(
+        self,
+        *,
+        order: _builtins.str = ...,
+        id: _builtins.str = ...,
+        source: Global___RestoreSource | None = ...,
+        phase: Global___RestorePhase.ValueType = ...,
+        node_id: _builtins.str = ...,
+        agent_id: _builtins.str = ...,
+        restored_bytes: _builtins.int = ...,
+        ordered_at_ms: _builtins.int = ...,
+        message: _builtins.str = ...,
+        displaced_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "displaced_id", b"displaced_id", "id", b"id", "message", b"message", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "phase", b"phase", "restored_bytes", b"restored_bytes", "source", b"source"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeRestore: _TypeAlias = VolumeRestore  # noqa: Y015
 
 @_typing.final
 class VolumeMove(_message.Message):
@@ -3985,6 +4454,8 @@ class BackupStatus(_message.Message):
     LAST_FAILURE_AT_MS_FIELD_NUMBER: _builtins.int
     LAST_ERROR_FIELD_NUMBER: _builtins.int
     FAILURES_IN_A_ROW_FIELD_NUMBER: _builtins.int
+    COPIED_TO_FIELD_NUMBER: _builtins.int
+    COPY_ERROR_FIELD_NUMBER: _builtins.int
     last_success_at_ms: _builtins.int
     last_name: _builtins.str
     last_revision: _builtins.int
@@ -3997,6 +4468,11 @@ class BackupStatus(_message.Message):
     last_failure_at_ms: _builtins.int
     last_error: _builtins.str
     failures_in_a_row: _builtins.int
+    copy_error: _builtins.str
+    @_builtins.property
+    def copied_to(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The other coordinators that received a copy of the last backup, and the errors of failed copies. Since 0.9."""
+
     def __init__(
         self,
         *,
@@ -4012,14 +4488,55 @@ class BackupStatus(_message.Message):
         last_failure_at_ms: _builtins.int = ...,
         last_error: _builtins.str = ...,
         failures_in_a_row: _builtins.int = ...,
+        copied_to: _abc.Iterable[_builtins.str] | None = ...,
+        copy_error: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["encrypted", b"encrypted", "failures_in_a_row", b"failures_in_a_row", "last_coordinator_id", b"last_coordinator_id", "last_error", b"last_error", "last_failure_at_ms", b"last_failure_at_ms", "last_name", b"last_name", "last_revision", b"last_revision", "last_size_bytes", b"last_size_bytes", "last_success_at_ms", b"last_success_at_ms", "last_target", b"last_target", "last_took_ms", b"last_took_ms", "verified", b"verified"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied_to", b"copied_to", "copy_error", b"copy_error", "encrypted", b"encrypted", "failures_in_a_row", b"failures_in_a_row", "last_coordinator_id", b"last_coordinator_id", "last_error", b"last_error", "last_failure_at_ms", b"last_failure_at_ms", "last_name", b"last_name", "last_revision", b"last_revision", "last_size_bytes", b"last_size_bytes", "last_success_at_ms", b"last_success_at_ms", "last_target", b"last_target", "last_took_ms", b"last_took_ms", "verified", b"verified"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupStatus: _TypeAlias = BackupStatus  # noqa: Y015
+
+@_typing.final
+class StateBackupStatus(_message.Message):
+    """The results of storing the cluster state and the pushed images and folders in a backup target. Since 0.9."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TARGET_FIELD_NUMBER: _builtins.int
+    URL_FIELD_NUMBER: _builtins.int
+    ATTEMPTED_AT_MS_FIELD_NUMBER: _builtins.int
+    FAILURES_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_DUE_MS_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_ERROR_FIELD_NUMBER: _builtins.int
+    target: _builtins.str
+    url: _builtins.str
+    attempted_at_ms: _builtins.int
+    failures: _builtins.int
+    error: _builtins.str
+    maintenance_due_ms: _builtins.int
+    maintenance_error: _builtins.str
+    def __init__(
+        self,
+        *,
+        target: _builtins.str = ...,
+        url: _builtins.str = ...,
+        attempted_at_ms: _builtins.int = ...,
+        failures: _builtins.int = ...,
+        error: _builtins.str = ...,
+        maintenance_due_ms: _builtins.int = ...,
+        maintenance_error: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempted_at_ms", b"attempted_at_ms", "error", b"error", "failures", b"failures", "maintenance_due_ms", b"maintenance_due_ms", "maintenance_error", b"maintenance_error", "target", b"target", "url", b"url"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StateBackupStatus: _TypeAlias = StateBackupStatus  # noqa: Y015
 
 @_typing.final
 class Endorsement(_message.Message):
@@ -5015,6 +5532,11 @@ class StoredRecord(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     SECRET_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
+    RECOVERY_KEY_FIELD_NUMBER: _builtins.int
+    BACKUP_TARGET_FIELD_NUMBER: _builtins.int
+    BACKUP_POLICY_FIELD_NUMBER: _builtins.int
+    BACKUP_REPOSITORY_FIELD_NUMBER: _builtins.int
+    STATE_BACKUP_FIELD_NUMBER: _builtins.int
     ARTIFACT_FIELD_NUMBER: _builtins.int
     ISSUED_CERTIFICATE_FIELD_NUMBER: _builtins.int
     OWN_CERTIFICATE_FIELD_NUMBER: _builtins.int
@@ -5084,6 +5606,16 @@ class StoredRecord(_message.Message):
     @_builtins.property
     def volume(self) -> Global___VolumeRecord: ...
     @_builtins.property
+    def recovery_key(self) -> Global___RecoveryKeyRecord: ...
+    @_builtins.property
+    def backup_target(self) -> Global___BackupTargetRecord: ...
+    @_builtins.property
+    def backup_policy(self) -> Global___BackupPolicy: ...
+    @_builtins.property
+    def backup_repository(self) -> Global___BackupRepository: ...
+    @_builtins.property
+    def state_backup(self) -> Global___StateBackupStatus: ...
+    @_builtins.property
     def artifact(self) -> Global___ArtifactRecord: ...
     @_builtins.property
     def issued_certificate(self) -> Global___IssuedCertificate: ...
@@ -5137,6 +5669,11 @@ class StoredRecord(_message.Message):
         namespace: Global___NamespaceRecord | None = ...,
         secret: Global___SecretRecord | None = ...,
         volume: Global___VolumeRecord | None = ...,
+        recovery_key: Global___RecoveryKeyRecord | None = ...,
+        backup_target: Global___BackupTargetRecord | None = ...,
+        backup_policy: Global___BackupPolicy | None = ...,
+        backup_repository: Global___BackupRepository | None = ...,
+        state_backup: Global___StateBackupStatus | None = ...,
         artifact: Global___ArtifactRecord | None = ...,
         issued_certificate: Global___IssuedCertificate | None = ...,
         own_certificate: Global___OwnCertificate | None = ...,
@@ -5149,11 +5686,11 @@ class StoredRecord(_message.Message):
         project: Global___ComposeProjectRecord | None = ...,
         release: Global___ReleaseRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "namespace", "secret", "volume", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "claims", "service_address", "project", "release"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "namespace", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "claims", "service_address", "project", "release"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 

@@ -35,9 +35,13 @@ class PersistentVolume(_message.Message):
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     MOVE_FIELD_NUMBER: _builtins.int
+    RESTORE_FIELD_NUMBER: _builtins.int
     DRIVE_FIELD_NUMBER: _builtins.int
     DELETED_AT_MS_FIELD_NUMBER: _builtins.int
     EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
+    LAST_BACKUP_AT_MS_FIELD_NUMBER: _builtins.int
+    LAST_VERIFIED_AT_MS_FIELD_NUMBER: _builtins.int
+    BACKUP_TARGET_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it, or the plain name of a claim."""
@@ -47,7 +51,7 @@ class PersistentVolume(_message.Message):
     state: _builtins.str
     """IN_USE, FREE, MOVING (to another node), OFFLINE (its node is unreachable or was removed), LOST (its node has a
     different disk or has deleted the data), RELEASED, COPY (a directory that no record refers to), or DELETED (it can
-    be undeleted).
+    be undeleted). Since 0.9, also RESTORING (from a backup) or RESTORE_FAILED (and the volume has no other data).
     """
     created_at_ms: _builtins.int
     revision: _builtins.int
@@ -57,6 +61,12 @@ class PersistentVolume(_message.Message):
     deleted_at_ms: _builtins.int
     """Only in state DELETED, and only after the node has received the deletion."""
     expires_at_ms: _builtins.int
+    last_backup_at_ms: _builtins.int
+    """The time at which the newest restorable backup of this data was captured. Absent if there is no backup."""
+    last_verified_at_ms: _builtins.int
+    """The time at which a backup of this data was last verified by restoring it. Absent if no backup is verified."""
+    backup_target: _builtins.str
+    """The target that stores the newest backup, or node:NAME for storage on a node."""
     @_builtins.property
     def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The tasks that use the volume."""
@@ -64,6 +74,10 @@ class PersistentVolume(_message.Message):
     @_builtins.property
     def move(self) -> _objects_pb2.VolumeMove:
         """The most recent move request. The move was aborted if its `fault` is set, and is active otherwise."""
+
+    @_builtins.property
+    def restore(self) -> _objects_pb2.VolumeRestore:
+        """The most recent request to restore the volume from a backup. Since 0.9."""
 
     def __init__(
         self,
@@ -77,22 +91,38 @@ class PersistentVolume(_message.Message):
         created_at_ms: _builtins.int = ...,
         revision: _builtins.int = ...,
         move: _objects_pb2.VolumeMove | None = ...,
+        restore: _objects_pb2.VolumeRestore | None = ...,
         drive: _builtins.str = ...,
         deleted_at_ms: _builtins.int | None = ...,
         expires_at_ms: _builtins.int | None = ...,
+        last_backup_at_ms: _builtins.int | None = ...,
+        last_verified_at_ms: _builtins.int | None = ...,
+        backup_target: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "deleted_at_ms", b"deleted_at_ms", "expires_at_ms", b"expires_at_ms", "move", b"move"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "backup_target", b"backup_target", "deleted_at_ms", b"deleted_at_ms", "expires_at_ms", b"expires_at_ms", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "restore", b"restore"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "drive", b"drive", "expires_at_ms", b"expires_at_ms", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "revision", b"revision", "state", b"state", "task_ids", b"task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "backup_target", b"backup_target", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "drive", b"drive", "expires_at_ms", b"expires_at_ms", "id", b"id", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "restore", b"restore", "revision", b"revision", "state", b"state", "task_ids", b"task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__backup_target: _TypeAlias = _typing.Literal["backup_target"]  # noqa: Y015
+    _WhichOneofArgType__backup_target: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target"]  # noqa: Y015
     _WhichOneofReturnType__deleted_at_ms: _TypeAlias = _typing.Literal["deleted_at_ms"]  # noqa: Y015
     _WhichOneofArgType__deleted_at_ms: _TypeAlias = _typing.Literal["_deleted_at_ms", b"_deleted_at_ms"]  # noqa: Y015
     _WhichOneofReturnType__expires_at_ms: _TypeAlias = _typing.Literal["expires_at_ms"]  # noqa: Y015
     _WhichOneofArgType__expires_at_ms: _TypeAlias = _typing.Literal["_expires_at_ms", b"_expires_at_ms"]  # noqa: Y015
+    _WhichOneofReturnType__last_backup_at_ms: _TypeAlias = _typing.Literal["last_backup_at_ms"]  # noqa: Y015
+    _WhichOneofArgType__last_backup_at_ms: _TypeAlias = _typing.Literal["_last_backup_at_ms", b"_last_backup_at_ms"]  # noqa: Y015
+    _WhichOneofReturnType__last_verified_at_ms: _TypeAlias = _typing.Literal["last_verified_at_ms"]  # noqa: Y015
+    _WhichOneofArgType__last_verified_at_ms: _TypeAlias = _typing.Literal["_last_verified_at_ms", b"_last_verified_at_ms"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__backup_target) -> _WhichOneofReturnType__backup_target | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__deleted_at_ms) -> _WhichOneofReturnType__deleted_at_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__expires_at_ms) -> _WhichOneofReturnType__expires_at_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__last_backup_at_ms) -> _WhichOneofReturnType__last_backup_at_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__last_verified_at_ms) -> _WhichOneofReturnType__last_verified_at_ms | None: ...
 
 Global___PersistentVolume: _TypeAlias = PersistentVolume  # noqa: Y015
 

@@ -62,6 +62,7 @@ REVIEWED = {
     "agent run": _CLUSTER,
     "agent uninstall": (*_TEXT, "--namespace"),
     "cluster debug": ("--output name", "--namespace"),
+    "cluster resume": ("--output name", "--namespace"),
     "cluster free-ports": ("--output name", "--namespace"),
     "cluster recover": (*_TEXT, "--namespace"),
     "cluster snapshot restore": (*_TEXT, "--namespace"),

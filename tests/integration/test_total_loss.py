@@ -1,0 +1,111 @@
+"""A second cluster is recovered from a copy of the backup target while the original cluster keeps running."""
+
+import shutil
+from contextlib import closing
+
+import pytest
+
+from cloudless.cli.local_admin.state_restore import fetch_state, restore_state
+from cloudless.cli.machines.recovery_source import read_source
+from cloudless.client.operations.cluster.disaster_recovery import complete_recovery
+from cloudless.errors import Conflict
+from cloudless.offline.backup_restore import RestoreTarget
+from tests.integration.cloudless_cli import must, run_cli
+from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.trusted import Trusted
+from tests.restic_binary import needs_restic
+
+pytestmark = [pytest.mark.integration, pytest.mark.root, needs_restic]
+
+COORDINATOR, AGENT = "coordinator-1", "agent-1"
+AS_ROOT = {"securityContext": {"runAsNonRoot": False}}
+DATA = {"name": "data", "mountPath": "/mnt", "persistent": True}
+SITE = {"name": "site", "mountPath": "/srv", "folder": "site"}
+
+
+def declare_cluster(root, binary):
+    cluster = LocalCluster(root, binary.path, trust=Trusted(root))
+    cluster.add_coordinators([COORDINATOR])
+    cluster.add_agent(AGENT)
+    return closing(cluster)
+
+
+def list_states(cluster, workload):
+    return [task.state for task in cluster.tasks(workload, all=True)]
+
+
+def run_in_db(cluster, script):
+    return must(run_cli(cluster, "workload", "exec", "db", "--", "sh", "-c", script)).split()
+
+
+def list_files(directory):
+    return {path: path.stat().st_mtime_ns for path in directory.rglob("*")}
+
+
+def deploy(cluster, root):
+    (root / "site").mkdir()
+    (root / "site/page").write_text("page\n")
+    (root / "site/empty").touch()
+    must(run_cli(cluster, "folder", "push", "site", root / "site"))
+    must(run_cli(cluster, "secret", "set", "password", "--file", root / "site/page"))
+    secrets = [{"name": "password", "env": "PASSWORD"}]
+    cluster.apply(manifest_of("db", volumes=[DATA, SITE], secrets=secrets, **AS_ROOT))
+    cluster.apply(manifest_of("cache", volumes=[DATA], **AS_ROOT))
+    cluster.apply(manifest_of("job", command=["true"], restartPolicy={"policy": "NEVER"}))
+    expected = {"db": ["RUNNING"], "cache": ["RUNNING"], "job": ["COMPLETED"]}
+    cluster.until(lambda: {name: list_states(cluster, name) for name in expected} == expected, "the tasks have started")
+
+
+def back_up_and_copy(cluster, root):
+    """Create a copy of the target whose newest volume backup is newer than its cluster state."""
+    (root / "target").mkdir()
+    must(run_cli(cluster, "backup", "target", "add", "offsite", root / "target", "--save-key", root / "key"))
+    run_in_db(cluster, "echo first > /mnt/rows")
+    must(run_cli(cluster, "backup", "run", "db.data.0", "--wait"))
+    states = set((root / "target/cluster/snapshots").iterdir())
+    run_in_db(cluster, "echo second >> /mnt/rows")
+    must(run_cli(cluster, "backup", "run", "db.data.0", "--wait"))
+    shutil.copytree(root / "target", root / "copy", ignore=shutil.ignore_patterns("locks", "*-tmp-*"))
+    for state in set((root / "target/cluster/snapshots").iterdir()) - states:
+        (root / "copy/cluster/snapshots" / state.name).unlink()
+    return read_source(str(root / "copy"), root / "key", {})
+
+
+def start_from_backup(cluster, source, binary):
+    data_dir, peer_url = cluster.processes[COORDINATOR].data_dir, cluster.etcd_url(COORDINATOR, "raft")
+    target = RestoreTarget(data_dir=data_dir, node_id=COORDINATOR, peer_url=peer_url)
+    restore_state(fetch_state(source, cluster.root), (AGENT,), target, binary)
+    cluster.start(COORDINATOR, AGENT)
+    cluster.wait_ready()
+
+
+def test_a_drill_recovers_the_cluster_without_changing_the_original_or_the_target(tmp_path, binary):
+    with declare_cluster(tmp_path / "old", binary) as original, declare_cluster(tmp_path / "new", binary) as drill:
+        original.found_together()
+        original.start(COORDINATOR, AGENT)
+        original.wait_ready()
+        deploy(original, tmp_path)
+        source = back_up_and_copy(original, tmp_path)
+        files, pids = list_files(tmp_path / "copy"), original.task_pids(AGENT)
+        with pytest.raises(Conflict, match="was not restored"):
+            complete_recovery(original.client(), source.target, source.credentials)
+
+        start_from_backup(drill, source, binary)
+        assert not drill.task_pids(AGENT)
+        assert "has not finished" in run_cli(drill, "cluster", "resume", "-y").text
+        report = complete_recovery(drill.client(), source.target, source.credentials)
+        results = {entry.name: entry.recovered for entry in report.objects}
+        assert results == {"site": True, "db.data.0": True, "db": True, "job": True, "cache.data.0": False, "cache": False}
+        assert run_in_db(drill, "cat /mnt/rows /srv/*; echo $PASSWORD") == ["first", "second", "page", "page"]
+        assert [task.desired.node_id for task in drill.tasks("job", all=True)] == [f"lost_{AGENT}"]
+
+        run_in_db(drill, "echo third >> /mnt/rows")
+        must(run_cli(drill, "volume", "release", "cache.data.0", "-y"))
+        repeated = complete_recovery(drill.client(), source.target, source.credentials)
+        assert all(entry.recovered for entry in repeated.objects)
+        assert run_in_db(drill, "cat /mnt/rows") == ["first", "second", "third"]
+        assert "paused" in run_cli(drill, "backup", "run", "db.data.0").text
+        assert (list_files(tmp_path / "copy"), original.task_pids(AGENT)) == (files, pids)
+
+        must(run_cli(drill, "cluster", "resume", "-y"))
+        assert "automation-paused" not in {problem.kind for problem in drill.status().problems}

@@ -1,0 +1,92 @@
+"""Selection, retention and repair of the cluster states and artifacts in real restic repositories."""
+
+import asyncio
+import hashlib
+import json
+from dataclasses import replace
+
+import pytest
+
+from cloudless.adapters.backup.file_format import write_backup
+from cloudless.adapters.restic.repository import Repository
+from cloudless.cli.local_admin.state_restore import fetch_state
+from cloudless.cli.machines.recovery_source import check_source, read_source
+from cloudless.coordinator.disaster_recovery.state_maintenance import maintain_target
+from cloudless.core.backup import Part, RetentionPolicy
+from cloudless.core.disaster_recovery import state_backups
+from cloudless.core.disaster_recovery import target_layout as layout
+from cloudless.core.volume_backups.targets import MARKER_FILE, build_access
+from cloudless.errors import BackupError, CorruptBackup, WrongKey
+from tests.restic_binary import needs_restic
+from tests.restic_repository import create_repository
+from tests.unit.coordinator.controllers.test_backups import MANIFEST
+
+pytestmark = needs_restic
+
+
+class Target:
+    def __init__(self, root):
+        self.root = root
+        for path in ("cluster", "artifacts/shop"):
+            create_repository(root / path, "the-key")
+        (root / MARKER_FILE).touch()
+        (root / "key").write_text("the-key\n")
+        self.source = read_source(str(root), root / "key", {})
+
+    def open(self, path):
+        return Repository(build_access(self.source.target, self.source.credentials, path, "the-key"))
+
+    def add_state(self, time_ms, *digests, version="0.9.0"):
+        """Store a state, and return its new pack files."""
+        directory, packs = self.root / layout.STATE_DIR, set(self.root.glob("cluster/data/*/*"))
+        directory.mkdir(exist_ok=True)
+        part = Part(name="state", size_bytes=1, sha256=hashlib.sha256(b"x").hexdigest())
+        manifest = replace(MANIFEST, created_at_ms=time_ms, cloudless_version=version, parts=(part,))
+        write_backup(directory / layout.STATE_FILE, manifest, [b"x"], None)
+        (directory / layout.ARTIFACT_LIST_FILE).write_text(json.dumps({"shop": digests}))
+        tags = layout.format_state_tags("offsite", ["shop"], free_ports=False)
+        asyncio.run(self.open("cluster").back_up(directory, tags, time_ms))
+        return set(self.root.glob("cluster/data/*/*")) - packs
+
+    def maintain(self):
+        asyncio.run(maintain_target(self.open, self.root, 9000, prune=True))
+
+    def list_times(self):
+        return [snapshot.time_ms for snapshot in asyncio.run(self.open("cluster").list_snapshots())]
+
+
+@pytest.fixture
+def target(tmp_path):
+    return Target(tmp_path)
+
+
+def test_an_unusable_source_is_rejected(target):
+    with pytest.raises(WrongKey, match="does not open"):
+        check_source(replace(target.source, recovery_key="another-key"))
+    with pytest.raises(CorruptBackup, match="no intact cluster state"):
+        check_source(target.source)
+    target.add_state(1000, version="99.0.0")
+    with pytest.raises(BackupError, match="upgrade cloudless"):
+        check_source(target.source)
+
+
+def test_a_damaged_state_is_skipped_with_a_warning_and_removed_by_the_check(target, capsys):
+    target.add_state(1000)
+    for pack in target.add_state(2000):
+        pack.unlink()
+    assert fetch_state(target.source, target.root).manifest.created_at_ms == 1000
+    assert "skipping the damaged cluster state" in capsys.readouterr().err
+    with pytest.raises(CorruptBackup, match="found and removed"):
+        target.maintain()
+    assert target.list_times() == [1000]
+
+
+def test_an_artifact_is_kept_as_long_as_a_retained_state_refers_to_it(target, monkeypatch):
+    monkeypatch.setattr(state_backups, "RETENTION", RetentionPolicy(last=2, daily=0, weekly=0))
+    artifacts = target.open("artifacts/shop")
+    for time_ms, digest in ((1000, "a"), (2000, "b"), (3000, "c")):
+        asyncio.run(artifacts.back_up(target.root / "key", layout.format_artifact_tags(digest, 1)))
+        target.add_state(time_ms, digest)
+    target.maintain()
+    assert target.list_times() == [2000, 3000]
+    assert set(layout.index_artifacts(asyncio.run(artifacts.list_snapshots()))) == {"b", "c"}

@@ -1,0 +1,76 @@
+"""`node add --restore` uses only empty hosts, can be repeated, and keeps secrets out of command lines."""
+
+from unittest.mock import Mock
+
+import pytest
+
+from cloudless.cli.local_admin.state_restore import StateRestoreRequest
+from cloudless.cli.machines import recovery_provisioner
+from cloudless.cli.machines.recovery_source import read_source
+from cloudless.cli.machines.remote_host import Machine
+from cloudless.cli.machines.remote_install import ProvisionRequest
+from cloudless.cli.machines.ssh import Ssh
+from cloudless.core.volume_backups.targets import parse_target
+from cloudless.errors import AlreadyExists, InvalidSpec, StartupError
+from cloudless.offline.target_restore import RecoverySource
+from tests.unit.cli.machines import test_provisioner
+
+rig = test_provisioner.rig
+URL = "s3://bucket/prefix"
+SOURCE = RecoverySource(*parse_target(URL, {"AWS_SECRET_ACCESS_KEY": "the-secret"}), "the-key")
+
+
+@pytest.fixture
+def recover(tmp_path, monkeypatch):
+    """Return a function that provisions the hosts `a` and `b`, and returns the name of the new context."""
+    sign_in = Mock()
+    monkeypatch.setattr(recovery_provisioner, "RECOVERY_FILE", str(tmp_path / "marker"))
+    monkeypatch.setattr(recovery_provisioner, "sign_in_to_restored_cluster", sign_in)
+    monkeypatch.setattr(recovery_provisioner, "query_membership", lambda options: test_provisioner.Cluster())
+
+    def run():
+        machines = [Machine(Ssh(target, (), tmp_path, interactive=False)) for target in "ab"]
+        request = ProvisionRequest(role="coordinator", with_agent=True, first_admin="admin")
+        recovery_provisioner.RecoveryProvisioner(None, request, machines, source=SOURCE).run()
+        assert [machine.error for machine in machines] == [None, None]
+        return sign_in.call_args.args[-1]
+
+    return run
+
+
+def test_only_the_first_host_receives_the_secrets_on_its_standard_input(rig, recover):
+    first, second = rig("a", "h1"), rig("b", "h2")
+    recover()
+    assert StateRestoreRequest.decode((first / "given").read_text()) == StateRestoreRequest(SOURCE, ("h1", "h2"))
+    assert (first / "words").read_text().split() == ["coordinator", "install", "--with-agent", "--restore-request"]
+    assert (second / "given").read_text() == "cl1.h2\n"
+
+
+@pytest.mark.parametrize("marker", ["", f"abcdef h1 {URL}"], ids=["production", "earlier recovery"])
+def test_no_host_is_changed_if_one_belongs_to_a_cluster(rig, recover, tmp_path, marker):
+    rig("a", "h1")
+    rig("b", "h2", agent="h2", recovery=marker)
+    with pytest.raises(AlreadyExists, match="onto host b"):
+        recover()
+    assert not [*tmp_path.glob("marker"), *tmp_path.glob("*/archive")]
+
+
+def test_no_host_is_changed_if_one_is_unreachable(rig, recover, tmp_path):
+    rig("a", "h1")
+    with pytest.raises(StartupError, match="cannot be used: b"):
+        recover()
+    assert not [*tmp_path.glob("marker"), *tmp_path.glob("*/archive")]
+
+
+def test_an_interrupted_recovery_continues_with_its_context(rig, recover, tmp_path):
+    rig("a", "h1", coordinator="h1", recovery=f"abcdef h1 {URL}")
+    rig("b", "h2")
+    assert recover() == "restored-abcdef"
+    assert (tmp_path / "marker").read_text() == f"abcdef h1 {URL}"
+
+
+@pytest.mark.parametrize(("key", "error"), [("", "must contain the recovery key"), ("key", "AWS_ACCESS_KEY_ID")])
+def test_a_missing_key_or_credential_is_reported(tmp_path, key, error):
+    (tmp_path / "key").write_text(key)
+    with pytest.raises(InvalidSpec, match=error):
+        read_source(URL, tmp_path / "key", {})

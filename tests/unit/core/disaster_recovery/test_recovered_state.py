@@ -1,0 +1,136 @@
+"""Scheduling and backup selection in a cluster whose state was restored from a backup target."""
+
+from dataclasses import replace
+
+import pytest
+
+from cloudless.core import keys, model
+from cloudless.core.disaster_recovery import outcomes
+from cloudless.core.disaster_recovery.state_rewrite import StateRewrite, rewrite_record
+from cloudless.core.disaster_recovery.volume_sources import list_backup_warnings, plan_volume_recovery, select_backup
+from cloudless.core.problems.recovery_problems import find_recovery_problems
+from cloudless.core.state import StoredEntry
+from cloudless.core.volume_backups.catalog import repository_key
+from cloudless.errors import Conflict
+from tests.harness.builders import build_workload
+from tests.unit.core.orchestration.rollouts import CAPACITY
+from tests.unit.core.orchestration.test_image_volumes import deploy_with_data
+from tests.unit.core.orchestration.test_volumes import DataStage, text_of
+
+
+def recover(stage, node_id="n0", **flags):
+    """Rewrite the state as a recovery does, and add one new host."""
+    cluster = stage.cluster
+    cluster.put(keys.CLUSTER, model.ClusterRecord(id="c", feature_level="0.9"))
+    rewrite = StateRewrite(target="offsite", saved_at_ms=1, node_ids=(node_id,), free_ports=False)
+    records = {event.key: event.record for event in cluster.history if isinstance(event, StoredEntry)}
+    for key in list(cluster.created):
+        if (record := rewrite_record(rewrite, keys.parse(key), records[key])) is None:
+            cluster.delete(key)
+        else:
+            cluster.put(key, record)
+    cluster.add_node(node_id, capacity=CAPACITY, agent_id="new-disk")
+    set_flags(stage, **flags)
+    return stage
+
+
+def set_flags(stage, **flags):
+    stage.cluster.put(keys.CLUSTER, replace(stage.cluster.machine.cluster, **flags))
+
+
+def count_new_tasks(stage, node_id="n0"):
+    stage.plan()
+    return len(stage.cluster.machine.tasks_on(node_id))
+
+
+def list_problems(stage):
+    return [problem.kind for problem in find_recovery_problems(stage.cluster.machine, restricted=False)]
+
+
+def add_backups(stage, *snapshots, **fields):
+    stage.cluster.put(keys.backup_target("offsite"), model.BackupTargetRecord(name="offsite", url="/backups"))
+    defaults = {"id": "r1", "target": "offsite", "volume": "web.data.0", "volume_id": stage.volume().id}
+    repository = model.BackupRepository(namespace="default", snapshots=snapshots, **defaults | fields)
+    stage.cluster.put(repository_key(repository), repository)
+
+
+def build_snapshot(time_ms, **fields):
+    return model.VolumeSnapshot(id=f"s{time_ms}", captured_at_ms=time_ms, **fields)
+
+
+@pytest.mark.parametrize("node_id", ["n0", "another-name"])
+def test_tasks_start_only_after_the_recovery(node_id):
+    stage = recover(DataStage.of(3), node_id)
+    assert list(stage.cluster.machine.nodes) == [node_id]
+    assert (count_new_tasks(stage, node_id), list_problems(stage)) == (0, ["recovery-unfinished"])
+    set_flags(stage, recovering=False)
+    assert outcomes.list_starting_workloads(stage.cluster.machine, stage.now_ms) == ["web"]
+    assert (count_new_tasks(stage, node_id), list_problems(stage)) == (3, ["automation-paused"])
+
+
+def test_a_completed_job_does_not_run_again():
+    stage = DataStage()
+    stage.cluster.add_node("n0")
+    policy = model.RestartPolicy(condition=model.RestartCondition.NEVER)
+    stage.cluster.add_workload(build_workload(restart_policy=policy))
+    stage.go_on()
+    stage.cluster.report(stage.only().id, model.TaskState.COMPLETED)
+    assert count_new_tasks(recover(stage, recovering=False)) == 0
+
+
+@pytest.mark.parametrize("deploy", [DataStage.holding, lambda: deploy_with_data()[0]], ids=["declared", "image"])
+def test_a_volume_without_a_backup_is_reported_and_not_replaced(deploy):
+    stage = recover(deploy(), recovering=False)
+    view = stage.cluster.machine
+    assert count_new_tasks(stage) == 0
+    assert outcomes.list_starting_workloads(view, stage.now_ms) == []
+    (volume,), (workload,) = outcomes.list_volume_outcomes(view, {}), outcomes.list_workload_outcomes(view, 0)
+    assert (volume.recovered, workload.recovered) == (False, False)
+    stage.release(volume.name)
+    assert count_new_tasks(stage) == 1
+
+
+def test_a_drill_does_not_write_to_a_network_drive():
+    drive = model.Volume(name="data", mount_path="/data", host_path="/nfs/web", network_drive="/nfs")
+    stage = recover(DataStage.holding(volume=drive), recovering=False)
+    assert count_new_tasks(stage) == 0
+    assert "cluster resume" in text_of(stage.plan())
+    set_flags(stage, automation_paused=False)
+    assert (count_new_tasks(stage), list_problems(stage)) == (1, [])
+
+
+def test_a_host_with_an_old_name_inherits_only_the_labels():
+    stage = DataStage.of(1)
+    for node_id in ("n0", "n1"):
+        stage.cluster.set_node_spec(node_id, labels={"disk": "ssd"}, cordoned=True)
+    (node,) = recover(stage).cluster.machine.nodes.values()
+    assert node.spec == model.NodeSpec(labels={"disk": "ssd"})
+
+
+def test_the_newest_intact_backup_is_requested_once():
+    stage = recover(DataStage.holding())
+    view = stage.cluster.machine
+    add_backups(stage, build_snapshot(1), build_snapshot(2), build_snapshot(3, damage="corrupted"))
+    add_backups(stage, build_snapshot(4), id="r2", target="node:n0", storage_agent_id="a0")
+    stage.cluster.commit([plan_volume_recovery(view, "default", "web.data.0", "first", 9)])
+    assert stage.volume().restore.source.snapshot_id == "s2"
+    assert plan_volume_recovery(view, "default", "web.data.0", "second", 9) is None
+    (warning,) = list_backup_warnings(view, [stage.volume()])
+    assert "a newer backup of volume web.data.0 is damaged" in warning
+
+
+def test_the_backup_of_an_earlier_volume_is_used_only_if_the_volume_was_restored_from_it():
+    stage = recover(DataStage.holding())
+    add_backups(stage, build_snapshot(1), build_snapshot(2), volume_id="earlier")
+    with pytest.raises(Conflict, match=r"no backup.*earlier volume"):
+        select_backup(stage.cluster.machine, stage.volume())
+    source = model.RestoreSource(repository_id="r1", snapshot_id="s1", volume="web.data.0")
+    restore = model.VolumeRestore(order="o", id="x", source=source, phase=model.RestorePhase.COMPLETED)
+    assert select_backup(stage.cluster.machine, replace(stage.volume(), restore=restore)).snapshot.id == "s1"
+
+
+def test_a_dump_needs_a_restore_command():
+    stage = recover(DataStage.holding())
+    add_backups(stage, build_snapshot(1, method="dump"))
+    with pytest.raises(Conflict, match="no restore command"):
+        select_backup(stage.cluster.machine, stage.volume())
