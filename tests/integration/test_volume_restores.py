@@ -60,11 +60,11 @@ def database(tmp_path, binary):
     with closing(LocalCluster(tmp_path, binary.path, trust=Trusted(tmp_path), timers=FAST_NODE_TIMEOUT)) as cluster:
         cluster.add_coordinators(["coordinator-1"])
         cluster.bootstrap_with("coordinator-1")
-        cluster.start("coordinator-1")
-        cluster.wait_formed()
         for name in ("agent-1", "agent-2"):
             cluster.add_agent(name)
-            cluster.start(name)
+        cluster.start("coordinator-1")
+        cluster.trust.begin(cluster.coordinators)
+        cluster.start("agent-1", "agent-2")
         cluster.wait_ready()
         database = Database(cluster)
         database.deploy("1")
@@ -123,7 +123,7 @@ def test_a_dump_restores_a_deleted_volume_only_through_a_successful_command(data
     database.run("workload scale db 0 --wait")
     database.run("volume delete data --purge -y")
     failed = run_cli(database.cluster, "backup", "restore", "data", "--id", backup_id, "-y", "--wait")
-    assert failed.code and "broken" in failed.text
+    assert (failed.code != 0, "broken" in failed.text) == (True, True)
     database.deploy("2")
     database.cluster.until(lambda: "db cannot start" in run_cli(database.cluster, "status").text, "the task waits")
     assert "RESTORE_FAILED" in database.run("volume list")

@@ -55,7 +55,9 @@ def format_scope(namespace: str, volume: str) -> str:
 
 def describe_enabled(response: pb.EnableVolumeBackupsResponse) -> list[str]:
     policy = response.policy
-    scope = f"all current and future volumes in {f'namespace {policy.namespace}' if policy.namespace else 'the cluster'}"
+    scope = (
+        f"all current and future volumes in {f'namespace {policy.namespace}' if policy.namespace else 'the cluster'}"
+    )
     subject = f"volume {qualified(policy.namespace, policy.volume)}" if policy.volume else scope
     lines = [f"Backups are enabled for {subject}."]
     lines += [f"Schedule:  {_format_schedule(policy)}", f"Retention: {_format_retention(policy)}"]

@@ -22,7 +22,7 @@ class Volume:
     Attributes:
         namespace: The namespace of the volume.
         name: The name of a claim, or `WORKLOAD.VOLUME.SLOT` for the volume of one replica.
-        state: `IN_USE`, `FREE`, `MOVING`, `OFFLINE`, `LOST`, `RELEASED` or `DELETED`.
+        state: `IN_USE`, `FREE`, `MOVING`, `RESTORING`, `RESTORE_FAILED`, `OFFLINE`, `LOST`, `RELEASED` or `DELETED`.
         node_id: The node that stores the data, or `None` if the volume is released or on a network drive.
         task_ids: The tasks that use the volume.
         created_at: The time at which the volume was created, if it is known.

@@ -73,7 +73,9 @@ def test_the_recovery_key_is_confirmed_only_after_its_delivery(coordinator, run,
 
 def test_enable_sends_only_the_given_settings_and_lists_uncovered_data(coordinator, run):
     answer(coordinator, rpc.ENABLE_VOLUME_BACKUPS, uncovered=[{"subject": "bind mount /srv"}])
-    result = run("""backup enable db --keep-daily 0 --dump-command 'a | b' --check-command '' --restore-command '["c"]'""")
+    result = run(
+        """backup enable db --keep-daily 0 --dump-command 'a | b' --check-command '' --restore-command '["c"]'"""
+    )
     (request,) = coordinator.requests
     assert list(map(request.HasField, ("keep_daily", "check_command", "schedule"))) == [True, True, False]
     assert (request.dump_command.args, request.restore_command.args) == (["sh", "-c", "a | b"], ["c"])

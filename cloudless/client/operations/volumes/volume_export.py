@@ -10,6 +10,7 @@ import os
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -23,8 +24,8 @@ from cloudless.rpc.v1.volume_restore_pb2 import ExportVolumeRequest, ExportVolum
 Write = Callable[[bytes], object]
 _COMPRESSORS: dict[str, Callable[[Any], Any]] = {
     **dict.fromkeys((".gz", ".tgz"), lambda file: gzip.GzipFile("", "wb", compresslevel=6, fileobj=file)),
-    ".bz2": lambda file: bz2.BZ2File(file, "wb"),
-    ".xz": lambda file: lzma.LZMAFile(file, "wb"),
+    ".bz2": partial(bz2.open, mode="wb"),
+    ".xz": partial(lzma.open, mode="wb"),
 }
 
 
@@ -60,15 +61,15 @@ def create_archive(path: Path) -> Iterator[Write]:
     try:
         if path.is_symlink() or (path.exists() and not path.is_file()):
             raise InvalidSpec([Problem("--file", f"{path} is not a regular file; use `--file -` for standard output")])
-        descriptor, partial = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")
+        descriptor, temporary = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")
         try:
             with open(descriptor, "wb") as file:
                 with _COMPRESSORS.get(path.suffix, nullcontext)(file) as output:
                     yield output.write
                 file.flush()
                 os.fsync(descriptor)
-            Path(partial).replace(path)
+            Path(temporary).replace(path)
         finally:
-            Path(partial).unlink(missing_ok=True)
+            Path(temporary).unlink(missing_ok=True)
     except OSError as error:
         raise BackupError(f"cannot write the archive {path}: {error.strerror or error}") from error

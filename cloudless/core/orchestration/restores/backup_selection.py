@@ -82,7 +82,8 @@ def select_newest(view: View, namespace: str, name: str, at_ms: int = 0) -> tupl
     backups, hint = list_backups(view, namespace, name), _format_list_hint(namespace, name)
     if not backups:
         raise NotFound(
-            f"volume {name} has no backup in namespace {namespace}", hint="run `cloudless backup list` to see all backups"
+            f"volume {name} has no backup in namespace {namespace}",
+            hint="run `cloudless backup list` to see all backups",
         )
     if at_ms and at_ms < (oldest_ms := backups[0].snapshot.captured_at_ms):
         oldest = format_backup_time(oldest_ms)

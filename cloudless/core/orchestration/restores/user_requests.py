@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from cloudless.core.model import RestorePhase, VolumeRecord, VolumeRestore
@@ -23,6 +23,7 @@ from cloudless.core.volume_backups.catalog import find_repository, resolve_polic
 from cloudless.core.volume_backups.commands import get_command_workload
 from cloudless.core.volume_backups.snapshot_tags import DUMP_METHOD
 from cloudless.core.volumes.restore_state import find_restore, is_data_available
+from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.volume_lookup import find_copies, find_volume
 from cloudless.errors import AlreadyExists, Conflict
 
@@ -73,6 +74,7 @@ def decide_restore(view: View, options: RestoreOptions, order_id: str, now_ms: i
     for volume_name, selected in backups.items():
         warnings += _check_backup(view, volume_name, selected)
     node = choose_destination(view, namespace, list(backups), options.node_id)
+    _require_restartable(view, namespace, backups, node.id)
     sources = {volume_name: selected.source for volume_name, selected in backups.items()}
     change = plan_restore(view, namespace, sources, order_id, now_ms, node)
     return RestoreDecision(change, order_id, (*warnings, *_warn_about_volumes(view, namespace, backups)))
@@ -107,7 +109,9 @@ def _is_restored(view: View, options: RestoreOptions, name: str, backup: Backup)
     if backup.snapshot.id == source.snapshot_id:
         return True
     # Restored data is backed up immediately. That backup must not turn a repeated command into a second restore.
-    is_initial = repository.volume_id == record.id and len(repository.snapshots) == 1 and not repository.backup.requested
+    is_initial = (
+        repository.volume_id == record.id and len(repository.snapshots) == 1 and not repository.backup.requested
+    )
     origin = find_repository(view, options.namespace, source.repository_id)
     was_newest = origin is not None and any(snapshot.id == source.snapshot_id for snapshot in origin.snapshots[-1:])
     return is_initial and was_newest and not options.backup_id
@@ -142,6 +146,16 @@ def _require_unused_name(view: View, options: RestoreOptions, record: VolumeReco
             f"volume {qualified(options.namespace, options.new_name)} or a copy of it already exists",
             hint="choose another name for --as, or delete that volume first",
         )
+
+
+def _require_restartable(view: View, namespace: str, names: Iterable[str], node_id: str) -> None:
+    for record in filter(None, (_find_record(view, namespace, name) for name in names)):
+        if not view.nodes[node_id].schedulable and find_tasks_using(view, record.id, node_id):
+            raise Conflict(
+                f"cannot restore volume {record.name}: node {node_id} is cordoned or being drained, so the volume's "
+                "tasks would not start again",
+                hint=f"run `cloudless node uncordon {node_id}`, or select another node with --node",
+            )
 
 
 def _check_backup(view: View, name: str, backup: Backup) -> list[str]:

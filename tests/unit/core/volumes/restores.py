@@ -1,5 +1,7 @@
 """A cluster with backups, in which a test performs the agents' part of a restore."""
 
+from dataclasses import replace
+
 from cloudless.core import keys
 from cloudless.core.model import BackupRepository, BackupTargetRecord, ClusterRecord, HeldVolume, VolumeSnapshot
 from cloudless.core.orchestration.restores import steps
@@ -20,19 +22,24 @@ def snapshot(id, at_ms=1_000, **fields):
 
 def build_repository(volume, *snapshots):
     return BackupRepository(
-        namespace="default", id=volume.id, target=TARGET.name, volume=volume.name, volume_id=volume.id, snapshots=snapshots
+        namespace="default",
+        id=volume.id,
+        target=TARGET.name,
+        volume=volume.name,
+        volume_id=volume.id,
+        snapshots=snapshots,
     )
 
 
 class RestoreStage(DataStage):
     @classmethod
-    def backed_up(cls, volumes=(DATA,), replicas=1, **spec):
+    def backed_up(cls, volumes=(DATA,), replicas=1, labels=(), **spec):
         stage = cls()
         stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.9"))
         stage.cluster.put(keys.backup_target(TARGET.name), TARGET)
         for number in range(3):
             stage.cluster.add_node(f"n{number}", capacity=CAPACITY, agent_id=f"a{number}")
-        stage.cluster.add_workload(build_workload(replicas=replicas, volumes=volumes, **spec))
+        stage.cluster.add_workload(replace(build_workload(replicas=replicas, volumes=volumes, **spec), labels=dict(labels)))
         stage.go_on()
         for number, volume in enumerate(list_volumes_with_data(stage.view)):
             stage.add_directory(volume.node_id, volume.id, volume.name, volume.created_at_ms)

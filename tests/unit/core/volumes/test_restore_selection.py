@@ -20,7 +20,8 @@ def selected(stage):
 
 
 @pytest.mark.parametrize(
-    ("options", "expected"), [({}, "a2"), ({"at_ms": 1_999}, "a1"), ({"at_ms": 2_000}, "a2"), ({"backup_id": "a1"}, "a1")]
+    ("options", "expected"),
+    [({}, "a2"), ({"at_ms": 1_999}, "a1"), ({"at_ms": 2_000}, "a2"), ({"backup_id": "a1"}, "a1")],
 )
 def test_a_repeated_command_has_one_effect(stage, options, expected):
     order = stage.request(**options).order
@@ -78,6 +79,6 @@ def test_a_dump_replaces_data_only_through_a_restore_command(stage):
     with pytest.raises(Conflict, match="no restore command"):
         stage.request()
     assert "a single file" in stage.request(new_name="file").warnings[0]
-    policy = BackupPolicy(namespace="default", volume=NAME, restore_command=("load",))
+    policy = BackupPolicy(namespace="default", volume=NAME, restore_command=("load",), privileged=True)
     stage.cluster.put(keys.backup_policy("default", NAME), policy)
     assert stage.request().change is not None

@@ -11,7 +11,7 @@ from cloudless.core.orchestration.restores.backup_selection import select_newest
 from cloudless.core.orchestration.restores.requests import cancel_restore, plan_restore
 from cloudless.core.orchestration.volumes.move_requests import plan_volume_move
 from cloudless.core.problems.restore_problems import find_restore_problems
-from cloudless.core.volume_backups.catalog import list_repositories, list_volumes_with_data, plan_repository_update
+from cloudless.core.volume_backups.catalog import list_repositories, list_volumes_with_data, repository_key
 from cloudless.core.volumes.imports import build_import_directory, require_new
 from cloudless.core.volumes.lifecycle_operations import adopt, delete, release
 from cloudless.errors import AlreadyExists, Conflict
@@ -181,8 +181,8 @@ def test_a_restore_fails_if_its_destination_loses_the_disk(stage):
 def test_a_restore_excludes_other_changes_to_the_volume_and_its_backups(stage):
     stage.scale(0)
     view, other = stage.view, min(stage.view.nodes.keys() - {stage.volume().node_id})
-    concurrent = [delete(view, *REF, 0).change, plan_repository_update(view, list_repositories(view), "expire")]
-    stage.request()
+    concurrent = [delete(view, *REF, 0).change]
+    assert stage.request().change.touches == tuple(map(repository_key, list_repositories(view)))
     assert stage.cluster.commit(concurrent) == concurrent
     for operation in (
         adopt,
@@ -210,3 +210,11 @@ def test_a_new_name_leaves_the_original_alone_and_never_replaces_data(stage):
     assert stage.request(new_name="old").change is None
     with pytest.raises(AlreadyExists):
         stage.request(new_name="old", again=True)
+
+
+def test_a_running_task_is_not_stopped_on_a_node_that_would_not_start_it_again(stage):
+    stage.cluster.set_node_spec(stage.volume().node_id, cordoned=True)
+    with pytest.raises(Conflict, match="uncordon"):
+        stage.request()
+    stage.scale(0)
+    assert stage.request().change is not None
