@@ -60,6 +60,8 @@ def find_suspects(view: View) -> Suspects:
 
 def find_workload_problems(view: View, suspects: Suspects, now_ms: int, *, plan: bool = True) -> WorkloadProblems:
     """Analyze the suspected workloads. If `plan` is false, the scheduler is not asked why tasks have no node."""
+    if view.cluster is not None and view.cluster.recovering:  # All workloads wait, which is a single problem.
+        return WorkloadProblems()
     refs = sort_by_priority(view, sorted(ref for ref, due_ms in suspects.due_ms.items() if due_ms <= now_ms))
     plans = _plan_within_budget(view, refs, now_ms) if plan else {}
     analyses = (WorkloadAnalysis(view, view.workloads[ref], suspects.blockers, plans.get(ref), now_ms) for ref in refs)

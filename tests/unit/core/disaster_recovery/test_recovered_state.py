@@ -13,6 +13,7 @@ from cloudless.core.state import StoredEntry
 from cloudless.core.volume_backups.catalog import repository_key
 from cloudless.errors import Conflict
 from tests.harness.builders import build_workload
+from tests.unit.core.orchestration import test_drives
 from tests.unit.core.orchestration.rollouts import CAPACITY
 from tests.unit.core.orchestration.test_image_volumes import deploy_with_data
 from tests.unit.core.orchestration.test_volumes import DataStage, text_of
@@ -91,8 +92,8 @@ def test_a_volume_without_a_backup_is_reported_and_not_replaced(deploy):
 
 
 def test_a_drill_does_not_write_to_a_network_drive():
-    drive = model.Volume(name="data", mount_path="/data", host_path="/nfs/web", network_drive="/nfs")
-    stage = recover(DataStage.holding(volume=drive), recovering=False)
+    stage = recover(test_drives.build_stage(), recovering=False)
+    stage.hold("n0", capabilities=("mounts", "mount:/nas"))
     assert count_new_tasks(stage) == 0
     assert "cluster resume" in text_of(stage.plan())
     set_flags(stage, automation_paused=False)
