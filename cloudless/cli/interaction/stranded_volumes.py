@@ -50,7 +50,7 @@ def warn_stopped(client: Client, node_id: str, bound: Iterable[BoundTask]) -> No
 
 
 def confirm_removal(client: Client, node_id: str, volumes: Sequence[PersistentVolume], backups: Sequence[str]) -> None:
-    """Ask for confirmation before removing a node that has volumes or backups. Without a terminal there is no prompt."""
+    """In a terminal, ask for confirmation before removing a node that has volumes or backups."""
     if confirmation.is_interactive() and (volumes or backups):
         copy = "current copy" if any(map(has_backup_elsewhere, volumes)) else "copy"
         losses = [f"has the only {copy} of this data"] if volumes else []

@@ -16,6 +16,7 @@ from cloudless.client.compose.identity.project_name_conflicts import (
     verify_record,
 )
 from cloudless.client.compose.identity.source_location import detect_origin
+from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.manifest_apply import apply_manifests
 from cloudless.client.compose.network_facts import fetch_network_facts
 from cloudless.client.compose.observation import to_observed_project
@@ -28,7 +29,6 @@ from cloudless.client.compose.placement.cluster_facts import (
 )
 from cloudless.client.compose.placement.local_node import find_local_node
 from cloudless.client.compose.project_options import ProjectOptions
-from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.project_resources import (
     Values,
     build_images,

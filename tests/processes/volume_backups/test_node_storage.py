@@ -3,11 +3,11 @@
 import asyncio
 import hashlib
 import os
+from base64 import b64encode
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
 from http.client import HTTPConnection
-from base64 import b64encode
 from types import SimpleNamespace
 
 import pytest

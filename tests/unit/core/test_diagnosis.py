@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from cloudless.core.cluster_problem import ClusterProblem
-from cloudless.core.diagnosis.facts import VolumeFacts
 from cloudless.core.diagnosis import (
     GROUPS,
     KINDS,
@@ -27,7 +26,13 @@ from cloudless.core.diagnosis import (
     diagnose,
     has_trouble,
 )
-from cloudless.core.diagnosis.facts import CertificateFacts, NodeNetworkFacts, PortConflictFacts, WorkloadPortFacts
+from cloudless.core.diagnosis.facts import (
+    CertificateFacts,
+    NodeNetworkFacts,
+    PortConflictFacts,
+    VolumeFacts,
+    WorkloadPortFacts,
+)
 from cloudless.core.model import NodeNetwork
 from cloudless.core.unit_formatting import duration, size
 

@@ -70,7 +70,9 @@ def test_a_deleted_backup_is_reported_by_the_coordinator_that_can_see_its_locati
             await cluster.put(keys.backup_status(), status)
             await cluster.replica.linearize(timeout_s=5)
             checks = {
-                own_id: BackupPresence(own_id, cluster.replica, CLOCK, tmp_path, lambda own_id=own_id: own_id == "leader")
+                own_id: BackupPresence(
+                    own_id, cluster.replica, CLOCK, tmp_path, lambda own_id=own_id: own_id == "leader"
+                )
                 for own_id in ("holder", "leader", "other")
             }
 
