@@ -48,6 +48,9 @@ DENIED = Cause(TargetFailed, "access to {} was denied", "check the credentials a
 CORRUPT = Cause(
     CorruptBackup, "the repository {} contains damaged data", "check the target's storage, and use another backup"
 )
+_CORRUPT_SNAPSHOT_FILE = CORRUPT._replace(
+    hint="restic cannot remove a damaged snapshot; delete its file from the repository's `snapshots` directory"
+)
 NOT_REMOVED = Cause(
     TargetFailed, "cannot remove data from {}", "an append-only target needs separate credentials for pruning"
 )
@@ -87,6 +90,7 @@ _CAUSE_BY_PATTERN = {
     r"host key verification failed|x509: ": _UNTRUSTED,
     r"already contains (keys|snapshots)": _NO_CONFIG,
     _REQUEST + r"(denied|\(40[13]\)|forbidden|unauthorized|access key|signature|read-only file system)": DENIED,
+    r"failed loading snapshot.*invalid data returned": _CORRUPT_SNAPSHOT_FILE,
     r"ciphertext verification failed|invalid data returned|wrong data returned|not found in (the )?(repository|index)"
     r"|unknown blob|index is not complete|packs from index missing|repository contains errors|decompress\w* .*failed"
     r"|is damaged|pack size does not match|<data/.*(no such file|not exist|too short|out of bounds|range)": CORRUPT,

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from cloudless.core.model.unknown_fields import Evolving
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RepositoryAccess:
+class RepositoryAccess(Evolving):
     """Everything that restic needs to open a repository. `repr` omits the secrets."""
 
     location: str

@@ -123,7 +123,7 @@ async def test_damage_is_detected_and_the_backup_after_a_repair_is_good(access, 
     assert (tmp_path / "good/volume/rows").read_bytes() == (source / "rows").read_bytes()
 
 
-async def test_a_damaged_snapshot_file_does_not_hide_the_other_snapshots_or_block_pruning(access, source, tmp_path):
+async def test_a_damaged_snapshot_file_does_not_hide_the_other_snapshots(access, source, tmp_path):
     repository = Repository(access)
     damaged, intact = await repository.back_up(source), await repository.back_up(source)
     (tmp_path / "repository/snapshots" / damaged.id).unlink()
@@ -131,8 +131,8 @@ async def test_a_damaged_snapshot_file_does_not_hide_the_other_snapshots_or_bloc
     assert await repository.list_snapshots() == [intact]
     with pytest.raises(errors.CorruptBackup):
         await repository.get_snapshot(damaged.id)
-    await repository.repair()
-    await repository.prune()
+    with pytest.raises(errors.CorruptBackup, match=f"{damaged.id[:8]}.*delete its file"):
+        await repository.prune()
 
 
 @pytest.mark.root
