@@ -1,0 +1,222 @@
+"""The real backup handlers and controller in virtual time, with in-memory repositories and agents."""
+
+import secrets
+from contextlib import asynccontextmanager, nullcontext
+from dataclasses import dataclass, field
+from functools import partial
+from types import SimpleNamespace
+from unittest.mock import patch
+
+from cloudless.coordinator.api.volume_backups import targets
+from cloudless.coordinator.api.volume_backups.backups import VolumeBackupHandlers
+from cloudless.coordinator.api.volume_backups.policies import PolicyHandlers
+from cloudless.coordinator.api.volume_backups.recovery_key import RecoveryKeyHandlers
+from cloudless.coordinator.controllers.volume_backups import VolumeBackupController
+from cloudless.coordinator.volume_backups import repositories, target_probe
+from cloudless.coordinator.volume_backups.job_context import BackupDependencies
+from cloudless.coordinator.volume_backups.reconciler import VolumeBackupReconciler
+from cloudless.core import keys
+from cloudless.core.model import ClusterRecord, NodeStatus, Reachability, Volume, VolumeRecord
+from cloudless.core.problems.volume_backup_problems import find_volume_backup_problems
+from cloudless.core.volume_backups.catalog import list_repositories
+from cloudless.core.volume_backups.snapshot_tags import Snapshot, SnapshotTags, format_tags
+from cloudless.errors import CorruptBackup, NotFound, RepositoryMissing, TargetFailed, WrongKey
+from cloudless.rpc.v1 import agent_backup_pb2 as agent_pb
+from cloudless.rpc.v1 import volume_backup_pb2 as pb
+from tests.harness.builders import build_node, build_workload
+from tests.harness.virtual_time import running
+from tests.unit.coordinator.identity.serving import CLUSTER_ID, context, serving
+from tests.unit.coordinator.leading import CLOCK
+
+DAY_S = 86_400
+WRITER = {"s3_access_key_id": "writer", "s3_secret_access_key": "the-writer-secret"}
+APPENDER = {"s3_access_key_id": "appender", "s3_secret_access_key": "the-appender-secret"}
+KEEP_ONE = {"keep_last": 1, "keep_daily": 0, "keep_weekly": 0, "keep_monthly": 0}
+
+
+@dataclass
+class StoredRepository:
+    passwords: set
+    snapshots: dict = field(default_factory=dict)
+
+
+class FakeRepository:
+    def __init__(self, rig, access):
+        self.rig, self.access = rig, access
+
+    def open(self):
+        self.rig.inject("open")
+        stored = self.rig.storage.get(self.access.location)
+        if stored is None:
+            raise RepositoryMissing("no repository")
+        if self.access.password not in stored.passwords:
+            raise WrongKey("wrong password")
+        return stored
+
+    async def exists(self):
+        return self.access.location in self.rig.storage and bool(self.open())
+
+    async def initialize(self, extra_password):
+        self.rig.storage.setdefault(self.access.location, StoredRepository({self.access.password}))
+        self.open().passwords.add(extra_password)
+
+    async def list_snapshots(self):
+        return list(self.open().snapshots.values())
+
+    async def back_up(self, path, tags):
+        snapshot = Snapshot(id=secrets.token_hex(32), time_ms=0, tags=tags, file_count=1, size_bytes=1)
+        self.open().snapshots[snapshot.id] = snapshot
+        return snapshot
+
+    async def forget(self, ids, prune=False):
+        await self.prune()
+        for snapshot_id in ids:
+            self.open().snapshots.pop(snapshot_id, None)
+
+    async def prune(self):
+        self.rig.inject("prune")
+        if self.access.s3_access_key_id == "appender":
+            raise TargetFailed("access denied")
+
+    async def repair(self):
+        return frozenset(self.rig.corrupted)
+
+
+class FakeAgents:
+    def __init__(self, rig):
+        self.rig, self.backups, self.verifications = rig, [], []
+
+    async def back_up(self, node_id, request, on_progress):
+        self.backups.append(request)
+        self.rig.inject("backup")
+        result = agent_pb.BackUpVolumesResponse.Result(method="freeze", captured_at_ms=self.rig.now_ms())
+        description = {"run_id": request.run_id, "method": "freeze", "captured_at_ms": result.captured_at_ms}
+        for source in request.volumes:
+            tags = SnapshotTags(volume_name=source.volume_name, file_count=1, size_bytes=1, **description)
+            snapshot = await FakeRepository(self.rig, source.repository).back_up(None, format_tags(tags))
+            result.snapshots.add(volume_id=source.volume_id, snapshot_id=snapshot.id)
+        on_progress(agent_pb.AgentBackupProgress(phase="uploading"))
+        await CLOCK.sleep(2)
+        return result
+
+    async def verify(self, node_id, request, on_progress):
+        self.verifications.append(request)
+        await CLOCK.sleep(0.1)
+        self.rig.inject("verify")
+        self.rig.inject(node_id)
+        if request.source.snapshot_id not in FakeRepository(self.rig, request.source.repository).open().snapshots:
+            raise NotFound("no snapshot")
+        if request.source.snapshot_id in self.rig.corrupted:
+            raise CorruptBackup("a pack is corrupted")
+
+
+class Rig:
+    """`faults` maps a step, or the name of a verifying node, to the error that it raises."""
+
+    def __init__(self, service):
+        self.service, self.view, self.agents = service, service.view, FakeAgents(self)
+        self.storage, self.faults, self.corrupted, self.skipped_s = {}, {}, set(), 0
+        service.clock.wall_ms = self.now_ms
+
+    def now_ms(self):
+        return CLOCK.wall_ms() + 1000 * self.skipped_s
+
+    def inject(self, step):
+        if step in self.faults:
+            raise self.faults[step]
+
+    def lead(self):
+        async def save_state(target, committer):
+            self.inject("save_state")
+
+        async def remove(access):
+            del self.storage[access.location]
+
+        service, cluster = self.service, self.service.cluster
+        nodes = SimpleNamespace(open=nullcontext, grant=lambda access, *_, **__: nullcontext(access), remove=remove)
+        dependencies = BackupDependencies(
+            replica=cluster.replica,
+            repositories=repositories.Repositories(self.view, service.issuer, nodes),
+            agents=self.agents,
+            clock=service.clock,
+            ids=service.access.ids,
+            save_state=save_state,
+        )
+        controller = VolumeBackupController(cluster.replica, partial(VolumeBackupReconciler, dependencies))
+        return running(controller.run(1, cluster.committer))
+
+    async def settle(self, after_s=0):
+        """Skip some time, and let a new leader do all due work. No retry becomes due during its term."""
+        self.skipped_s += after_s
+        async with self.lead():
+            await CLOCK.sleep(10)
+
+    async def call(self, method, **fields):
+        classes = (targets.TargetHandlers, RecoveryKeyHandlers, PolicyHandlers, VolumeBackupHandlers)
+        (handler_class,) = (candidate for candidate in classes if hasattr(candidate, method))
+        handler = handler_class(SimpleNamespace(access=self.service.access, issuer=self.service.issuer, dialer=None))
+        return await getattr(handler, method)(getattr(pb, f"{method}Request")(**fields), context())
+
+    async def add_target(self, **fields):
+        defaults = {"name": "offsite", "url": "s3://bucket/prefix", "credentials": WRITER}
+        return await self.call("SetBackupTarget", **defaults | fields)
+
+    async def enable(self, volume="data", **fields):
+        return await self.call("EnableVolumeBackups", namespace="default", volume=volume, **fields)
+
+    async def protect(self, **fields):
+        await self.add_target()
+        await self.enable(**fields)
+        await self.settle()
+
+    async def put(self, key, record):
+        await self.service.cluster.put(key, record)
+        await self.service.cluster.replica.linearize(timeout_s=1)
+
+    async def put_volume(self, name="data", namespace="default", **fields):
+        fields = {"id": f"{namespace}-{name}", "node_id": "n1", "agent_id": "disk-n1", **fields}
+        await self.put(keys.volume(namespace, name), VolumeRecord(namespace=namespace, name=name, **fields))
+
+    async def put_workload(self, *mounts, name="db"):
+        await self.put(keys.workload("default", name), build_workload(name, volumes=mounts))
+
+    async def set_online(self, node_id, online):
+        reachability = Reachability.REACHABLE if online else Reachability.UNREACHABLE
+        await self.put(keys.node_status(node_id), NodeStatus(reachability=reachability, since_ms=self.now_ms()))
+
+    @property
+    def repository(self):
+        (repository,) = list_repositories(self.view, "default", "data")
+        return repository
+
+    @property
+    def stored_snapshots(self):
+        return next(stored.snapshots for path, stored in self.storage.items() if path.endswith(self.repository.id))
+
+    @property
+    def problems(self):
+        problems = find_volume_backup_problems(self.view, self.now_ms(), lambda _: True)
+        return {problem.kind.removeprefix("volume-backup-"): problem for problem in problems if problem.volumes}
+
+
+def claim(name):
+    return Volume(name=name, mount_path=f"/{name}", persistent=True, claim=name)
+
+
+@asynccontextmanager
+async def backup_rig(directory):
+    """Yield a cluster with the nodes n1 and n2, and the volume `data` of the workload `db` on n1."""
+    async with serving(directory) as service:
+        rig = Rig(service)
+        await rig.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.9"))
+        for node_id in ("n1", "n2"):
+            await rig.put(keys.node_info(node_id), build_node(node_id, agent_id=f"disk-{node_id}"))
+            await rig.set_online(node_id, True)
+        await rig.put_volume()
+        await rig.put_workload(claim("data"))
+        with (
+            patch.object(repositories, "Repository", partial(FakeRepository, rig)),
+            patch.object(target_probe, "Repository", partial(FakeRepository, rig)),
+            patch.object(targets, "BackupAgents", lambda _: rig.agents),
+        ):
+            yield rig
