@@ -42,17 +42,18 @@ def plan_records(view: View, running: Sequence[Job], now_ms: int) -> Iterator[Ch
     """Create the records of new repositories, remove obsolete records, and clear the progress of interrupted jobs."""
     for assignment in () if catalog.is_paused(view) else placement.list_assignments(view, now_ms):
         new = assignment.repository
-        if assignment.policy.enabled and new and not catalog.find_repository(view, new.namespace, new.id):
-            if find_move(assignment.volume) is None and repository_key(new) not in view.quarantined:
-                yield plan_repository_write(view, new, f"back up volume {new.volume} to {new.target}")
-    busy = frozenset[str]().union(*(job.keys for job in running))
+        if new is None or not assignment.policy.enabled or catalog.find_repository(view, new.namespace, new.id):
+            continue
+        if find_move(assignment.volume) is None and repository_key(new) not in view.quarantined:
+            yield plan_repository_write(view, new, f"back up volume {new.volume} to {new.target}")
+    busy = {key for job in running for key in job.keys}
     for repository in catalog.list_repositories(view):
+        started = [operation for operation in Operation if get_status(repository, operation).phase]
         if _is_abandoned(view, repository):
             yield plan_record_removal(view, repository)
-        elif repository_key(repository) not in busy:
-            if stale := [operation for operation in Operation if get_status(repository, operation).phase]:
-                reason = f"the {stale[0].value} of volume {repository.volume} was interrupted"
-                yield catalog.plan_repository_update(view, [clear_progress(repository, stale[0])], reason)
+        elif started and repository_key(repository) not in busy:
+            reason = f"the {started[0].value} of volume {repository.volume} was interrupted"
+            yield catalog.plan_repository_update(view, [clear_progress(repository, started[0])], reason)
 
 
 def plan_repository_write(view: View, repository: BackupRepository, reason: str) -> Change:

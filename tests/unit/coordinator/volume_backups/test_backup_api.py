@@ -41,6 +41,7 @@ async def test_recovery_key_is_readable_until_confirmed_and_never_stored(tmp_pat
         assert key not in stored
         assert WRITER["s3_secret_access_key"] not in stored
 
+
 @virtually
 async def test_key_rotation_encrypts_the_recovery_key_and_credentials_again(tmp_path):
     async with backup_rig(tmp_path) as rig:
@@ -53,6 +54,7 @@ async def test_key_rotation_encrypts_the_recovery_key_and_credentials_again(tmp_
         assert decrypt_recovery_key(rig.view, issuer) == recovery_key
         assert decrypt_credentials(issuer, catalog.get_target(rig.view, "offsite")).s3_access_key_id == "writer"
 
+
 @virtually
 async def test_target_of_another_cluster_is_rejected(tmp_path):
     async with backup_rig(tmp_path) as rig:
@@ -63,12 +65,14 @@ async def test_target_of_another_cluster_is_rejected(tmp_path):
                 await other.add_target()
             assert not (await other.call("ListBackupTargets")).targets
 
+
 @virtually
 async def test_target_test_names_the_nodes_that_cannot_read(tmp_path):
     async with backup_rig(tmp_path) as rig:
         rig.faults["n2"] = errors.TargetUnreachable("no route")
         (warning,) = (await rig.add_target()).warnings
         assert warning.startswith("node n2 cannot read")
+
 
 @virtually
 async def test_target_with_backups_is_not_replaced_or_deleted_by_mistake(tmp_path):
@@ -88,10 +92,18 @@ async def test_target_with_backups_is_not_replaced_or_deleted_by_mistake(tmp_pat
         (rediscovered,) = (other for other in catalog.list_repositories(rig.view) if other.target == "offsite")
         assert [snapshot.adopted for snapshot in rediscovered.snapshots] == [True, False]
 
+
 @virtually
 async def test_invalid_settings_are_reported_together(tmp_path):
     async with backup_rig(tmp_path) as rig:
-        settings = {"schedule": "61 * * * *", "time_zone": "Nowhere", "keep_last": 0, "freeze_timeout_s": 301, "verify_interval_s": float("nan"), "dump_command": {"args": ["dump"]}}
+        settings = {
+            "schedule": "61 * * * *",
+            "time_zone": "Nowhere",
+            "keep_last": 0,
+            "freeze_timeout_s": 301,
+            "verify_interval_s": float("nan"),
+            "dump_command": {"args": ["dump"]},
+        }
         with pytest.raises(errors.InvalidSpec) as raised:
             await rig.enable("", **settings)
         assert {problem.field for problem in raised.value.problems} == settings.keys()
@@ -101,14 +113,21 @@ async def test_invalid_settings_are_reported_together(tmp_path):
         with pytest.raises(errors.InvalidSpec):
             await rig.call("DeleteVolumeBackups", volume="data")
 
+
 @virtually
 async def test_nothing_is_stored_before_the_upgrade_is_finished(tmp_path):
     async with backup_rig(tmp_path) as rig:
         await rig.put(keys.CLUSTER, ClusterRecord(id=rig.view.cluster.id, feature_level="0.8"))
-        for request in (rig.add_target(), rig.enable(), rig.call("DisableVolumeBackups"), rig.call("RunVolumeBackup", volume="data")):
+        for request in (
+            rig.add_target(),
+            rig.enable(),
+            rig.call("DisableVolumeBackups"),
+            rig.call("RunVolumeBackup", volume="data"),
+        ):
             with pytest.raises(errors.Conflict, match="upgrade --finish"):
                 await request
         assert not any(map(rig.view.entries_of, keys.VOLUME_BACKUP_KINDS))
+
 
 @virtually
 async def test_enable_keeps_other_settings_and_lists_uncovered_data(tmp_path):
@@ -118,8 +137,12 @@ async def test_enable_keeps_other_settings_and_lists_uncovered_data(tmp_path):
         await rig.enable(keep_daily=0)
         response = await rig.enable(schedule="@hourly")
         assert (response.policy.keep_daily, response.policy.schedule) == (0, "@hourly")
-        assert [entry.subject for entry in response.uncovered] == ["volume wal", "bind mount /srv/uploads of workload db"]
+        assert [entry.subject for entry in response.uncovered] == [
+            "volume wal",
+            "bind mount /srv/uploads of workload db",
+        ]
         assert [volume.name for volume in (await rig.call("DisableVolumeBackups")).still_enabled] == ["data"]
+
 
 @virtually
 async def test_namespaces_are_isolated(tmp_path):
@@ -134,6 +157,7 @@ async def test_namespaces_are_isolated(tmp_path):
             await rig.call("DeleteVolumeBackups", namespace="shop", volume="data", id=rig.repository.id)
         problems = find_volume_backup_problems(rig.view, rig.now_ms() + 2000 * DAY_S, lambda name: name == "shop")
         assert [problem.id for problem in problems] == ["recovery-key-unsaved", "volume-backup-overdue/shop/data"]
+
 
 @virtually
 async def test_commands_never_run_with_more_privileges_than_their_author_has(tmp_path):
@@ -153,4 +177,3 @@ async def test_commands_never_run_with_more_privileges_than_their_author_has(tmp
         assert [call.dump_workload for call in rig.agents.backups] == ["db"]
         act_as(Role.VIEWER)
         assert "swordfish" not in str(await rig.call("ListVolumeBackups"))
-

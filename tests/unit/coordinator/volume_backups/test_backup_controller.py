@@ -40,6 +40,7 @@ async def test_first_backup_is_verified_at_once_and_later_backups_follow_the_int
         await rig.settle()
         assert rig.repository.snapshots[1].verified_on == "n1"
 
+
 @virtually
 async def test_cluster_policy_covers_later_volumes_unless_they_opt_out(tmp_path):
     async with backup_rig(tmp_path) as rig:
@@ -50,6 +51,7 @@ async def test_cluster_policy_covers_later_volumes_unless_they_opt_out(tmp_path)
             await rig.put_volume("later", "shop")
             await eventually(lambda: any(other.snapshots for other in list_repositories(rig.view)))
         assert [other.volume for other in list_repositories(rig.view)] == ["later"]
+
 
 @virtually
 async def test_volumes_of_one_task_are_captured_together(tmp_path):
@@ -62,7 +64,18 @@ async def test_volumes_of_one_task_are_captured_together(tmp_path):
         groups = sorted(sorted(source.volume_name for source in call.volumes) for call in rig.agents.backups)
         assert groups == [["cache.data.0"], ["cache.data.1"], ["data", "db.spool.0", "wal"]]
 
-@pytest.mark.parametrize(("step", "error"), [("open", errors.TargetUnreachable), ("open", errors.WrongKey), ("backup", errors.TargetFull), ("backup", errors.RepositoryLocked), ("backup", ValueError), ("save_state", errors.TargetFull)])
+
+@pytest.mark.parametrize(
+    ("step", "error"),
+    [
+        ("open", errors.TargetUnreachable),
+        ("open", errors.WrongKey),
+        ("backup", errors.TargetFull),
+        ("backup", errors.RepositoryLocked),
+        ("backup", ValueError),
+        ("save_state", errors.TargetFull),
+    ],
+)
 @virtually
 async def test_failure_is_reported_and_retried_with_backoff(tmp_path, step, error):
     async with backup_rig(tmp_path) as rig:
@@ -81,6 +94,7 @@ async def test_failure_is_reported_and_retried_with_backoff(tmp_path, step, erro
         await rig.settle(300)
         assert (rig.problems, rig.repository.backup.error) == ({}, "")
 
+
 @virtually
 async def test_next_leader_repeats_an_interrupted_backup(tmp_path):
     async with backup_rig(tmp_path) as rig:
@@ -93,6 +107,7 @@ async def test_next_leader_repeats_an_interrupted_backup(tmp_path):
         assert [(other.adopted, other.verified_on) for other in rig.repository.snapshots] == [(True, ""), (False, "n2")]
         assert (rig.repository.backup.completed, rig.repository.backup.phase) == (1, "")
 
+
 @virtually
 async def test_request_during_a_backup_gets_a_new_backup_and_a_repeated_request_does_not(tmp_path):
     async with backup_rig(tmp_path) as rig:
@@ -104,6 +119,7 @@ async def test_request_during_a_backup_gets_a_new_backup_and_a_repeated_request_
             await eventually(lambda: rig.repository.backup.completed == 2)
         await rig.settle(2 * DAY_S)
         assert len(rig.agents.backups) == 2
+
 
 @virtually
 async def test_dead_node_is_the_cause_of_its_backup_problems(tmp_path):
@@ -119,6 +135,7 @@ async def test_dead_node_is_the_cause_of_its_backup_problems(tmp_path):
         await rig.settle()
         assert not rig.problems
 
+
 @virtually
 async def test_verified_backup_survives_failing_checks(tmp_path):
     async with backup_rig(tmp_path) as rig:
@@ -131,6 +148,7 @@ async def test_verified_backup_survives_failing_checks(tmp_path):
         rig.faults.clear()
         await rig.settle(DAY_S)
         assert list(rig.stored_snapshots) == [rig.repository.snapshots[-1].id]
+
 
 @pytest.mark.parametrize("damage", ["corrupted", "missing"])
 @virtually
@@ -153,6 +171,7 @@ async def test_damage_is_reported_and_followed_by_a_new_backup(tmp_path, damage)
         assert not rig.problems
         assert damaged not in {*rig.stored_snapshots, *(other.id for other in rig.repository.snapshots)}
 
+
 @virtually
 async def test_replacement_does_not_push_out_the_backups_of_the_old_data(tmp_path):
     async with backup_rig(tmp_path) as rig:
@@ -169,6 +188,7 @@ async def test_replacement_does_not_push_out_the_backups_of_the_old_data(tmp_pat
         assert sum(len(stored.snapshots) for stored in rig.storage.values()) == 1
         assert "VolumeBackupsDeleted" in {event.kind for event in rig.view.events.values()}
 
+
 @virtually
 async def test_moved_volume_keeps_its_repository(tmp_path):
     async with backup_rig(tmp_path) as rig:
@@ -182,12 +202,15 @@ async def test_moved_volume_keeps_its_repository(tmp_path):
         assert await list_states(rig) == [("ACTIVE", 2)]
         assert rig.agents.backups[-1].volumes[0].volume_id == "moved"
 
+
 @virtually
 async def test_nothing_is_removed_while_a_restore_reads_the_repository(tmp_path):
     async with backup_rig(tmp_path) as rig:
         await rig.protect()
         await rig.settle(DAY_S)
-        source = RestoreSource(repository_id=rig.repository.id, snapshot_id=rig.repository.snapshots[0].id, volume="data")
+        source = RestoreSource(
+            repository_id=rig.repository.id, snapshot_id=rig.repository.snapshots[0].id, volume="data"
+        )
         await rig.put_volume("other", restore=VolumeRestore(order="order", id="restored", source=source))
         await rig.enable(**KEEP_ONE)
         await rig.settle()
@@ -197,6 +220,7 @@ async def test_nothing_is_removed_while_a_restore_reads_the_repository(tmp_path)
         await rig.put_volume("other")
         await rig.settle()
         assert source.snapshot_id not in rig.stored_snapshots
+
 
 @virtually
 async def test_append_only_target_is_pruned_only_with_the_pruning_credentials(tmp_path):
@@ -219,6 +243,7 @@ async def test_append_only_target_is_pruned_only_with_the_pruning_credentials(tm
         assert WRITER["s3_secret_access_key"] not in sent
         assert (await rig.call("GetRecoveryKey")).recovery_key not in sent
 
+
 @virtually
 async def test_failed_pruning_is_reported_and_does_not_stop_backups(tmp_path):
     async with backup_rig(tmp_path) as rig:
@@ -230,6 +255,7 @@ async def test_failed_pruning_is_reported_and_does_not_stop_backups(tmp_path):
         rig.faults.clear()
         await rig.settle(600)
         assert (len(rig.stored_snapshots), rig.problems) == (1, {})
+
 
 @virtually
 async def test_another_node_stores_the_backups_until_it_loses_its_disk(tmp_path):
@@ -245,6 +271,7 @@ async def test_another_node_stores_the_backups_until_it_loses_its_disk(tmp_path)
         await rig.settle()
         assert await list_states(rig) == []
 
+
 @virtually
 async def test_paused_cluster_does_not_touch_the_target(tmp_path):
     async with backup_rig(tmp_path) as rig:
@@ -253,7 +280,10 @@ async def test_paused_cluster_does_not_touch_the_target(tmp_path):
         await rig.put(keys.CLUSTER, ClusterRecord(id=rig.view.cluster.id, feature_level="0.9", automation_paused=True))
         await rig.settle(30 * DAY_S)
         assert (rig.repository, rig.problems) == (before, {})
-        for request in (rig.add_target(), rig.call("RunVolumeBackup", volume="data"), rig.call("DeleteVolumeBackups", volume="data", all=True)):
+        for request in (
+            rig.add_target(),
+            rig.call("RunVolumeBackup", volume="data"),
+            rig.call("DeleteVolumeBackups", volume="data", all=True),
+        ):
             with pytest.raises(errors.Conflict, match="cluster resume"):
                 await request
-

@@ -23,7 +23,18 @@ def test_location(url, location):
 
 @pytest.mark.parametrize(
     "url",
-    ["", "/", "relative", "/a/../b", "/a\nb", "rclone:remote", "s3://key:swordfish@bucket", "sftp://user:swordfish@host/a", "sftp://user@-option/a", "sftp://user@host:99999/a"],
+    [
+        "",
+        "/",
+        "relative",
+        "/a/../b",
+        "/a\nb",
+        "rclone:remote",
+        "s3://key:swordfish@bucket",
+        "sftp://user:swordfish@host/a",
+        "sftp://user@-option/a",
+        "sftp://user@host:99999/a",
+    ],
 )
 def test_invalid_url_is_rejected_without_being_quoted(url):
     with pytest.raises(InvalidSpec) as raised:

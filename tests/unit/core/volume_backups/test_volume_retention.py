@@ -12,7 +12,9 @@ DAY_MS = 86_400_000
 NOW_MS = 1_000 * DAY_MS
 COUNT = st.integers(0, 3)
 POLICIES = st.builds(BackupPolicy, keep_last=COUNT, keep_daily=COUNT, keep_weekly=COUNT, keep_monthly=COUNT)
-FLAGS = st.fixed_dictionaries({"verified_at_ms": st.integers(0, 1), "adopted": st.booleans(), "check_failed": st.booleans()})
+FLAGS = st.fixed_dictionaries(
+    {"verified_at_ms": st.integers(0, 1), "adopted": st.booleans(), "check_failed": st.booleans()}
+)
 
 
 def build_repository(flags_by_day):
