@@ -34,6 +34,7 @@ from cloudless.errors import (
 from tests.harness.builders import TestCluster
 from tests.restic_binary import needs_restic
 
+MIB = 1 << 20
 PATH = "volumes/shop/v1"
 ACCESS = RepositoryAccess(location=f"node:store/disk/{PATH}", password="password")
 CONTENT = bytes(range(256)) * 5_000
@@ -45,7 +46,7 @@ PACK = f"/data/{NAME}"
 async def rig(tmp_path, monkeypatch):
     """The storage node has a 10,000 MiB disk with a reserve of 100 MiB, so it warns below 1,100 MiB."""
     rig = SimpleNamespace(free_mb=5_000, cluster=TestCluster(), directory=tmp_path / "backup-repositories" / PATH)
-    monkeypatch.setattr(node_storage, "measure_space", lambda _: DiskSpace(rig.free_mb << 20, 10_000 << 20, 0, 0))
+    monkeypatch.setattr(node_storage, "measure_space", lambda _: DiskSpace(int(rig.free_mb * MIB), 10_000 * MIB, 0, 0))
     rig.agent, coordinator = GrpcServer("127.0.0.1:0", "store"), GrpcServer("127.0.0.1:0", "leader")
     service = node_storage.AgentStorage("store", tmp_path, 100, lambda: "disk")
     rig.agent.add(node_storage.SERVICE, partial(getattr, service))
@@ -190,7 +191,8 @@ async def test_restic_restores_a_backup_through_the_relay_and_from_the_directory
 @pytest.mark.slow
 async def test_a_full_node_rejects_a_backup_and_can_still_be_pruned(rig, source):
     snapshot = await back_up(rig, source)
-    rig.free_mb = 1_164  # There is no space left for even one byte.
+    rig.free_mb = 1_164.1  # The lock fits, but the data does not.
+    source.write_bytes(os.urandom(3 * MIB))
     with pytest.raises(TargetFull, match="node store cannot store more backups"):
         await back_up(rig, source)
     async with rig.storage.open(ACCESS) as access:
