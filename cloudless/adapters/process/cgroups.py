@@ -232,7 +232,9 @@ class ControlGroups:
                 return path
             for pid in outside:
                 _try_write(path / _PROCS, str(pid))
-        raise TemporaryError(f"cannot move the processes of task {task_id} to a freezer cgroup", hint="restart the task")
+        raise TemporaryError(
+            f"cannot move the processes of task {task_id} to a freezer cgroup", hint="restart the task"
+        )
 
     def remove_stale(self, known: Collection[str]) -> None:
         """Remove the cgroups that no longer belong to an existing task or agent. These belong to tasks that are not in

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 import struct
@@ -14,14 +15,30 @@ _FICLONE = 0x40049409
 _BTRFS_SNAP_CREATE, _BTRFS_SNAP_DESTROY = 0x50009401, 0x5000940F
 _BTRFS_ARGUMENTS = struct.Struct("q4088s")
 _SUBVOLUME_INODE = 256
+_GET_FLAGS, _SET_FLAGS, _NO_COW = 0x80086601, 0x40086602, 0x800000
+_FLAGS = struct.Struct("L")
 
 
 def try_clone(source_fd: int, copy_fd: int) -> bool:
     try:
-        fcntl.ioctl(copy_fd, _FICLONE, source_fd)
+        _clone(source_fd, copy_fd)
     except OSError:
         return False
     return True
+
+
+def _clone(source_fd: int, copy_fd: int) -> None:
+    try:
+        fcntl.ioctl(copy_fd, _FICLONE, source_fd)
+    except OSError as error:
+        if error.errno != errno.EINVAL:
+            raise
+        # On Btrfs, both files must have the same `chattr +C` setting, which is common for databases.
+        source, copy = (
+            _FLAGS.unpack(fcntl.ioctl(fd, _GET_FLAGS, bytes(_FLAGS.size)))[0] for fd in (source_fd, copy_fd)
+        )
+        fcntl.ioctl(copy_fd, _SET_FLAGS, _FLAGS.pack(copy & ~_NO_COW | source & _NO_COW))
+        fcntl.ioctl(copy_fd, _FICLONE, source_fd)
 
 
 def supports_reflinks(directory: Path) -> bool:

@@ -74,7 +74,9 @@ class CopyWorker:
             return False
         try:
             copies = {source: self._snapshot / os.path.relpath(source, subvolume) for source in self._trees}
-            if not all(source.is_relative_to(subvolume) and _is_same_inode(source, copies[source]) for source in copies):
+            if not all(
+                source.is_relative_to(subvolume) and _is_same_inode(source, copies[source]) for source in copies
+            ):
                 return False  # a snapshot does not include bind mounts
             for source, tree in self._trees.items():
                 tree.run(copies[source], live=False)

@@ -37,8 +37,8 @@ ROOT_CAPABILITIES = frozenset({0, 1, 3, 4, 5, 6, 7})
 """CHOWN, DAC_OVERRIDE, FOWNER, FSETID, KILL, SETGID and SETUID."""
 
 _NEW_MOUNTS, _NEW_UTS, _NEW_IPC, _NEW_PIDS, _NEW_NETWORK = 0x20000, 0x4000000, 0x8000000, 0x20000000, 0x40000000
-_READ_ONLY, _NO_SUID, _NO_DEVICES, _REMOUNT, _BIND, _MOVE = 0x1, 0x2, 0x4, 0x20, 0x1000, 0x2000
-_RECURSIVE, _PRIVATE = 0x4000, 0x40000
+_READ_ONLY, _NO_SUID, _NO_DEVICES, _REMOUNT, _BIND = 0x1, 0x2, 0x4, 0x20, 0x1000
+_RECURSIVE, _PRIVATE, _DETACH = 0x4000, 0x40000, 0x2
 _PR_SET_PDEATHSIG, _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS = 1, 24, 38
 _SIOCSIFFLAGS, _IFF_UP = 0x8914, 0x1
 
@@ -109,8 +109,8 @@ def _enter_root(spec: SandboxSpec) -> None:
     for target, source in sorted(spec["mounts"].items()):
         _bind(source, root, target, _NO_DEVICES)
     os.chdir(root)
-    _mount(".", "/", "", _MOVE)
-    os.chroot(".")
+    _check(_libc.pivot_root(b".", b"."))
+    _check(_libc.umount2(b".", _DETACH))  # the node's root directory
     os.chdir(spec["working_dir"] if os.path.isdir(spec["working_dir"]) else "/tmp")
 
 
