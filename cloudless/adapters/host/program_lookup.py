@@ -13,7 +13,6 @@ printed its version.
 
 from __future__ import annotations
 
-import os
 import platform
 import re
 import shutil

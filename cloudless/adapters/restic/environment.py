@@ -52,7 +52,7 @@ def _validate(access: RepositoryAccess) -> None:
 
 
 @contextmanager
-def open_options(access: RepositoryAccess) -> Iterator[list[str]]:
+def open_options(access: RepositoryAccess, ssh_log_path: str) -> Iterator[list[str]]:
     """Yield restic's options for a repository. The files that they refer to exist until the block ends."""
     with ExitStack() as files:
         options = []
@@ -61,13 +61,13 @@ def open_options(access: RepositoryAccess) -> Iterator[list[str]]:
         if access.location.startswith("sftp:"):
             key_path = files.enter_context(open_memory_file(access.ssh_private_key))
             known_hosts_path = files.enter_context(open_memory_file(access.ssh_known_hosts))
-            options += ["--option", f"sftp.args={build_ssh_arguments(key_path, known_hosts_path)}"]
+            options += ["--option", f"sftp.args={build_ssh_arguments(key_path, known_hosts_path, ssh_log_path)}"]
         yield options
 
 
 @contextmanager
 def open_memory_file(text: str) -> Iterator[str]:
-    """Yield the path of a private in-memory file. The path refers to this process, because ssh closes inherited files."""
+    """Yield the path of a private in-memory file. The path names this process, because ssh closes inherited files."""
     with os.fdopen(os.memfd_create("restic"), "w", encoding="utf-8") as file:
         os.fchmod(file.fileno(), 0o600)
         print(text.strip(), file=file, flush=True)

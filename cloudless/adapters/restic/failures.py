@@ -82,7 +82,7 @@ _CAUSE_BY_EXIT_CODE = {
         "mount the same shared directory at this path on every host",
     ),
 }
-_REQUEST = r"(\b(Save|Load|Stat|List|Remove)\(|repository at |config file|unable to create lock|subprocess ssh).*"
+_REQUEST = r"(\b(Save|Load|Stat|List|Remove)\(|repository at |config file|unable to create lock|ssh: ).*"
 _NO_SPACE = r"(no space left|quota.*exceed|exceed.*quota|insufficient storage|\(507\)|minimum free|cap exceeded)"
 _CAUSE_BY_PATTERN = {
     _REQUEST + _NO_SPACE: FULL,

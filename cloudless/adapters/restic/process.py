@@ -14,7 +14,7 @@ from pathlib import Path
 
 from cloudless.adapters.restic import supervisor
 from cloudless.adapters.restic.binary_lookup import find_restic
-from cloudless.adapters.restic.environment import build_environment, open_options
+from cloudless.adapters.restic.environment import build_environment, open_memory_file, open_options
 from cloudless.adapters.restic.failures import UNREACHABLE, find_cause, parse_error_line
 from cloudless.adapters.restic.stall_detector import StallDetector
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
@@ -54,7 +54,7 @@ async def run_restic(access: RepositoryAccess, command: Command) -> Outcome:
         environment["TMPDIR"] = str(command.work_dir.absolute())
     binary = await asyncio.to_thread(_get_binary)
     try:
-        with open_options(access) as options:
+        with open_memory_file("") as ssh_log_path, open_options(access, ssh_log_path) as options:
             process = await asyncio.create_subprocess_exec(
                 *(sys.executable, "-I", "-S", supervisor.__file__, access.marker_path),
                 *(str(binary), *options, *command.arguments),
@@ -66,7 +66,7 @@ async def run_restic(access: RepositoryAccess, command: Command) -> Outcome:
                 limit=LINE_BYTES_MAX,
                 start_new_session=True,
             )
-            return await _RunningCommand(process, command, access.location).wait()
+            return await _RunningCommand(process, command, access.location, Path(ssh_log_path)).wait()
     except (OSError, ValueError) as error:
         raise BackupError(f"cannot run restic on {access.location}: {error}") from error
 
@@ -81,7 +81,8 @@ def _get_binary() -> Path:
 
 
 class _RunningCommand:
-    def __init__(self, process: asyncio.subprocess.Process, command: Command, location: str) -> None:
+    def __init__(self, process: asyncio.subprocess.Process, command: Command, location: str, ssh_log: Path) -> None:
+        self._ssh_log = ssh_log
         self._process = process
         self._command = command
         self._location = location
@@ -95,16 +96,22 @@ class _RunningCommand:
             while not (await asyncio.wait({finished}, timeout=_POLL_S))[0]:
                 self._require_progress()
             exit_code = finished.result()[0]
-            return Outcome(exit_code if exit_code >= 0 else 128 - exit_code, tuple(self._messages))
+            return Outcome(exit_code if exit_code >= 0 else 128 - exit_code, self._list_messages())
         finally:
             await self._stop()
+
+    def _list_messages(self) -> tuple[str, ...]:
+        """ssh has its own log, because restic can exit before it has forwarded the error message of ssh."""
+        with self._ssh_log.open(errors="replace") as log:
+            lines = filter(None, map(parse_error_line, log.read(MESSAGE_LENGTH_MAX).splitlines()))
+        return (*(f"ssh: {line.removeprefix('ssh: ')}" for line in lines), *self._messages)
 
     def _require_progress(self) -> None:
         with suppress(OSError):
             counters = dict(line.split(": ") for line in Path(f"/proc/{self._restic_pid}/io").read_text().splitlines())
             self._stalls.record_io(int(counters["rchar"]) + int(counters["wchar"]), time.monotonic())
         if self._stalls.is_stalled(time.monotonic()):
-            cause, detail = find_cause(self._messages)
+            cause, detail = find_cause(self._list_messages())
             detail = detail or f"no data was transferred for {self._command.stall_timeout_s:g} seconds"
             raise (cause or UNREACHABLE).build_error(self._location, detail)
 

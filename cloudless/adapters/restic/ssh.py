@@ -1,4 +1,4 @@
-"""Configure the OpenSSH client, which restic runs for SFTP targets. The host's own SSH settings and keys are ignored."""
+"""Configure the OpenSSH client, which restic runs for SFTP targets. The host's SSH settings and keys are ignored."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ CONNECT_TIMEOUT_S = 15
 _SCAN_TIMEOUT_S = 4 * CONNECT_TIMEOUT_S
 
 
-def build_ssh_arguments(key_path: str, known_hosts_path: str) -> str:
+def build_ssh_arguments(key_path: str, known_hosts_path: str, log_path: str) -> str:
     """Return the value of restic's option `sftp.args`. Raises ToolMissing."""
     _require_program("ssh")
     settings = {
@@ -28,7 +28,7 @@ def build_ssh_arguments(key_path: str, known_hosts_path: str) -> str:
         "ServerAliveCountMax": 4,
         "LogLevel": "ERROR",
     }
-    return " ".join(["-F /dev/null", *(f"-o {name}={value}" for name, value in settings.items())])
+    return " ".join(["-F /dev/null", f"-E {log_path}", *(f"-o {name}={value}" for name, value in settings.items())])
 
 
 async def scan_host_keys(host: str, port: int = 22) -> str:

@@ -82,7 +82,9 @@ class SnapshotDownloader:
     async def _stage(
         self, source: pb.SnapshotSource, staging: Path, progress: Progress, *, allow_dump_file: bool
     ) -> _Restored:
-        tags = await self._download(source, staging, progress, allow_dump=allow_dump_file or bool(source.restore_command))
+        tags = await self._download(
+            source, staging, progress, allow_dump=allow_dump_file or bool(source.restore_command)
+        )
         is_dump = tags.method == DUMP_METHOD
         restored = _Restored(
             tree=staging / "snapshot" / COPY_NAME,
@@ -130,7 +132,7 @@ class SnapshotDownloader:
         loaded = replace(dump, tree=tree, is_claim=is_claim(source.volume_name), is_dump=False)
         mounted = await asyncio.to_thread(create_empty, tree, is_claim=loaded.is_claim)
         result = await self._run_command(source, source.restore_command, tree, dump.tree / DUMP_FILE)
-        result.require_success("restore command")
+        _require_success(result, "restore command")
         if not await asyncio.to_thread(lambda: any(mounted.iterdir())):
             raise BackupVerificationFailed(
                 f"the restore command succeeded, but wrote nothing to volume {source.volume_name}",
@@ -146,10 +148,7 @@ class SnapshotDownloader:
             await asyncio.to_thread(move_tree, restored.tree, tree, from_claim=restored.is_claim, to_claim=to_claim)
         stdin = restored.tree / DUMP_FILE if restored.is_dump else None
         result = await self._run_command(request.source, request.check_command, tree, stdin)
-        try:
-            result.require_success("check command")
-        except BackupError as error:
-            raise BackupVerificationFailed(error.message, hint=error.hint) from error
+        _require_success(result, "check command")
 
     async def _run_command(
         self, source: pb.SnapshotSource, command: Sequence[str], tree: Path, stdin: Path | None
@@ -179,6 +178,13 @@ class SnapshotDownloader:
             await self._volumes.import_volume(volume, tree)
         finally:
             await _remove(tree)
+
+
+def _require_success(result: CommandResult, subject: str) -> None:
+    try:
+        result.require_success(subject)
+    except BackupError as error:
+        raise BackupVerificationFailed(error.message, hint=error.hint) from error
 
 
 async def _remove(staging: Path) -> None:

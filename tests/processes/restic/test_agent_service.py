@@ -88,7 +88,9 @@ async def finish(stream):
 
 async def save(access, source, **changes):
     tags = {"volume_name": "web.data.0", "method": "freeze", "file_count": 1, "size_bytes": 2 << 20} | changes
-    return (await Repository(access).back_up(source, format_tags(SnapshotTags(run_id="r", captured_at_ms=1, **tags)))).id
+    return (
+        await Repository(access).back_up(source, format_tags(SnapshotTags(run_id="r", captured_at_ms=1, **tags)))
+    ).id
 
 
 def describe(root):
@@ -213,7 +215,9 @@ async def test_a_real_agent_dumps_checks_and_loads_a_volume(access):
                 await verify({**dump, "restore_command": ["true"]})
             for name, source in (("table", loaded), ("dump", dump)):
                 new = {"id": name, "namespace": "default", "name": name}
-                await finish(stub.RestoreSnapshot(pb.RestoreSnapshotRequest(source=source, volume=new, allow_dump_file=True)))
+                await finish(
+                    stub.RestoreSnapshot(pb.RestoreSnapshotRequest(source=source, volume=new, allow_dump_file=True))
+                )
                 assert (volume_path(agent.data_dir, name) / "data" / name).read_text() == "rows\n"
         assert sorted(os.listdir(agent.data_dir / "volumes")) == ["dump", "table", "v1"]
         assert not agent.logged(access.password)

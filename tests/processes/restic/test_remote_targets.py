@@ -9,7 +9,7 @@ import pytest
 
 from cloudless.adapters.restic.repository import Repository, Timeouts
 from cloudless.adapters.restic.ssh import scan_host_keys
-from cloudless.errors import CorruptBackup, TargetFailed, TargetFull, TargetUnreachable
+from cloudless.errors import TargetFailed, TargetFull, TargetUnreachable
 from tests.backup_servers import s3_server, sftp_server
 from tests.restic_binary import needs_restic
 from tests.restic_repository import create_repository

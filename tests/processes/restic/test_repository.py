@@ -4,7 +4,6 @@ import asyncio
 import mmap
 import os
 import socket
-import subprocess
 import sys
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
