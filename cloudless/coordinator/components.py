@@ -80,6 +80,7 @@ from cloudless.coordinator.controllers.failure_backoff import FailureBackoff
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
 from cloudless.coordinator.controllers.node_liveness import LivenessController
 from cloudless.coordinator.controllers.node_reliability import ReliabilityController
+from cloudless.coordinator.controllers.run_schedules import RunScheduleController
 from cloudless.coordinator.controllers.service_addresses import AddressController
 from cloudless.coordinator.controllers.volume_backups import VolumeBackupController
 from cloudless.coordinator.controllers.volume_mover import VolumeMover
@@ -353,6 +354,7 @@ class Components:
             VolumeBackupController(replica, self._build_backup_reconciler),
             VolumeBackupController(replica, self._build_volume_restorer),
             VolumeBackupController(replica, lambda: self.state_backups),
+            RunScheduleController(replica, clock),
             ComposeProjectController(replica, clock),
             VolumeMover(replica, self.transfers, clock),
             ArtifactKeeper(replica, self.artifact_transfers, clock),

@@ -63,6 +63,7 @@ class Kind(Enum):
     KEY_ROTATION = "key-rotation"
     REVISION = "revision"
     ROLLOUT = "rollout"
+    RUNS = "runs"
     NAMESPACE = "namespace"
     SECRET = "secret"
     CONFIG = "config"
@@ -124,6 +125,7 @@ NAMESPACES = PREFIX + "namespaces/"
 WORKLOADS = PREFIX + "workloads/"
 REVISIONS = PREFIX + "revisions/"
 ROLLOUTS = PREFIX + "rollouts/"
+RUNS = PREFIX + "runs/"
 PROJECTS = PREFIX + "projects/"
 RELEASES = PREFIX + "releases/"
 VOLUMES = PREFIX + "volumes/"
@@ -194,6 +196,11 @@ def revision(namespace: str, name: str, generation: int) -> str:
 def rollout(namespace: str, name: str) -> str:
     """Return the key of a workload's rollout record."""
     return f"{ROLLOUTS}{namespace}/{name}"
+
+
+def runs(namespace: str, name: str) -> str:
+    """Return the key of a workload's run history."""
+    return f"{RUNS}{namespace}/{name}"
 
 
 def project(namespace: str) -> str:
@@ -378,6 +385,8 @@ def parse(key: str) -> Key | None:
             return Key(Kind.REVISION, (namespace, name, generation))
         case ["rollouts", namespace, name]:
             return Key(Kind.ROLLOUT, (namespace, name))
+        case ["runs", namespace, name]:
+            return Key(Kind.RUNS, (namespace, name))
         case ["releases", namespace, number] if _is_number(number):
             return Key(Kind.RELEASE, (namespace, number))
         case ["secrets", namespace, name]:

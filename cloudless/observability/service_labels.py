@@ -25,6 +25,7 @@ COORDINATOR_SERVICES = (
     "RecoveryService",
     "RegistryService",
     "ReleaseService",
+    "RunService",
     "SecretService",
     "TaskService",
     "UsageService",

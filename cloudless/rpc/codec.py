@@ -66,6 +66,7 @@ from cloudless.core.model import (
     RequestRecord,
     RevisionRecord,
     RolloutRecord,
+    RunHistory,
     SchedulerRecord,
     SecretRecord,
     ServiceAddress,
@@ -80,6 +81,7 @@ from cloudless.core.model import (
     WorkloadRecord,
 )
 from cloudless.rpc.v1 import objects_pb2 as pb
+from cloudless.rpc.v1 import run_records_pb2
 
 FORMAT = 1
 """The storage format that this version writes, which is also the newest format that it can read."""
@@ -387,6 +389,7 @@ _VARIANTS: dict[str, tuple[type[Any], Any]] = {
     "replacement": (ReplacementRecord, pb.ReplacementRecord),
     "revision": (RevisionRecord, pb.RevisionRecord),
     "rollout": (RolloutRecord, pb.RolloutRecord),
+    "runs": (RunHistory, run_records_pb2.RunHistory),
     "namespace": (NamespaceRecord, pb.NamespaceRecord),
     "secret": (SecretRecord, pb.SecretRecord),
     "config": (ConfigRecord, pb.ConfigRecord),
@@ -433,6 +436,7 @@ _VARIANT_BY_KIND: dict[Kind, str] = {
     Kind.REPLACEMENT: "replacement",
     Kind.REVISION: "revision",
     Kind.ROLLOUT: "rollout",
+    Kind.RUNS: "runs",
     Kind.NAMESPACE: "namespace",
     Kind.ISSUED_CERTIFICATE: "issued_certificate",
     Kind.OWN_CERTIFICATE: "own_certificate",
@@ -538,7 +542,7 @@ def _check_names(key: Key, record: Record) -> None:
             names = (record.host,)
         case RevisionRecord():
             names = (record.namespace, record.workload, str(record.generation))
-        case RolloutRecord():
+        case RolloutRecord() | RunHistory():
             names = (record.namespace, record.workload)
         case ComposeProjectRecord():
             names = (record.namespace,)

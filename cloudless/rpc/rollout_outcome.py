@@ -33,5 +33,6 @@ def build_outcome(response: GetRolloutResponse, workload: str, generation: int) 
         blocked_by=response.blocked_by,
         second_server=response.second_server,
         prefetch_error=response.prefetch_error,
+        pre_deploy_error=summary.runs.pre_deploy_error,
     )
     return RolloutOutcome(**asdict(evaluate_rollout(facts, generation)))

@@ -50,6 +50,7 @@ KEY_OF: dict[type[Any], Callable[[Any], Key]] = {
     model.ServiceAddress: lambda r: Key(Kind.SERVICE_ADDRESS, (r.namespace, r.name)),
     model.JoinRecord: lambda r: Key(Kind.JOIN, (r.id,)),
     model.RevisionRecord: lambda r: Key(Kind.REVISION, (r.namespace, r.workload, str(r.generation))),
+    model.RunHistory: lambda r: Key(Kind.RUNS, (r.namespace, r.workload)),
     model.RolloutRecord: lambda r: Key(Kind.ROLLOUT, (r.namespace, r.workload)),
     model.NamespaceRecord: lambda r: Key(Kind.NAMESPACE, (r.name,)),
     model.SecretRecord: lambda r: Key(Kind.SECRET, (r.namespace, r.name)),

@@ -15,6 +15,7 @@ from tests.harness.sim.options import (
     draw_certificates,
     draw_faults,
     draw_membership,
+    draw_schedules,
     with_rebalancing,
     with_rollouts,
 )
@@ -57,10 +58,11 @@ class Mutation:
     placing: bool = False
     rebalancing: bool = False
     volumes: bool = False
+    schedules: bool = False
 
     def options(self, seed: int) -> Options:
         """Return what a seed is run under."""
-        drawn = draw_faults(seed, size=self.size)
+        drawn = (draw_schedules if self.schedules else draw_faults)(seed, size=self.size)
         drawn = replace(
             drawn,
             kinds=self.kinds or drawn.kinds,

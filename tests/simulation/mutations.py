@@ -29,6 +29,7 @@ from tests.simulation.mutation import Mutation, Patch
 from tests.simulation.network_bugs import NETWORK_BUGS
 from tests.simulation.placement_bugs import PLACEMENT_BUGS
 from tests.simulation.rollout_bugs import QUIET, ROLLOUT_BUGS
+from tests.simulation.schedule_bugs import SCHEDULE_BUGS
 from tests.simulation.secret_bugs import SECRET_BUGS
 from tests.simulation.volume_bugs import VOLUME_BUGS
 
@@ -546,7 +547,16 @@ MUTATIONS: tuple[Mutation, ...] = (
     ),
 )
 
-MUTATIONS = (*MUTATIONS, *MOVE_BUGS, *NETWORK_BUGS, *PLACEMENT_BUGS, *ROLLOUT_BUGS, *SECRET_BUGS, *VOLUME_BUGS)
+MUTATIONS = (
+    *MUTATIONS,
+    *MOVE_BUGS,
+    *NETWORK_BUGS,
+    *PLACEMENT_BUGS,
+    *ROLLOUT_BUGS,
+    *SCHEDULE_BUGS,
+    *SECRET_BUGS,
+    *VOLUME_BUGS,
+)
 
 MASKED: tuple[Mutation, ...] = (
     Mutation(
@@ -572,6 +582,7 @@ isolation.
 """
 
 QUICK = (
+    "schedules: daylight saving time is ignored",
     "scheduling does not reserve",
     "taints keep nobody away",
     "a watch after a reset begins one revision late",

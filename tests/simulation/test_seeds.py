@@ -11,7 +11,7 @@ from dataclasses import replace
 import pytest
 
 from tests.harness.sim.checkers import checkers_for
-from tests.harness.sim.options import FULL, SMALL, Membership, build_options, draw_options
+from tests.harness.sim.options import FULL, SMALL, Membership, build_options, draw_options, draw_schedules
 from tests.harness.sim.report import explain
 from tests.harness.sim.run import run_seed
 from tests.simulation.known_fields import KnownFields
@@ -84,6 +84,12 @@ def test_a_volume_has_one_writer_at_a_time_and_stays_under_faults(seed: int) -> 
 @pytest.mark.parametrize("seed", range(1, 7))
 def test_tasks_are_moved_to_better_nodes_under_faults_and_all_is_even_after_them(seed: int) -> None:
     result = run_seed(draw_options(seed, rebalancing=True))
+    assert not result.failed, "\n".join(explain(result))
+
+
+@pytest.mark.parametrize("seed", range(1, 13))
+def test_every_due_time_has_one_run_or_one_recorded_skip_under_faults(seed: int) -> None:
+    result = run_seed(draw_schedules(seed))
     assert not result.failed, "\n".join(explain(result))
 
 

@@ -198,7 +198,11 @@ def count_pending(summary: WorkloadSummary) -> int:
     `summary.pending` counts only the tasks that are already assigned to a node.
     """
     settled = summary.running + summary.completed + summary.unknown + summary.failed
-    return max(summary.pending, summary.desired - settled)
+    return max(summary.pending, summary.desired - settled, summary.runs.pending)
+
+
+def _count_failed(summary: WorkloadSummary) -> int:
+    return summary.failed + bool(summary.runs.last_failed or summary.runs.pre_deploy_error)
 
 
 def format_running(summary: WorkloadSummary) -> str:
@@ -206,6 +210,11 @@ def format_running(summary: WorkloadSummary) -> str:
 
     The completed tasks of a job are not missing, so they are shown separately, as in `3/3 completed`.
     """
+    if summary.state == "SCHEDULED":
+        runs = summary.runs
+        if runs.running:
+            return "1 run" if runs.running == 1 else f"{runs.running} runs"
+        return f"next in {format_age(now_ms(), runs.next_due_ms)}" if runs.next_due_ms else "-"
     if summary.completed and not summary.running:
         return f"{summary.completed}/{summary.desired} completed"
     done = f", {summary.completed} completed" if summary.completed else ""
@@ -225,7 +234,7 @@ WORKLOADS: Listing[Workload] = Listing(
         Column("UPDATED", lambda w: str(w.summary.updated)),
         Column("PENDING", lambda w: str(count_pending(w.summary))),
         Column("UNKNOWN", lambda w: str(w.summary.unknown)),
-        Column("FAILED", lambda w: str(w.summary.failed)),
+        Column("FAILED", lambda w: str(_count_failed(w.summary))),
         Column("AGE", lambda w: format_age(w.record.created_at_ms, now_ms())),
         Column("READY/DESIRED", lambda w: f"{w.summary.ready}/{w.summary.desired}", wide=True),
         Column("COMPLETED", lambda w: str(w.summary.completed), wide=True),

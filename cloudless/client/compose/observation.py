@@ -32,4 +32,5 @@ def to_observed_workload(workload: Workload) -> ObservedWorkload:
         active=summary.active,
         exited=summary.completed + summary.failed,
         prefetch_failures=summary.prefetch_failures,
+        has_failed_pre_deploy=bool(summary.runs.pre_deploy_error),
     )

@@ -54,6 +54,8 @@ _SERVICE_ONLY_FIELDS = (
     "mode",
     "replicas",
     "rollout",
+    "schedule",
+    "preDeploy",
     "readinessProbe",
     "livenessProbe",
     "tty",

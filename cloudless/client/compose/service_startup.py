@@ -197,6 +197,8 @@ class _StartupTracker:
                 self.start_failure_hints[name] = _SECOND_SERVER_HINT if response.second_server else _IMAGE_HINT
             else:
                 self._report_output(name)
+            if workload.summary.runs.pre_deploy_error:  # `compose logs` would show the output of the old tasks.
+                self.failed[name], self.start_failure_hints[name] = error.message, error.hint
             return ""
         if not missing:
             self._done.add(name)
@@ -314,6 +316,8 @@ def _describe_monitoring(response: GetRolloutResponse) -> str:
 
 def _describe_state(workload: Workload) -> str:
     summary = workload.summary
+    if summary.state == "SCHEDULED":
+        return "is scheduled"
     if not summary.desired:
         return "skipped: the service has no tasks because it is scaled to 0 or no node is eligible to run it"
     if summary.state == "COMPLETED":

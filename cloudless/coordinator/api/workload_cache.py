@@ -16,15 +16,22 @@ from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.manifest import redact_record
-from cloudless.core.model import TaskDesired, WorkloadMode
+from cloudless.core.model import RunState, TaskDesired, WorkloadMode, WorkloadRecord
 from cloudless.core.orchestration import summarize_workload
+from cloudless.core.orchestration.runs.status import (
+    find_last_result,
+    find_pre_deploy_error,
+    is_automation_paused,
+    read_history,
+    uses_runs,
+)
 from cloudless.core.state import Applied, Transition, View, Workload
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import workload_pb2 as pb
 
 _IRRELEVANT_KINDS = frozenset(
     (
-        *(Kind.CLUSTER, Kind.COORDINATOR, Kind.ELECTION, Kind.SUSPICION, Kind.EVENT, Kind.REQUEST),
+        *(Kind.COORDINATOR, Kind.ELECTION, Kind.SUSPICION, Kind.EVENT, Kind.REQUEST),
         *(Kind.REVISION, Kind.ROLLOUT, Kind.NAMESPACE, Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN),
         *(Kind.RECOVERY_KEY, Kind.BACKUP_TARGET, Kind.BACKUP_POLICY, Kind.BACKUP_REPOSITORY),
         *(Kind.ISSUED_CERTIFICATE, Kind.OWN_CERTIFICATE, Kind.CERTIFICATE_ISSUER),
@@ -102,6 +109,8 @@ class WorkloadMessageCache:
                 if transition.before is None or transition.after is None:
                     self._names.pop(namespace, None)
                     self._names.pop("", None)
+            case Kind.RUNS:
+                self._invalidate("/".join(_parse_key_parts(transition)))
             case Kind.TASK_DESIRED:
                 self._invalidate_owners(record for record in records if isinstance(record, TaskDesired))
             case Kind.TASK_OBSERVED:
@@ -158,3 +167,17 @@ def _fill_message(message: pb.Workload, view: View, workload: Workload, redact: 
     counts.completed = summary.completed
     counts.restarting = summary.restarting
     counts.prefetch_failures = summary.prefetch_failures
+    if uses_runs(view, record):
+        counts.runs.CopyFrom(_summarize_runs(view, workload.record))
+
+
+def _summarize_runs(view: View, record: WorkloadRecord) -> pb.RunSummary:
+    history = read_history(view, record)
+    last = find_last_result(history) if record.spec.schedule else None
+    return pb.RunSummary(
+        running=sum(run.state is RunState.RUNNING for run in history.runs),
+        pending=sum(run.state is RunState.PENDING for run in history.runs),
+        next_due_ms=0 if is_automation_paused(view) else history.next_due_ms,
+        last_failed=last is not None and last.failed,
+        pre_deploy_error=find_pre_deploy_error(view, record),
+    )

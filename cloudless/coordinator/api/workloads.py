@@ -359,6 +359,9 @@ class WorkloadHandlers:
             if record.spec.mode is WorkloadMode.PER_NODE:
                 error_message = f"cannot scale workload {record.name} because it runs one task on each eligible node"
                 raise Conflict(error_message, hint="use placement.nodeSelector to choose the nodes")
+            if record.spec.schedule and request.replicas > 1:
+                error_message = f"cannot scale workload {record.name} to {request.replicas} because it has a schedule"
+                raise Conflict(error_message, hint="scale it to 0 to suspend the schedule, or to 1 to resume it")
             if record.spec.replicas == request.replicas and PENDING_START_ANNOTATION not in record.annotations:
                 return None
             spec = replace(record.spec, replicas=request.replicas)

@@ -13,7 +13,7 @@ from cloudless.coordinator.controllers.failure_backoff import FailureBackoff
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.workers.planner_thread import MakePlan
 from cloudless.core import keys
-from cloudless.core.model import RolloutRecord, TaskDesired, WorkloadRecord
+from cloudless.core.model import RolloutRecord, RunHistory, TaskDesired, WorkloadRecord
 from cloudless.core.orchestration import count_planned, plan_workloads
 from cloudless.core.plan import Change
 
@@ -74,7 +74,7 @@ def workload_of(change: Change) -> Ref:
     """Return the workload that a planned change belongs to."""
     for put in change.puts:
         match put.record:
-            case WorkloadRecord(namespace=namespace, name=name):
+            case WorkloadRecord(namespace=namespace, name=name) | RunHistory(namespace=namespace, workload=name):
                 return namespace, name
             case TaskDesired(namespace=namespace, workload=name) | RolloutRecord(namespace=namespace, workload=name):
                 return namespace, name

@@ -14,7 +14,7 @@ from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.keys import Kind
-from cloudless.core.model import RolloutRecord, TaskDesired, TaskObserved, WorkloadRecord
+from cloudless.core.model import RolloutRecord, RunHistory, TaskDesired, TaskObserved, WorkloadRecord
 from cloudless.core.orchestration.task_reaper import Ref, find_workload_refs, plan_event_reap, plan_reap
 from cloudless.core.plan import Change
 from cloudless.core.state import Applied, Transition, View
@@ -98,7 +98,7 @@ def _find_ref(view: View, transition: Transition) -> Ref | None:
     match record:
         case WorkloadRecord():
             return record.namespace, record.name
-        case TaskDesired() | RolloutRecord():
+        case TaskDesired() | RolloutRecord() | RunHistory():
             return record.namespace, record.workload
         case TaskObserved() if is_final(record.state) and (task := view.tasks.get(record.task_id)) is not None:
             return task.desired.namespace, task.desired.workload

@@ -33,7 +33,15 @@ from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.coordinator.workers.planner_thread import MakePlan, plan_inline
 from cloudless.core import keys
 from cloudless.core.keys import Kind
-from cloudless.core.model import Reachability, RolloutRecord, TaskDesired, TaskState, WorkloadMode, WorkloadRecord
+from cloudless.core.model import (
+    Reachability,
+    RolloutRecord,
+    RunHistory,
+    TaskDesired,
+    TaskState,
+    WorkloadMode,
+    WorkloadRecord,
+)
 from cloudless.core.model.node_condition import RUNTIME_DOWN
 from cloudless.core.orchestration import (
     OrchestrationPlan,
@@ -213,7 +221,7 @@ class WorkloadScheduler:
         self._on_planned(self._round_s)
         for workload in result.workloads:
             ref = (workload.namespace, workload.name)
-            if workload.unplaced or workload.waiting or workload.is_sidecar:
+            if workload.unplaced or workload.waiting or workload.is_sidecar or workload.has_pending_run:
                 self._blocked[ref] = _list_unblocking_events(workload)
             if workload.unplaced:
                 self._unplaced[ref] = tuple(_find_main_reason(diagnosis) for _, diagnosis in workload.unplaced)
@@ -411,6 +419,9 @@ class WorkloadScheduler:
                     match transition.before, transition.after:
                         case RolloutRecord(phase=before), RolloutRecord(phase=after) if before is not after:
                             events.add(ClusterEvent.WORKLOAD_CHANGED)
+                case Kind.RUNS if isinstance(transition.after, RunHistory):
+                    self._dirty[transition.after.namespace, transition.after.workload] = None
+                    events.add(ClusterEvent.WORKLOAD_CHANGED)
                 case Kind.REGISTRY_LOGIN:
                     self._mark_images(transition.key)
                 case Kind.VOLUME:
@@ -577,6 +588,8 @@ def _list_unblocking_events(workload: WorkloadPlan) -> frozenset[ClusterEvent]:
 
     A wait for something other than a suitable node can end when any task changes or when a node returns.
     """
+    if workload.has_pending_run:
+        return frozenset(ClusterEvent)
     codes = [code for _, diagnosis in workload.unplaced for code in diagnosis.codes]
     awaited = unblocking_events(codes)
     if workload.is_sidecar:

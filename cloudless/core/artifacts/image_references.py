@@ -7,12 +7,14 @@ exists.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, list_artifacts
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.artifacts.references import list_specs
 from cloudless.core.keys import Kind
-from cloudless.core.model import ArtifactKind
+from cloudless.core.model import ArtifactKind, WorkloadSpec
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import Conflict
 
@@ -22,7 +24,7 @@ _KINDS_WITH_IMAGES = frozenset({Kind.WORKLOAD, Kind.REVISION, Kind.RELEASE, Kind
 def list_registry_images(view: View) -> list[str]:
     """Return the sorted names of the referenced images that nodes pull from a registry. Raises Conflict."""
     _require_readable_references(view)
-    return sorted({spec.image for _, _, spec, _ in list_specs(view) if spec.image and not spec.image_digest})
+    return sorted({image for _, image, digest in _list_images(view) if not digest})
 
 
 def list_unreferenced_images(view: View, namespace: str, pushed_before_ms: int) -> list[StoredArtifact]:
@@ -32,7 +34,7 @@ def list_unreferenced_images(view: View, namespace: str, pushed_before_ms: int) 
     also counts as a reference, because the next apply pins it. Raises Conflict.
     """
     _require_readable_references(view)
-    referenced = {(owner, normalize_image(spec.image)) for owner, _, spec, _ in list_specs(view) if spec.image}
+    referenced = {(owner, normalize_image(image)) for owner, image, _ in _list_images(view)}
     return [
         stored
         for stored in list_artifacts(view, namespace)
@@ -40,6 +42,15 @@ def list_unreferenced_images(view: View, namespace: str, pushed_before_ms: int) 
         and (stored.record.namespace, stored.record.name) not in referenced
         and stored.newest.pushed_at_ms <= pushed_before_ms
     ]
+
+
+def _list_images(view: View) -> Iterator[tuple[str, str, str]]:
+    """Yield the namespace, the name and the pinned digest of each image reference."""
+    for namespace, _, spec, _ in list_specs(view):
+        if spec.image:
+            yield namespace, spec.image, spec.image_digest
+        if isinstance(spec, WorkloadSpec):
+            yield from ((namespace, step.image, step.image_digest) for step in spec.pre_deploy if step.image)
 
 
 def _require_readable_references(view: View) -> None:

@@ -24,7 +24,11 @@ def list_pins(spec: TaskSpec | WorkloadSpec) -> tuple[Pin, ...]:
     folders = (
         Pin(ArtifactKind.FOLDER, volume.folder, volume.folder_digest) for volume in spec.volumes if volume.folder_digest
     )
-    return (*image, *folders)
+    steps = spec.pre_deploy if isinstance(spec, WorkloadSpec) else ()
+    step_images = (
+        Pin(ArtifactKind.IMAGE, normalize_image(step.image), step.image_digest) for step in steps if step.image_digest
+    )
+    return (*image, *folders, *step_images)
 
 
 def list_task_digests(task: TaskDesired) -> tuple[str, ...]:

@@ -72,9 +72,15 @@ def pin_newest(view: View, namespace: str, spec: WorkloadSpec) -> WorkloadSpec:
     is_pulled = spec.image_pull_policy is ImagePullPolicy.ALWAYS
     has_image = spec.executor is ExecutorKind.DOCKER and spec.image and not is_pulled
     image_digest = find_digest(ArtifactKind.IMAGE, normalize_image(spec.image)) if has_image else ""
-    if (image_digest, volumes) == (spec.image_digest, spec.volumes):
+    steps = tuple(
+        replace(step, image_digest=find_digest(ArtifactKind.IMAGE, normalize_image(step.image)))
+        if has_image and step.image
+        else step
+        for step in spec.pre_deploy
+    )
+    if (image_digest, volumes, steps) == (spec.image_digest, spec.volumes, spec.pre_deploy):
         return spec
-    return replace(spec, image_digest=image_digest, volumes=volumes)
+    return replace(spec, image_digest=image_digest, volumes=volumes, pre_deploy=steps)
 
 
 def require_pushed(view: View, record: WorkloadRecord) -> None:

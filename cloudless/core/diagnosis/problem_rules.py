@@ -37,6 +37,9 @@ _FINDING_BY_KIND = {
     "port-unpublished": "port-unpublished",
     "firewall-blocks": "firewall-blocks",
     "tasks-unplaced": "tasks-unwell",
+    "pre-deploy-failed": "tasks-unwell",
+    "run-failed": "tasks-unwell",
+    "schedule-blocked": "tasks-unwell",
 }
 _WORKLOADS_SHOWN_MAX = 8
 

@@ -123,6 +123,13 @@ def authorize_exec(view: View, caller: Caller, task: Task, *, as_any_user: bool 
     return _deny_privileges(caller, desired.namespace, requested)
 
 
+def authorize_run_arguments(view: View, caller: Caller, record: WorkloadRecord) -> Allowed | Forbidden:
+    """Check whether the caller may choose the arguments of a run, which has the workload's privileges."""
+    if not _is_limited(view, caller, record.namespace) or not record.created_level:
+        return Allowed()
+    return _deny_privileges(caller, record.namespace, find_privileges(record.spec))
+
+
 def _check_priority(
     view: View, caller: Caller, before: WorkloadRecord | None, after: WorkloadRecord
 ) -> Allowed | Forbidden:

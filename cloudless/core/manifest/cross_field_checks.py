@@ -11,6 +11,7 @@ from cloudless.core.manifest.files import is_container_path, is_file_name
 from cloudless.core.manifest.ingress import check_routes
 from cloudless.core.manifest.networks import check_networks
 from cloudless.core.manifest.rollout import check_rollout
+from cloudless.core.manifest.runs import check_runs
 from cloudless.core.manifest.security_context import check_security_context
 from cloudless.core.model import (
     ExecutorKind,
@@ -44,6 +45,7 @@ def check_cross_field_rules(spec: WorkloadSpec, fields: Fields) -> None:
     check_security_context(spec.security_context, Fields(None, fields.at("securityContext"), fields.problems))
     check_routes(spec.service.routes, fields)
     check_networks(spec, fields)
+    check_runs(spec, fields)
     _check_executor(spec, fields)
     _check_size(spec, fields)
     _check_port_references(spec, fields)
@@ -223,6 +225,8 @@ def _check_size(spec: WorkloadSpec, fields: Fields) -> None:
         texts += (volume.sub_path, *volume.driver_options.keys(), *volume.driver_options.values())
     for file in spec.files:
         texts += (file.path, file.content)
+    for step in spec.pre_deploy:
+        texts += (step.image, step.working_dir, *step.command, *step.args, *step.env.keys(), *step.env.values())
     texts += (use.path for use in spec.secrets)
     for mapping in (spec.container.labels, spec.container.sysctls, spec.container.extra_hosts, spec.container.tmpfs):
         texts += (*mapping.keys(), *mapping.values())

@@ -50,6 +50,7 @@ _NOT_WRITTEN: _Table = (
     ("secrets[].version", lambda spec: {use.name: use.version for use in spec.secrets}),
     ("files[].version", lambda spec: {file.config: file.version for file in spec.files if file.config}),
     ("image (pushed)", lambda spec: spec.image_digest),
+    ("preDeploy[].image (pushed)", lambda spec: [step.image_digest for step in spec.pre_deploy if step.image_digest]),
     (
         "volumes[].folder (pushed)",
         lambda spec: {volume.name: volume.folder_digest for volume in spec.volumes if volume.folder_digest},

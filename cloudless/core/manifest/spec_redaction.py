@@ -14,7 +14,16 @@ from typing import TypeVar
 
 from cloudless.core.manifest.credential_redaction import redact_command, redact_variable
 from cloudless.core.manifest.header_redaction import UNMATCHED_PLACEHOLDER_MESSAGE, redact_headers, restore_headers
-from cloudless.core.model import Probe, RevisionRecord, TaskDesired, TaskSpec, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import (
+    PreDeployStep,
+    Probe,
+    RevisionRecord,
+    RunHistory,
+    TaskDesired,
+    TaskSpec,
+    WorkloadRecord,
+    WorkloadSpec,
+)
 from cloudless.core.redaction import REDACTED
 from cloudless.errors import InvalidSpec, Problem
 
@@ -24,12 +33,14 @@ Strings = tuple[str, ...]
 
 
 def redact_record(record: R) -> R:
-    """Redact the passwords in a workload, revision or task record. Other records are returned unchanged."""
+    """Redact the passwords in a workload, revision, task or run record. Other records are returned unchanged."""
     match record:
         case WorkloadRecord() | RevisionRecord() | TaskDesired():
             redacted = redact_spec(record.spec)  # type: ignore[type-var]
             if redacted is not record.spec:
                 record = replace(record, spec=redacted)  # type: ignore[type-var,arg-type]
+    if isinstance(record, RunHistory):
+        return replace(record, runs=tuple(replace(run, args=_redact_strings(run.args)) for run in record.runs))
     if isinstance(record, WorkloadRecord) and (annotations := redact_values(record.annotations)) != record.annotations:
         return replace(record, annotations=annotations)
     return record
@@ -68,7 +79,7 @@ def restore_redacted_values(spec: WorkloadSpec, existing: WorkloadSpec | None) -
     unmatched = [f"env.{name}" for name in marked if redacted.get(name, stored.get(name)) != spec.env[name]]
     stored_strings = dict(_list_strings(existing)) if existing is not None else {}
     restored = {
-        path: _restore_strings(strings, stored_strings.get(path, ())) for path, strings in marked_strings.items()
+        path: _restore_strings(path, strings, stored_strings.get(path, ())) for path, strings in marked_strings.items()
     }
     unmatched += [path for path, strings in restored.items() if strings is None]
     if unmatched:
@@ -85,7 +96,7 @@ def redact_spec(spec: S) -> S:
         spec = redact_headers(spec)
     env = redact_values(spec.env)
     changed = {
-        path: redacted for path, strings in _list_strings(spec) if (redacted := _redact_strings(strings)) != strings
+        path: redacted for path, strings in _list_strings(spec) if (redacted := _redact_field(path, strings)) != strings
     }
     if env != spec.env:
         spec = replace(spec, env=env)
@@ -119,6 +130,11 @@ def _list_strings(spec: WorkloadSpec | TaskSpec) -> Iterator[tuple[str, Strings]
         yield f"files[{index}].content", (file.content,)
     for name, value in spec.container.labels.items():
         yield f"containerLabels.{name}", (f"{name}={value}",)
+    for index, step in enumerate(spec.pre_deploy if isinstance(spec, WorkloadSpec) else ()):
+        yield f"preDeploy[{index}].command", step.command
+        yield f"preDeploy[{index}].args", step.args
+        for name, value in step.env.items():
+            yield f"preDeploy[{index}].env.{name}", (value,)
 
 
 def _with_strings(spec: S, replacements: Mapping[str, Strings]) -> S:
@@ -140,6 +156,9 @@ def _with_strings(spec: S, replacements: Mapping[str, Strings]) -> S:
         name: replacements.get(f"containerLabels.{name}", (f"{name}={value}",))[0].removeprefix(f"{name}=")
         for name, value in spec.container.labels.items()
     }
+    if isinstance(spec, WorkloadSpec):
+        steps = (_with_step_strings(step, f"preDeploy[{i}]", replacements) for i, step in enumerate(spec.pre_deploy))
+        spec = replace(spec, pre_deploy=tuple(steps))
     return replace(
         spec,
         files=tuple(files),
@@ -151,18 +170,29 @@ def _with_strings(spec: S, replacements: Mapping[str, Strings]) -> S:
     )
 
 
+def _with_step_strings(step: PreDeployStep, path: str, replacements: Mapping[str, Strings]) -> PreDeployStep:
+    env = {name: replacements.get(f"{path}.env.{name}", (value,))[0] for name, value in step.env.items()}
+    command, args = replacements.get(f"{path}.command", step.command), replacements.get(f"{path}.args", step.args)
+    return replace(step, command=command, args=args, env=env)
+
+
+def _redact_field(path: str, strings: Strings) -> Strings:
+    variable = path.partition("].env.")[2] if path.startswith("preDeploy[") else ""
+    return (_redact_value(variable, strings[0]),) if variable else _redact_strings(strings)
+
+
 @lru_cache(maxsize=8_192)
 def _redact_strings(arguments: Strings) -> Strings:
     return redact_command(arguments)
 
 
-def _restore_strings(arguments: Strings, stored: Strings) -> Strings | None:
+def _restore_strings(path: str, arguments: Strings, stored: Strings) -> Strings | None:
     """Restore the original values of redacted command arguments from the stored workload spec.
 
     Return None if a redacted argument matches no stored argument or several different ones. Other arguments may have
     been added or removed, so a redacted argument is identified by the argument that precedes it.
     """
-    redacted = _redact_strings(stored)
+    redacted = _redact_field(path, stored)
     restored = []
     for previous, argument in zip(("", *arguments), arguments, strict=False):
         candidates = {

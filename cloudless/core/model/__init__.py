@@ -68,6 +68,7 @@ from cloudless.core.model.release import (
 from cloudless.core.model.resources import Limits, Resources
 from cloudless.core.model.revision import RevisionRecord, RolloutPhase, RolloutRecord
 from cloudless.core.model.rollout import Rollout, RolloutStrategy
+from cloudless.core.model.run import OverlapPolicy, PreDeployStep, Run, RunHistory, RunSchedule, RunState, RunTrigger
 from cloudless.core.model.scheduler import COST_LABEL, NETWORK_PENALTY_LABEL, SchedulerRecord
 from cloudless.core.model.secret import ConfigFile, ConfigRecord, RegistryLogin, SecretRecord, SecretUse, SecretVersion
 from cloudless.core.model.security import CAPABILITIES, RLIMIT_NAMES, RLIMIT_UNLIMITED, Rlimit, SecurityContext
@@ -153,6 +154,7 @@ Record = (
     | KeyRotationRecord
     | RevisionRecord
     | RolloutRecord
+    | RunHistory
     | NamespaceRecord
     | SecretRecord
     | ConfigRecord
@@ -239,10 +241,12 @@ __all__ = [
     "NodeSpec",
     "NodeStatus",
     "NodeTerm",
+    "OverlapPolicy",
     "OwnCertificate",
     "Placement",
     "Port",
     "PortProtocol",
+    "PreDeployStep",
     "PrefetchRequest",
     "PrefetchStatus",
     "Probe",
@@ -273,6 +277,11 @@ __all__ = [
     "Route",
     "RouteProtocol",
     "RouteTls",
+    "Run",
+    "RunHistory",
+    "RunSchedule",
+    "RunState",
+    "RunTrigger",
     "SchedulerRecord",
     "SecretRecord",
     "SecretUse",

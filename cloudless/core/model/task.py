@@ -140,6 +140,7 @@ class TaskDesired(Evolving):
       the time since which the workload has required that version of the folder.
     - `owner_task_id` is the task whose namespaces a sidecar joins, or "" if the task is not a sidecar.
     - `overlapped_task_id` is the task that this task replaces, if both may write to the same volumes for a while.
+    - `run` is the number of the run that the task executes, or 0 if the task is a replica.
     - `prefetch` is the image that the node must fetch before this task is stopped for an update.
 
     `keeps_image_volumes` (`core.volumes.image_volumes`) and `resumes` (`core.tasks.predecessors`) are set only in the
@@ -171,6 +172,7 @@ class TaskDesired(Evolving):
     owner_task_id: str = ""
     overlapped_task_id: str = ""
     prefetch: PrefetchRequest | None = None
+    run: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,6 +16,7 @@ from cloudless.core.model.port import Port
 from cloudless.core.model.probe import Probe
 from cloudless.core.model.resources import Limits, Resources
 from cloudless.core.model.rollout import Rollout
+from cloudless.core.model.run import PreDeployStep, RunSchedule
 from cloudless.core.model.secret import ConfigFile, SecretUse
 from cloudless.core.model.security import SecurityContext
 from cloudless.core.model.service import ServiceSpec
@@ -112,6 +113,7 @@ class WorkloadSpec(Evolving):
       scheduling. It cannot be set in a manifest.
     - `image_digest` identifies the content of `image` if it was pushed to the cluster. It cannot be set in a manifest.
     - `after` lists the dependencies that must be met before the first tasks start, or the new tasks of a rollout.
+    - With a `schedule`, the workload has runs instead of replicas. `replicas` is then 1, or 0 while it is suspended.
     - `log_size_mb` limits the retained output of each attempt, and 0 means 20 MiB. For a process, the limit applies to
       stdout and stderr separately.
 
@@ -154,6 +156,8 @@ class WorkloadSpec(Evolving):
     after: tuple[StartAfter, ...] = ()
     service: ServiceSpec = field(default_factory=ServiceSpec)
     image_digest: str = ""
+    schedule: RunSchedule | None = None
+    pre_deploy: tuple[PreDeployStep, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

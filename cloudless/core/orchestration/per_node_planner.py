@@ -79,12 +79,13 @@ def count_desired_tasks(view: View, record: WorkloadRecord) -> int:
     """Return the desired number of tasks of a workload.
 
     This is the replica count or, for a per-node workload, the number of nodes that should start or keep a task.
+    A workload with a schedule has no replicas.
     """
     if record.spec.mode is WorkloadMode.PER_NODE:
         tasks = (view.tasks[task_id] for task_id in view.tasks_of(record.namespace, record.name))
         active = {t.desired.node_id for t in tasks if t.active and t.desired.workload_uid == record.uid}
         return len(_classify_nodes(view, record, active)[0])
-    return record.spec.replicas
+    return 0 if record.spec.schedule else record.spec.replicas
 
 
 def count_surplus_tasks(view: View, record: WorkloadRecord, inventory: TaskInventory) -> int:
@@ -93,13 +94,14 @@ def count_surplus_tasks(view: View, record: WorkloadRecord, inventory: TaskInven
     A stopping task does not count if its node or its container runtime is unavailable, because it may never report.
     """
     stopping = sum(not occupant.unknown for occupant in inventory.stopping)
+    stopping += sum(not occupant.unknown for occupant in inventory.runs if not record.spec.replicas)
     if record.spec.mode is WorkloadMode.PER_NODE:
         node_ids = [
             o.task.desired.node_id for slot in inventory.slots.values() for o in slot.occupants if not o.unknown
         ]
         unfit = _classify_nodes(view, record, set(node_ids))[1]
         return stopping + sum(node_id in unfit for node_id in node_ids)
-    return stopping + sum(len(slot.occupants) for slot in choose_slots(inventory, record.spec.replicas)[1])
+    return stopping + sum(len(slot.occupants) for slot in choose_slots(inventory, count_desired_tasks(view, record))[1])
 
 
 def _classify_nodes(view: View, record: WorkloadRecord, occupied: set[str]) -> tuple[tuple[str, ...], dict[str, str]]:

@@ -79,7 +79,7 @@ class _OverlayView:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._view, name)
 
-    def held(self, kind: Kind) -> Mapping[tuple[str, ...], StoredEntry]:
+    def entries_of(self, kind: Kind) -> Mapping[tuple[str, ...], StoredEntry]:
         overrides = self._entries.get(kind)
         return {**self._view.entries_of(kind), **overrides} if overrides else self._view.entries_of(kind)
 

@@ -184,13 +184,15 @@ def _was_completed(view: View, record: WorkloadRecord) -> bool:
 
 
 def related_keys(view: View, record: WorkloadRecord) -> tuple[str, ...]:
-    """Return the etcd keys of a workload's revision and rollout records. These records are deleted together with the
+    """Return the etcd keys of a workload's revisions, rollout and runs. These records are deleted together with the
     workload.
     """
     namespace, name = record.namespace, record.name
     revisions = (keys.revision(namespace, name, generation) for generation in record.history)
     rollout = (keys.rollout(namespace, name),) if (namespace, name) in view.entries_of(Kind.ROLLOUT) else ()
-    return (*revisions, *rollout)
+    runs = keys.runs(namespace, name)
+    has_runs = (namespace, name) in view.entries_of(Kind.RUNS) or runs in view.quarantined
+    return (*revisions, *rollout, *([runs] if has_runs else []))
 
 
 def _find_matching_generation(view: View, record: WorkloadRecord, spec: WorkloadSpec) -> int:

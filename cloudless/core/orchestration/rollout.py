@@ -62,6 +62,7 @@ _NO_DEADLINE_IN = (RolloutPhase.PAUSED, RolloutPhase.AWAITING_PROMOTION, Rollout
 _Phase = RolloutPhase
 _REPLACING = "tasks are being replaced"
 _AWAITING_DEPENDENCIES = "waits for other workloads"
+_AWAITING_PRE_DEPLOY = "waits for the pre-deploy steps"
 _DEPENDENCY_FAILED = "a required workload has failed"
 
 
@@ -118,7 +119,7 @@ def plan_rollout(
     if stored is None or stored.record.rollout != record.rollout_generation:
         status = _build_initial_status(record, inventory, stored, counts, stamp)
         if awaited:
-            status = replace(status, awaits_others=True, reason=_AWAITING_DEPENDENCIES)
+            status = replace(status, awaits_others=True, reason=_describe_wait(awaited))
         return RolloutStep(
             _write_status(view, workload, status, stamp, f"roll out generation {record.task_generation}")
         )
@@ -136,14 +137,14 @@ def plan_rollout(
             )
         )
     if awaited and not counts.complete:
-        reason = _DEPENDENCY_FAILED if any(dependency.failed for dependency in awaited) else _AWAITING_DEPENDENCIES
+        reason = _DEPENDENCY_FAILED if any(dependency.failed for dependency in awaited) else _describe_wait(awaited)
         after = (
             _enter_phase(status, _Phase.PROGRESSING, reason, counts, stamp.now_ms)
             if status.phase is not _Phase.FAILED
             else status
         )
         if after is not status:  # The deadline restarts now.
-            return RolloutStep(_write_status(view, workload, after, stamp, reason))
+            return RolloutStep(_write_status(view, workload, replace(after, awaits_others=True), stamp, reason))
         limits = RolloutLimits(0, _find_fallback(record, status, inventory), awaits_dependencies=True)
         return replace(_await_dependencies(record, status, counts, awaited, stamp.now_ms), limits=limits)
     if status.awaits_others:
@@ -166,6 +167,10 @@ def plan_rollout(
         build_rollout_limits(record, status, replicas), stalled=stalled, failed=status.phase is _Phase.FAILED
     )
     return RolloutStep(None, limits, waiting, _next_check_s(record, status, counts, stamp.now_ms))
+
+
+def _describe_wait(awaited: Sequence[UnmetDependency]) -> str:
+    return _AWAITING_DEPENDENCIES if any(dependency.workload for dependency in awaited) else _AWAITING_PRE_DEPLOY
 
 
 def _find_fallback(record: WorkloadRecord, status: RolloutRecord, inventory: TaskInventory) -> int:
@@ -397,14 +402,16 @@ def _is_overdue(record: WorkloadRecord, status: RolloutRecord, counts: RolloutCo
     return now_ms - status.progress_at_ms >= record.spec.rollout.progress_deadline_s * 1000
 
 
-def fail_rollout(view: View, workload: Workload, blockers: Sequence[str], stamp: DecisionStamp) -> Change:
+def fail_rollout(
+    view: View, workload: Workload, blockers: Sequence[str], stamp: DecisionStamp, cause: str = ""
+) -> Change:
     """Handle a failed rollout by rolling back to the stable template. If a rollback is impossible or disabled, only
-    mark the rollout as failed.
+    mark the rollout as failed. The default `cause` is the progress deadline.
     """
     record, stored = workload.record, find_rollout(view, workload.record)
     assert stored is not None, "the rollout exceeded its progress deadline, but its status record is missing"
     status = stored.record
-    reason = f"no progress for {record.spec.rollout.progress_deadline_s:g} s"
+    reason = cause or f"no progress for {record.spec.rollout.progress_deadline_s:g} s"
     if blockers:
         reason += f": {'; '.join(blockers)[:BLOCKERS_LENGTH_MAX]}"
     target = _find_rollback_target(view, record, status)

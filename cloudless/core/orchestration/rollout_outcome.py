@@ -43,6 +43,7 @@ class OutcomeReason(StrEnum):
     TASKS_FAILED = "tasks-failed"
     CRASHING = "crashing"
     IMAGE_UNAVAILABLE = "image-unavailable"
+    PRE_DEPLOY_FAILED = "pre-deploy-failed"
 
 
 _HELD_PHASES = {"PAUSED": OutcomeReason.PAUSED, "AWAITING_PROMOTION": OutcomeReason.AWAITING_PROMOTION}
@@ -72,6 +73,7 @@ class RolloutFacts:
     blocked_by: str = ""
     second_server: str = ""
     prefetch_error: str = ""
+    pre_deploy_error: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +116,9 @@ def _list_failures(facts: RolloutFacts, superseded_generation: int) -> Iterator[
         yield _describe_superseded(facts, superseded_generation)
     if _is_awaiting_leader(facts):  # the remaining facts still describe the previous rollout
         return
+    if facts.pre_deploy_error:
+        hint = f"run `cloudless workload runs {name}` to see the steps and their output"
+        yield OutcomeReason.PRE_DEPLOY_FAILED, f"{name}: {facts.pre_deploy_error}", hint
     if facts.phase == "FAILED":
         yield OutcomeReason.STALLED, f"{name}: {facts.phase_reason}", explain_hint
     if facts.second_server:

@@ -19,6 +19,7 @@ from cloudless.core.orchestration.per_node_planner import count_desired_tasks, c
 from cloudless.core.orchestration.prefetch.prefetch_status import list_prefetch_failures
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.rollout import find_rollback_in_s
+from cloudless.core.orchestration.runs.status import find_pre_deploy_error, uses_runs
 from cloudless.core.orchestration.slot_selection import is_second_server
 from cloudless.core.orchestration.start_order.conditions import find_failed_dependency
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, TaskInventory, build_task_inventory
@@ -46,8 +47,9 @@ class WorkloadState(Enum):
 
     DELETING        the tasks are being stopped, after which the workload is removed
     SCALED_TO_ZERO  no tasks are desired or active
+    SCHEDULED       the workload has an active schedule, whether or not a run is in progress
     COMPLETED       the task of every slot has succeeded and will not run again
-    FAILED          no task is running, and at least one slot has failed permanently
+    FAILED          no task is running, and a pre-deploy step or at least one slot has failed permanently
     UPDATING        tasks of an older template still exist
     RUNNING         the desired number of tasks is running and ready
     STARTING        some tasks are running, and the others are starting or not ready yet
@@ -58,6 +60,7 @@ class WorkloadState(Enum):
 
     DELETING = "DELETING"
     SCALED_TO_ZERO = "SCALED_TO_ZERO"
+    SCHEDULED = "SCHEDULED"
     COMPLETED = "COMPLETED"
     FAILED = "FAILED"
     UPDATING = "UPDATING"
@@ -180,7 +183,10 @@ def summarize_workload(view: View, namespace: str, name: str) -> WorkloadSummary
         "restarting": sum(_is_restarting(view, slot) for slot in inventory.slots.values()),
         "prefetch_failures": len(list_prefetch_failures(view, inventory)),
     }
-    return WorkloadSummary(namespace=namespace, name=name, state=_state_of(workload, inventory, counts), **counts)
+    state = _state_of(workload, inventory, counts)
+    if state is WorkloadState.PENDING and find_pre_deploy_error(view, workload.record):
+        state = WorkloadState.FAILED
+    return WorkloadSummary(namespace=namespace, name=name, state=state, **counts)
 
 
 def summarize_node(view: View, node_id: str) -> NodeSummary:
@@ -228,7 +234,7 @@ def explain_workload(
         dependency.text for dependency in (*plan.awaited, *((failed,) if failed is not None else ()))
     )
     lines = (
-        _format_headline(summary),
+        *_describe_state(view, summary, now_ms),
         *describe_unplaced(inventory, plan.unplaced),
         *plan.waiting,
         *_describe_due_evictions(inventory),
@@ -253,6 +259,18 @@ def explain_workload(
         second_server=find_second_server(view, _get_workload(view, namespace, name), inventory),
         prefetch_error=escape_controls(next(iter(list_prefetch_failures(view, inventory)), "")),
     )
+
+
+def _describe_state(view: View, summary: WorkloadSummary, now_ms: int) -> tuple[str, ...]:
+    """Return the headline of an explanation, followed by the lines that describe the workload's runs."""
+    record, headline = _get_workload(view, summary.namespace, summary.name).record, _format_headline(summary)
+    if not uses_runs(view, record):
+        return (headline,)
+    from cloudless.core.orchestration.runs.explanation import describe_runs, describe_schedule
+
+    if record.spec.schedule and not record.deleted_at_ms:
+        headline = f"{summary.state.value}: {describe_schedule(view, record, now_ms)}"
+    return (headline, *describe_runs(view, record))
 
 
 def _describe_due_evictions(inventory: TaskInventory) -> list[str]:
@@ -281,6 +299,8 @@ def _state_of(workload: Workload, inventory: TaskInventory, counts: Mapping[str,
     done = [slot for slot in inventory.slots.values() if slot.outcome.done is not None]
     if workload.record.deleted_at_ms > 0:
         return WorkloadState.DELETING
+    if workload.record.spec.schedule and workload.record.spec.replicas and not counts["active"]:
+        return WorkloadState.SCHEDULED
     if desired == 0:
         return WorkloadState.SCALED_TO_ZERO if counts["active"] == 0 else WorkloadState.UPDATING
     if counts["active"] > counts["updated"]:

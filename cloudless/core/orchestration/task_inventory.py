@@ -5,6 +5,7 @@ Tasks are classified as follows::
     same workload UID, should run, not terminated   an occupant of its slot
     same workload UID, stop requested               stopping, until its agent reports that it has terminated
     same workload UID, exited on its own            `restart_backoff` decides if the slot is done, waiting or free
+    same workload UID, executes a run               not a replica; see `runs`
     another workload UID                            foreign: must be stopped
 
 Each slot has a target generation. This is the workload's current generation, or the previous one while a rollout holds
@@ -177,6 +178,7 @@ class TaskInventory:
     """All tasks of one workload, grouped by slot.
 
     `stopping` lists the workload's own tasks that were asked to stop and have not been reported as terminated.
+    `runs` lists the tasks of runs that have not terminated.
     `unreachable_s` maps node IDs to the seconds for which the nodes have been unreachable.
     """
 
@@ -185,6 +187,7 @@ class TaskInventory:
     stopping: tuple[Occupant, ...]
     foreign: tuple[Task, ...]
     unreachable_s: Mapping[str, float] = field(default_factory=dict)
+    runs: tuple[Occupant, ...] = ()
 
     def slot(self, number: int) -> Slot:
         return self.slots.get(number) or Slot(number, self.generation)
@@ -199,10 +202,13 @@ def build_task_inventory(
     slots: dict[int, Slot] = {}
     stopping: list[Occupant] = []
     foreign: list[Task] = []
+    runs: list[Occupant] = []
     for task in tasks_of(view, record.namespace, record.name):
         number = task.desired.slot
         if task.desired.workload_uid != record.uid:
             foreign.append(task)
+        elif task.desired.run:
+            runs += [] if task.ended else [_build_occupant(view, workload, task, now_ms, unreachable_s)]
         elif task.active:
             slot = slots.setdefault(number, Slot(number, target))
             slot.occupants.append(_build_occupant(view, workload, task, now_ms, unreachable_s))
@@ -217,7 +223,7 @@ def build_task_inventory(
             slot.ended.sort(key=lambda task: (task.desired_create_revision, task.id))
             slot.has_new_login = has_new_login(view, slot.ended[-1])
             slot.evaluate_outcome(record.spec.restart_policy, now_ms)
-    return TaskInventory(target, slots, tuple(stopping), tuple(foreign), unreachable_s)
+    return TaskInventory(target, slots, tuple(stopping), tuple(foreign), unreachable_s, tuple(runs))
 
 
 def _mark_moving(occupants: list[Occupant]) -> list[Occupant]:

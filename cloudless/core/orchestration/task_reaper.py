@@ -5,6 +5,7 @@ to stop, if it is outdated and the rollout is complete, or if its slot has a new
 anyway:
 
 - The newest few tasks of each workload, so that users can see what happened.
+- The tasks of the runs in the run history, so that users can read their logs.
 - Failed tasks that still count toward the backoff of their slot.
 - The newest task of each slot that may be filled again. The next task ID is derived from it, and must not repeat the ID
   of a deleted task.
@@ -25,6 +26,7 @@ from cloudless.core.model import RolloutPhase, WorkloadMode, WorkloadRecord
 from cloudless.core.orchestration.node_downtime import REMOVED_S, node_downtime_s
 from cloudless.core.orchestration.restart_backoff import TRACKED_EXITS_MAX
 from cloudless.core.orchestration.revisions import find_rollout
+from cloudless.core.orchestration.runs.status import read_history
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.orchestration.task_transactions import delete_task
 from cloudless.core.plan import Change, Precondition
@@ -80,13 +82,16 @@ def _reap_workload(view: View, namespace: str, name: str, now_ms: int, keep: int
         return []
     foreign = [task for task in tasks if task.desired.workload_uid != record.uid and _is_finished(view, task)]
     own = sorted(
-        (task for task in tasks if task.desired.workload_uid == record.uid),
+        (task for task in tasks if task.desired.workload_uid == record.uid and not task.desired.run),
         key=lambda task: (task.desired_create_revision, task.id),
         reverse=True,
     )
     unneeded = [task for task in _find_unneeded(own, _needed_generations(view, record)) if _is_finished(view, task)]
     kept = {task.id for task in [task for task in unneeded if not _is_node_removed(view, task)][:keep]}
     kept |= _find_backoff_history(own, _needed_generations(view, record), now_ms)
+    if runs := [task for task in tasks if task.desired.run and task.desired.workload_uid == record.uid]:
+        unneeded += [task for task in runs if _is_finished(view, task)]
+        kept |= {run.task_id for run in read_history(view, record).runs if run.active or run.node_id in view.nodes}
     kept |= {task.id for task in unneeded if may_write(task, tasks)}
     if record.spec.mode is WorkloadMode.REPLICATED:
         newest = {task.desired.slot: task.id for task in reversed(own) if not _is_node_removed(view, task)}

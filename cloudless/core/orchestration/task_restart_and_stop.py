@@ -24,6 +24,8 @@ from cloudless.errors import Conflict
 
 LEVEL = "0.2"
 """The feature level from which coordinators and agents can restart a task in place."""
+STOPPED_BY_USER = "stopped by a user"
+"""This reason is stored in task records and compared later, so it must not be reworded."""
 _STARTING_STATES = (None, TaskState.ACCEPTED, TaskState.STARTING)
 
 
@@ -47,6 +49,11 @@ def restart(view: View, task: Task, now_ms: int) -> Restart:
     Raises Conflict if the task is not active, or if its node or its container runtime is unavailable.
     """
     _require_active(task)
+    if task.desired.run:
+        raise Conflict(
+            f"cannot restart task {task.id}, because a run is never repeated",
+            hint=f"run `cloudless task stop {task.id}`, and start a new run with `cloudless workload run`",
+        )
     node = view.nodes.get(task.desired.node_id)
     if node is None or not node.reachable:
         raise Conflict(
@@ -72,7 +79,7 @@ def restart(view: View, task: Task, now_ms: int) -> Restart:
     return Restart(change, attempt)
 
 
-def stop(task: Task, now_ms: int, reason: str = "stopped by a user") -> Change:
+def stop(task: Task, now_ms: int, reason: str = STOPPED_BY_USER) -> Change:
     """Return the change that stops a task. Raises Conflict if the task is already stopping or has terminated."""
     _require_active(task)
     return stop_task(task, DecisionStamp(task.desired.term, now_ms), reason)

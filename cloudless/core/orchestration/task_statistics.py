@@ -24,7 +24,7 @@ class ClusterCounts:
 
     - `running`: the number of running tasks, without the tasks whose state is unknown.
     - `live`: the number of tasks that have not terminated.
-    - `wanted`: the number of desired replicas, excluding completed jobs.
+    - `wanted`: the number of desired replicas and active runs, excluding completed jobs.
     - `unreached`: the nodes that send heartbeats but do not accept incoming connections, with the reason.
     """
 
@@ -54,17 +54,19 @@ def count_cluster(view: View) -> ClusterCounts:
 def _count_desired(view: View, tasks: Iterable[Task]) -> int:
     slots: Counter[tuple[str, str]] = Counter()
     done: set[tuple[str, str, int]] = set()
+    total = 0
     for task in tasks:
         ref = (task.desired.namespace, task.desired.workload)
-        if task.active:
+        if task.desired.run:
+            total += task.active
+        elif task.active:
             slots[ref] += 1
         elif task.state is TaskState.COMPLETED:
             done.add((*ref, task.desired.slot))
     done_of = Counter(ref[:2] for ref in sorted(done))
-    total = 0
     for ref, workload in view.workloads.items():
         spec = workload.record.spec
-        if workload.record.deleted_at_ms:
+        if workload.record.deleted_at_ms or spec.schedule:
             continue
         if spec.mode is WorkloadMode.PER_NODE:
             total += slots[ref]

@@ -56,7 +56,7 @@ def newest_by_slot(view: View, workload: Workload) -> dict[int, int]:
     newest: dict[int, int] = {}
     for task_id in view.tasks_of(workload.record.namespace, workload.record.name):
         task = view.tasks[task_id]
-        if task.desired.workload_uid == workload.record.uid:
+        if task.desired.workload_uid == workload.record.uid and not task.desired.run:
             slot = task.desired.slot
             revision = task.desired_revision if task.wanted else task.desired_create_revision
             newest[slot] = max(newest.get(slot, 0), revision)

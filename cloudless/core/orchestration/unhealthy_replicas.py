@@ -28,7 +28,7 @@ def count_unhealthy_replicas(view: View, unplaced: Mapping[Ref, int], now_ms: in
     newest: dict[tuple[Ref, int], Task] = {}
     for task in view.tasks.values():
         desired = task.desired
-        if not task.wanted:
+        if not task.wanted or desired.run:
             continue
         slot_key = ((desired.namespace, desired.workload), desired.slot)
         existing = newest.get(slot_key)
@@ -46,7 +46,7 @@ def _count_awaiting_dependencies(view: View, now_ms: int) -> Counter[Ref]:
         {
             ref: record.spec.replicas
             for ref, record in waiting.items()
-            if not view.tasks_of(*ref) and now_ms - record.created_at_ms > STARTUP_GRACE_MS
+            if not (record.spec.schedule or view.tasks_of(*ref)) and now_ms - record.created_at_ms > STARTUP_GRACE_MS
         }
     )
 

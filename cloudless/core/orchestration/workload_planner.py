@@ -12,21 +12,32 @@ own earlier commits, because the ID of a new task is derived from revisions in t
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cloudless.core import keys
-from cloudless.core.model import WorkloadMode, WorkloadSpec
+from cloudless.core.model import RolloutPhase, WorkloadMode, WorkloadSpec
 from cloudless.core.orchestration.condition_evictions import describe_condition
 from cloudless.core.orchestration.groups.group_placement import evict_separated_tasks
 from cloudless.core.orchestration.node_downtime import REMOVED_S, describe_downtime, node_downtime_s
-from cloudless.core.orchestration.per_node_planner import PerNodeReconciler, assign_node_slots
-from cloudless.core.orchestration.revisions import related_keys
-from cloudless.core.orchestration.rollout import fail_rollout, plan_rollout
+from cloudless.core.orchestration.per_node_planner import (
+    NodeSlots,
+    PerNodeReconciler,
+    assign_node_slots,
+    count_desired_tasks,
+)
+from cloudless.core.orchestration.revisions import find_rollout, related_keys
+from cloudless.core.orchestration.rollout import RolloutStep, fail_rollout, plan_rollout
 from cloudless.core.orchestration.rollout_limits import allow_drain_moves, hold_back_slots
+from cloudless.core.orchestration.runs.status import (
+    describe_pre_deploy_wait,
+    find_pre_deploy_error,
+    needs_pre_deploy,
+    uses_runs,
+)
 from cloudless.core.orchestration.slot_reconciler import SlotReconciler
 from cloudless.core.orchestration.slot_selection import choose_slots, vacant_slots
 from cloudless.core.orchestration.start_order.conditions import UnmetDependency, find_unmet_dependencies
-from cloudless.core.orchestration.task_inventory import build_task_inventory, tasks_of
+from cloudless.core.orchestration.task_inventory import Slot, TaskInventory, build_task_inventory, tasks_of
 from cloudless.core.orchestration.task_transactions import DecisionStamp, delete_task, delete_workload, stop_task
 from cloudless.core.orchestration.unhealthy_reasons import REASONS_MAX, describe_blockers
 from cloudless.core.orchestration.volumes.image_volumes import plan_image_volume_records
@@ -52,6 +63,7 @@ class WorkloadPlan:
     - `blockers`: the reasons why outdated tasks cannot be replaced. They also appear in `waiting`.
     - `volume_conflict`: why a new task cannot use its volumes until a user acts, or "".
     - `unplaced_claims`: why no node fits the workloads that share a new claim with this workload, or "".
+    - `has_pending_run`: a run is waiting to start, which any change in the cluster may allow.
     - `is_sidecar`: the plan depends on the tasks of another workload, even if it is not waiting for anything.
     """
 
@@ -67,6 +79,7 @@ class WorkloadPlan:
     volume_conflict: str = ""
     unplaced_claims: str = ""
     is_sidecar: bool = False
+    has_pending_run: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +176,10 @@ def plan_workload(
         return WorkloadPlan(
             namespace, name, waiting=("the rollout record cannot be read, so the workload is left unchanged",)
         )
+    if keys.runs(namespace, name) in view.quarantined:
+        return WorkloadPlan(
+            namespace, name, waiting=("the run history cannot be read, so the workload is left unchanged",)
+        )
     if changes := plan_image_volume_records(view, workload.record, now_ms):
         return WorkloadPlan(namespace, name, changes)
     return _plan_active_workload(view, workload, stamp, unreachable_s, capacity)
@@ -179,16 +196,66 @@ def _plan_active_workload(
         inventory, kept, replicas = node_slots.inventory, node_slots.wanted_slots(), len(node_slots.wanted)
     else:
         evict_separated_tasks(view, record, inventory, capacity)
-        replicas = record.spec.replicas
+        replicas = count_desired_tasks(view, record)
         kept = choose_slots(inventory, replicas)[0]
-    awaited = find_unmet_dependencies(view, record, stamp.now_ms, unreachable_s)
+    awaited = dependencies = find_unmet_dependencies(view, record, stamp.now_ms, unreachable_s)
+    if needs_pre_deploy(view, record):
+        awaited = (*dependencies, UnmetDependency(describe_pre_deploy_wait(view, record)))
     step = plan_rollout(view, workload, inventory, kept, replicas, stamp, awaited)
-    if step.change is not None:
-        return WorkloadPlan(record.namespace, record.name, (step.change,))
+    if change := step.change or _plan_pre_deploy_failure(view, workload, stamp):
+        return WorkloadPlan(record.namespace, record.name, (change,))
     if step.overdue:  # This plan only identifies the blockers. It is not committed and must not reserve capacity.
         capacity = FreeCapacity(view, unreachable_s)
-    if node_slots is None:
-        slots = (*kept, *vacant_slots(inventory, kept, replicas))
+    if step.overdue or not uses_runs(view, record):
+        return _plan_replicas(view, workload, inventory, kept, node_slots, step, awaited, stamp, capacity)
+
+    from cloudless.core.orchestration.runs.run_planner import RunPlanner
+
+    planner = RunPlanner(view, workload, inventory, stamp, capacity)
+    runs = planner.plan(dependencies)
+    if runs.holds_replicas:
+        waiting = tuple(dependency.text for dependency in awaited)
+        is_sidecar = bool(record.spec.container.sidecar_of.workload)
+        plan = WorkloadPlan(record.namespace, record.name, waiting=waiting, awaited=awaited, is_sidecar=is_sidecar)
+    else:
+        step = replace(step, limits=planner.restrict(step.limits))
+        plan = _plan_replicas(view, workload, inventory, kept, node_slots, step, awaited, stamp, capacity)
+    deadlines = [due_s for due_s in (plan.next_deadline_s, *runs.deadlines) if due_s is not None]
+    return replace(
+        plan,
+        changes=(*runs.changes, *plan.changes),
+        next_deadline_s=min(deadlines, default=None),
+        preemptions=plan.preemptions + runs.preemptions,
+        has_pending_run=runs.has_pending,
+    )
+
+
+def _plan_pre_deploy_failure(view: View, workload: Workload, stamp: DecisionStamp) -> Change | None:
+    """Return the change that fails the current rollout as soon as one of its pre-deploy steps has failed."""
+    if not (error := find_pre_deploy_error(view, workload.record)):
+        return None
+    rollout = find_rollout(view, workload.record)
+    is_progressing = rollout is not None and rollout.record.phase is RolloutPhase.PROGRESSING
+    return fail_rollout(view, workload, (), stamp, error) if is_progressing else None
+
+
+def _plan_replicas(
+    view: View,
+    workload: Workload,
+    inventory: TaskInventory,
+    kept: Sequence[Slot],
+    node_slots: NodeSlots | None,
+    step: RolloutStep,
+    awaited: Sequence[UnmetDependency],
+    stamp: DecisionStamp,
+    capacity: FreeCapacity,
+) -> WorkloadPlan:
+    record = workload.record
+    if record.spec.schedule:  # Stop the replicas from the time before the workload had a schedule.
+        scaled_down = replace(workload, record=replace(record, spec=replace(record.spec, replicas=0)))
+        reconciler = SlotReconciler(view, scaled_down, inventory, stamp, capacity)
+    elif node_slots is None:
+        slots = (*kept, *vacant_slots(inventory, kept, record.spec.replicas))
         hold_back_slots(view, record, inventory, step.limits, slots, stamp.now_ms)
         allow_drain_moves(view, record, step.limits, slots, stamp.now_ms)
         reconciler = SlotReconciler(view, workload, inventory, stamp, capacity, step.limits)

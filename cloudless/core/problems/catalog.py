@@ -121,6 +121,13 @@ _WORKLOADS = (
         "has not become ready within five minutes."),
     ProblemKind("workload-image-unavailable", ERROR,
         "An update cannot continue, because a node cannot fetch the new image. The old task is not stopped."),
+    ProblemKind("pre-deploy-failed", ERROR,
+        "A pre-deploy step has failed and the workload was not rolled back, so its new version cannot start."),
+    ProblemKind("run-failed", ERROR,
+        "The last run of a scheduled workload has failed or timed out. The problem ends when a run succeeds."),
+    ProblemKind("schedule-blocked", ERROR,
+        "A schedule starts no runs, because a run has been unable to start for five minutes, the previous run is on a "
+        "failed node, the schedule cannot be evaluated, or a clock is or was wrong."),
     ProblemKind("tasks-unplaced", ERROR,
         "No node fits some tasks, and the affected workloads are too large or too many to analyze individually."),
 )

@@ -65,7 +65,11 @@ def find_workload_problems(view: View, suspects: Suspects, now_ms: int, *, plan:
     refs = sort_by_priority(view, sorted(ref for ref, due_ms in suspects.due_ms.items() if due_ms <= now_ms))
     plans = _plan_within_budget(view, refs, now_ms) if plan else {}
     analyses = (WorkloadAnalysis(view, view.workloads[ref], suspects.blockers, plans.get(ref), now_ms) for ref in refs)
-    problems = (problem for analysis in analyses if (problem := analysis.find_problem()))
+    problems = [problem for analysis in analyses if (problem := analysis.find_problem())]
+    if view.entries_of(Kind.RUNS):
+        from cloudless.core.problems.run_problems import find_run_problems
+
+        problems += find_run_problems(view, suspects.blockers, now_ms)
     return WorkloadProblems(
         tuple(sorted(problems, key=lambda problem: problem.subject)),
         sum(len(workload_plan.unplaced) for workload_plan in plans.values()),

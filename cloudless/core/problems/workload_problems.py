@@ -14,6 +14,7 @@ from cloudless.core.model.node_condition import RUNTIME_FAILURES
 from cloudless.core.orchestration.per_node_planner import count_desired_tasks
 from cloudless.core.orchestration.prefetch.prefetch_status import describe_prefetch_failure, list_blocking_occupants
 from cloudless.core.orchestration.restart_backoff import describe_exit
+from cloudless.core.orchestration.runs.status import find_current_step, needs_pre_deploy, read_history
 from cloudless.core.orchestration.slot_selection import choose_slots, vacant_slots
 from cloudless.core.orchestration.task_inventory import Slot, build_task_inventory, tasks_of
 from cloudless.core.orchestration.task_statistics import RESTARTS_MIN, is_crash_looping
@@ -216,6 +217,10 @@ class WorkloadAnalysis:
         )
 
     def _find_unready(self) -> ClusterProblem | None:
+        view, record = self._view, self._record
+        step = find_current_step(read_history(view, record), record) if needs_pre_deploy(view, record) else None
+        if step is not None and not any(slot.occupants for slot in self._unready):
+            return None  # The steps have their own timeouts and their own kind of problem.
         tasks = [task for slot in self._unready for task in _tasks_in(slot)]
         changes_ms = [task.observed.ready_since_ms for task in tasks if task.observed and _has_lost_readiness(task)]
         starts_ms = [max(map(_last_change_ms, _tasks_in(slot))) for slot in self._unready if slot.occupants]

@@ -34,7 +34,7 @@ def scan_workloads(view: View, blocked_nodes: Collection[str]) -> dict[Ref, int]
         desired = task.desired
         ref = (desired.namespace, desired.workload)
         record = records.get(ref)
-        if record is None or desired.workload_uid != record.uid:
+        if record is None or desired.workload_uid != record.uid or desired.run:
             continue
         if not task.wanted:
             if desired.node_id in blocked_nodes and not task.ended:

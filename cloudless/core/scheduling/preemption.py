@@ -155,6 +155,7 @@ class _NodeTasks:
             1
             for task in tasks
             if task.wanted
+            and not task.desired.run
             and _is_available(task)
             and task.id not in self._capacity.stopping
             and self._is_reachable(task)

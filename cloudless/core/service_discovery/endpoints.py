@@ -121,8 +121,8 @@ def usable_endpoints(endpoints: tuple[Endpoint, ...]) -> tuple[Endpoint, ...]:
 
 def is_serving(task: Task) -> bool:
     """Return whether a task can serve traffic. The task must be active and reported as running and ready."""
-    observed = task.observed
-    return task.active and observed is not None and observed.state is TaskState.RUNNING and observed.ready
+    observed, is_replica = task.observed, task.active and not task.desired.run
+    return is_replica and observed is not None and observed.state is TaskState.RUNNING and observed.ready
 
 
 def _endpoints_of(view: View, task: Task, requester: Requester, client_node: Node | None) -> Iterator[Endpoint]:

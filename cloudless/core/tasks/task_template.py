@@ -5,11 +5,12 @@ replaces the tasks:
 
 - what runs: image, command, ports, volumes, secrets and files;
 - its limits: requests, limits and security;
-- how the agent monitors and stops it: probes, restart policy, init, kill_mode, stop_grace_s and stop_after_s.
+- how the agent monitors and stops it: probes, restart policy, init, kill_mode, stop_grace_s and stop_after_s;
+- what runs before it: pre_deploy, which only the leader needs.
 
 The other settings are used only by the leader and do not affect running tasks:
 
-- scheduling: mode, replicas, placement, priority and after;
+- scheduling: mode, replicas, placement, priority, after and schedule;
 - how updates are applied: rollout;
 - the handling of unreachable nodes: lost_after_s and reconcile;
 - how clients reach the workload: service.
@@ -59,7 +60,7 @@ def build_task_spec(spec: WorkloadSpec) -> TaskSpec:
 
 def same_task_template(before: WorkloadSpec, after: WorkloadSpec) -> bool:
     """Return whether two workload specs have the same task template. If they do, existing tasks can keep running."""
-    return build_task_spec(before) == build_task_spec(after)
+    return build_task_spec(before) == build_task_spec(after) and before.pre_deploy == after.pre_deploy
 
 
 def with_template(spec: WorkloadSpec, template: WorkloadSpec) -> WorkloadSpec:
@@ -67,5 +68,5 @@ def with_template(spec: WorkloadSpec, template: WorkloadSpec) -> WorkloadSpec:
 
     Routes and service port numbers are adapted to the restored ports. All other settings are unchanged.
     """
-    names = (field.name for field in fields(TaskSpec) if field.name != "unknown_fields")
+    names = ("pre_deploy", *(field.name for field in fields(TaskSpec) if field.name != "unknown_fields"))
     return replace(spec, service=fit_service(spec, template), **{name: getattr(template, name) for name in names})

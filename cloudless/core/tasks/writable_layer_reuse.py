@@ -20,13 +20,14 @@ def list_predecessors(task: TaskDesired, tasks: Mapping[str, LocalTask]) -> tupl
 
     The preferred task comes first. Files are inherited from the last container of a task.
     """
-    if not task.keeps_image_volumes or task.spec.security_context.read_only_root:
+    if task.run or not task.keeps_image_volumes or task.spec.security_context.read_only_root:
         return ()
     earlier = (
         other
         for other in tasks.values()
         if (other.desired.workload_uid, other.desired.slot) == (task.workload_uid, task.slot)
         and other.desired.created_at_ms < task.created_at_ms
+        and not other.desired.run
         and may_have_run(other)
     )
     previous = max(earlier, key=lambda other: (other.desired.created_at_ms, other.id), default=None)

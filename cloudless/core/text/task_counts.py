@@ -22,6 +22,8 @@ def format_task_counts(summary: TaskCounts) -> str:
 
     For a finished job, the summary has the form `5 of 5 completed`.
     """
+    if summary.state == "SCHEDULED":
+        return "scheduled"
     if summary.completed and not summary.active:
         parts = [f"{summary.completed} of {summary.desired} completed"]
     else:

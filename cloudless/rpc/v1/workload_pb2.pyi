@@ -72,6 +72,7 @@ class WorkloadSummary(_message.Message):
     COMPLETED_FIELD_NUMBER: _builtins.int
     RESTARTING_FIELD_NUMBER: _builtins.int
     PREFETCH_FAILURES_FIELD_NUMBER: _builtins.int
+    RUNS_FIELD_NUMBER: _builtins.int
     desired: _builtins.int
     active: _builtins.int
     running: _builtins.int
@@ -88,6 +89,10 @@ class WorkloadSummary(_message.Message):
     """The number of slots whose task has exited or failed to start, and is being restarted."""
     prefetch_failures: _builtins.int
     """The number of outdated tasks that keep running because their node cannot fetch the new image."""
+    @_builtins.property
+    def runs(self) -> Global___RunSummary:
+        """Absent if the workload has no schedule, pre-deploy steps or runs. The other counts do not include runs."""
+
     def __init__(
         self,
         *,
@@ -103,14 +108,51 @@ class WorkloadSummary(_message.Message):
         completed: _builtins.int = ...,
         restarting: _builtins.int = ...,
         prefetch_failures: _builtins.int = ...,
+        runs: Global___RunSummary | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["runs", b"runs"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["active", b"active", "completed", b"completed", "desired", b"desired", "failed", b"failed", "pending", b"pending", "prefetch_failures", b"prefetch_failures", "ready", b"ready", "restarting", b"restarting", "running", b"running", "state", b"state", "unknown", b"unknown", "updated", b"updated"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["active", b"active", "completed", b"completed", "desired", b"desired", "failed", b"failed", "pending", b"pending", "prefetch_failures", b"prefetch_failures", "ready", b"ready", "restarting", b"restarting", "running", b"running", "runs", b"runs", "state", b"state", "unknown", b"unknown", "updated", b"updated"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___WorkloadSummary: _TypeAlias = WorkloadSummary  # noqa: Y015
+
+@_typing.final
+class RunSummary(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RUNNING_FIELD_NUMBER: _builtins.int
+    PENDING_FIELD_NUMBER: _builtins.int
+    NEXT_DUE_MS_FIELD_NUMBER: _builtins.int
+    LAST_FAILED_FIELD_NUMBER: _builtins.int
+    PRE_DEPLOY_ERROR_FIELD_NUMBER: _builtins.int
+    running: _builtins.int
+    """The number of runs that have a task and have not ended."""
+    pending: _builtins.int
+    """The number of runs that are waiting to start."""
+    next_due_ms: _builtins.int
+    """The next due time, or 0 if the workload has no active schedule."""
+    last_failed: _builtins.bool
+    """Whether the workload has a schedule and its most recent result is a failure."""
+    pre_deploy_error: _builtins.str
+    """Why the pre-deploy hook of the latest rollout has failed. Empty if it has not failed."""
+    def __init__(
+        self,
+        *,
+        running: _builtins.int = ...,
+        pending: _builtins.int = ...,
+        next_due_ms: _builtins.int = ...,
+        last_failed: _builtins.bool = ...,
+        pre_deploy_error: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["last_failed", b"last_failed", "next_due_ms", b"next_due_ms", "pending", b"pending", "pre_deploy_error", b"pre_deploy_error", "running", b"running"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RunSummary: _TypeAlias = RunSummary  # noqa: Y015
 
 @_typing.final
 class Workload(_message.Message):

@@ -35,6 +35,7 @@ from cloudless.core.tasks.node_features import (
     MOVE_VOLUMES,
     SECRETS,
     SERVICE_MAP,
+    field_feature_of,
 )
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.ports import StartRequest
@@ -53,6 +54,7 @@ from tests.harness.sim.volumes import SimVolumes
 ABILITIES = {
     FIELDS_OF_0_3: "",
     FIELDS_OF_0_4: "",
+    field_feature_of("0.9"): "",
     KEEP_VOLUMES: "",
     MOVE_VOLUMES: "",
     MOUNTS: "",

@@ -18,12 +18,15 @@ class SimClock:
         self._rate = rate
         self._boot_s = boot_s
         self.wall_offset_ms = 0
+        self.latest_wall_ms = 0
 
     def monotonic_s(self) -> float:
         return self._boot_s + (self._loop.now_s - START_S) * self._rate
 
     def wall_ms(self) -> int:
-        return WALL_START_MS + int((self._loop.now_s - START_S) * self._rate * 1000) + self.wall_offset_ms
+        now_ms = WALL_START_MS + int((self._loop.now_s - START_S) * self._rate * 1000) + self.wall_offset_ms
+        self.latest_wall_ms = max(self.latest_wall_ms, now_ms)
+        return now_ms
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds / self._rate)

@@ -15,7 +15,7 @@ from concurrent.futures import ProcessPoolExecutor, as_completed
 from dataclasses import asdict
 from typing import Any
 
-from tests.harness.sim.options import FULL, SMALL, Options, draw_options
+from tests.harness.sim.options import FULL, SMALL, Options, draw_options, draw_schedules
 from tests.harness.sim.report import explain, rerun_command
 from tests.harness.sim.run import Result, collecting_later, run_seed
 
@@ -56,6 +56,7 @@ def _parse() -> argparse.Namespace:
         "--volumes", action="store_true", help="workloads have persistent volumes and secrets in every run"
     )
     parser.add_argument("--rebalancing", action="store_true", help="tasks are moved to better nodes in every run")
+    parser.add_argument("--schedules", action="store_true", help="run schedules through daylight saving changes")
     parser.add_argument("--json", help="write all results to this file")
     return parser.parse_args()
 
@@ -92,6 +93,8 @@ def die_with_parent() -> None:
 
 
 def _draw(seed: int, options: argparse.Namespace) -> Options:
+    if options.schedules:
+        return draw_schedules(seed, size=options.size, coordinators=options.coordinators)
     return draw_options(
         seed,
         size=options.size,

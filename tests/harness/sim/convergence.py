@@ -10,12 +10,14 @@ from tests.harness.sim.checkers.network import find_stale_map
 from tests.harness.sim.checkers.placement import find_room
 from tests.harness.sim.connections.handshake import judge_certificate
 from tests.harness.sim.hosts import VOTERS_MAX
+from tests.harness.sim.schedules import find_unfinished_run
 from tests.harness.sim.world import World, instances
 
 
 def find_trouble(world: World) -> str:
     """Return what is not yet as it should be, "" if all is."""
-    checks = (_members, _certificates, _leaders, _copies, _workloads, _tasks, find_uneven, find_stale_map)
+    workloads = find_unfinished_run if world.options.schedules else _workloads
+    checks = (_members, _certificates, _leaders, _copies, workloads, _tasks, find_uneven, find_stale_map)
     return next((trouble for check in checks if (trouble := check(world))), "")
 
 

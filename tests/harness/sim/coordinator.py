@@ -10,12 +10,14 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from functools import partial
 from random import Random
-from typing import Any
+from types import SimpleNamespace
+from typing import Any, cast
 
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.agents.sessions import Sessions, SessionSettings
 from cloudless.coordinator.api.nodes import NodeHandlers
 from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
+from cloudless.coordinator.api.runs import RunHandlers
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.api.storage.volumes import VolumeHandlers
@@ -26,6 +28,7 @@ from cloudless.coordinator.controllers.event_recorder import EventRecorder
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
 from cloudless.coordinator.controllers.node_liveness import LivenessController
 from cloudless.coordinator.controllers.node_reliability import ReliabilityController
+from cloudless.coordinator.controllers.run_schedules import RunScheduleController
 from cloudless.coordinator.controllers.service_addresses import AddressController
 from cloudless.coordinator.controllers.volume_mover import VolumeMover
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
@@ -49,6 +52,8 @@ from tests.harness.sim.loop import Process
 from tests.harness.sim.surroundings import Surroundings
 from tests.harness.sim.volumes import SimTransfers
 
+CLOCK_CHECK_PERIOD_S = 0.2
+"""Shorter than usual, because `schedules` moves the wall clocks about once per second."""
 PEER_BEAT_PERIOD_S = 0.5
 """Twice the usual: links are most of what a quiet cluster does."""
 
@@ -104,6 +109,7 @@ class CoordinatorLife:
         self.access = StateAccess(own_id, self.replica, self.committer, self.leases, clock, self.ids)
         self.workloads = WorkloadHandlers(self.access)
         self.rollouts = RolloutHandlers(self.access)
+        self.runs = RunHandlers(cast("Any", SimpleNamespace(access=self.access)))
         self.nodes = NodeHandlers(self.access, self.heartbeats.find_heartbeat_age_s)
         self.secrets = SecretHandlers(self.access, issuer) if issuer is not None else None
         self.transfers = SimTransfers(
@@ -184,6 +190,7 @@ class CoordinatorLife:
             ReliabilityController(replica, clock),
             *((self.care.autopilot,) if self.care else ()),
             *((VolumeMover(replica, self.transfers, clock),) if world.moving else ()),
+            *((RunScheduleController(replica, clock, CLOCK_CHECK_PERIOD_S),) if world.feature_level == "0.9" else ()),
             recorder,
             AddressController(replica, clock, recorder.record),
         )

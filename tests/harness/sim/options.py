@@ -104,7 +104,7 @@ class Options:
 
     `membership`, `certificates`, `rollouts` and `placing` are None if the run does not test that feature.
     `rebalance_after_s` is the setting of the same name; above 0, workloads also request spreading. With `volumes`,
-    workloads have persistent volumes and secrets.
+    workloads have persistent volumes and secrets. With `schedules`, all workloads have a schedule instead of replicas.
     """
 
     seed: int
@@ -129,6 +129,7 @@ class Options:
     placing: Placing | None = None
     rebalance_after_s: int = 0
     volumes: bool = False
+    schedules: bool = False
 
     @property
     def moving(self) -> bool:
@@ -138,7 +139,7 @@ class Options:
     @property
     def networked(self) -> bool:
         """Whether there are ports and a service map: in every fourth run, and where volumes move."""
-        return self.moving if self.volumes else self.seed % 4 == 3
+        return self.moving if self.volumes else self.seed % 4 == 3 and not self.schedules
 
 
 ROLLOUTS_SHARE = 0.1
@@ -186,6 +187,12 @@ def draw_options(
         return replace(built, volumes=True, kinds=(*built.kinds, *KINDS_WITH_VOLUMES))
     placing |= Random(f"placing-{seed}").random() < PLACING_SHARE
     return replace(built, placing=draw_placing(seed)) if placing else built
+
+
+def draw_schedules(seed: int, *, size: str = SMALL, coordinators: int = 0) -> Options:
+    """Return the options of a run with schedules. Leader crashes and partitions are enabled in every such run."""
+    drawn = draw_faults(seed, size=size, coordinators=coordinators)
+    return replace(drawn, schedules=True, kinds=(*drawn.kinds, "crash-coordinator", "isolate"))
 
 
 def with_rollouts(options: Options, rollouts: Rollouts) -> Options:

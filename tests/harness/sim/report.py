@@ -34,6 +34,8 @@ def rerun_command(options: Options) -> str:
         words.append("--members")
     if options.certificates is not None and drawn.certificates is None:
         words.append("--certificates")
+    if options.schedules:
+        words.append("--schedules")
     if options.placing is not None and drawn.placing is None:
         words.append("--placing")
     if options.rebalance_after_s and not drawn.rebalance_after_s:

@@ -25,6 +25,7 @@ from tests.harness.sim.faults import Faults
 from tests.harness.sim.loop import START_S, Spinning
 from tests.harness.sim.operators import Operator
 from tests.harness.sim.options import Options
+from tests.harness.sim.schedules import ScheduleUsers
 from tests.harness.sim.world import World
 
 CONVERGE_S = 90.0
@@ -143,6 +144,8 @@ async def _play(world: World, checkers: Sequence[type[Checker]]) -> float:
     sweeping = asyncio.ensure_future(world.host.sweep())
     for name in (*world.coordinator_ids, *world.node_ids):
         world.start(name)
+    if isinstance(world.users, ScheduleUsers):
+        await world.users.deploy()
     faults = Faults(world, Random(f"faults-{options.seed}"))
     running = [asyncio.ensure_future(world.users.run(options.operation_pause_s)), asyncio.ensure_future(faults.run())]
     operator = Operator(world, Random(f"operator-{options.seed}"))

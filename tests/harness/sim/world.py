@@ -29,6 +29,7 @@ from tests.harness.sim.events import AskedStore, Handled, Stored
 from tests.harness.sim.hosts import CoordinatorHosts, NamedSeeds
 from tests.harness.sim.loop import Process, SimLoop
 from tests.harness.sim.options import Options
+from tests.harness.sim.schedules import ScheduleUsers
 from tests.harness.sim.secrecy import NAMES, MemorySecrets, Secrecy
 from tests.harness.sim.surroundings import Surroundings
 from tests.harness.sim.trace import Trace
@@ -79,7 +80,7 @@ class World:
             node_timeout_s=options.node_timeout_s,
             heartbeat_period_s=HEARTBEAT_PERIOD_S,
             lease_ttl_s=options.lease_ttl_s,
-            feature_level="0.3" if options.networked else "0.2" if options.volumes else "",
+            feature_level=_choose_feature_level(options),
             moving=options.moving,
             find_agent=lambda node_id: self.agents.get(node_id),
             address_of=self.address_of,
@@ -107,7 +108,7 @@ class World:
         self.agents: dict[str, AgentLife] = {}
         self._connections: list[Connection] = []
         self._ended: list[Process] = []
-        self.users = Users(
+        self.users: Users | ScheduleUsers = Users(
             self.loop,
             Random(f"users-{seed}"),
             self._call,
@@ -124,6 +125,8 @@ class World:
             moving=options.moving,
             networked=options.networked,
         )
+        if options.schedules:
+            self.users = ScheduleUsers(self, self._call)
         if options.placing is not None or options.rebalance_after_s:
             preemption = options.placing is not None and options.placing.preemption
             settings = SchedulerRecord(preemption=preemption, rebalance_after_s=options.rebalance_after_s)
@@ -349,6 +352,10 @@ class World:
         host.before_write = lambda: self.before_journal(node_id)
         host.after_write = lambda: self.after_journal(node_id)
         return host
+
+
+def _choose_feature_level(options: Options) -> str:
+    return "0.9" if options.schedules else "0.3" if options.networked else "0.2" if options.volumes else ""
 
 
 def _forget_what_was_seen(message: Any) -> Any:

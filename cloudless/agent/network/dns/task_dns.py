@@ -128,9 +128,9 @@ class TaskDns(StartHook):
         if service.open_ports and not (request.spec.container.internal_only or service.shared_networks):
             return request
         if is_plain:
-            return replace(
-                request, networks=await self._networks.ensure_shared(services, service, request.spec.container)
-            )
+            networks = await self._networks.ensure_shared(services, service, request.spec.container)
+            # A run gets no aliases, because it must not receive the workload's traffic.
+            return replace(request, networks=dict.fromkeys(networks, ()) if desired.run else networks)
         if request.spec.executor is ExecutorKind.DOCKER:
             request = await self._add_bridge(services, service, desired, request)
         elif fault := await asyncio.to_thread(find_resolver_problem):

@@ -209,6 +209,7 @@ class Ledger:
 def _has_replacement(task: TaskDesired, tasks: Mapping[str, LocalTask]) -> bool:
     """Return whether a newer task in the same slot has run on this node."""
     later = (other for other in tasks.values() if other.desired.created_at_ms > task.created_at_ms)
+    later = (other for other in later if task.run or not other.desired.run)  # A run does not replace a replica.
     return any(slot_key_of(other.desired) == slot_key_of(task) and may_have_run(other) for other in later)
 
 

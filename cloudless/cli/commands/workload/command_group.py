@@ -40,6 +40,8 @@ _LAZY = {
         "cloudless.cli.commands.workload.rollout:restart",
         "Replace all tasks of a workload, or run a finished job again.",
     ),
+    "run": ("cloudless.cli.commands.workload.runs:run", "Run a workload once, now."),
+    "runs": ("cloudless.cli.commands.workload.runs:runs", "List the recent runs of a workload, or show their output."),
     "port-forward": (
         "cloudless.cli.commands.workload.port_forward:port_forward",
         "Forward local TCP ports to a workload until you press Ctrl-C.",

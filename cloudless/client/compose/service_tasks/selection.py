@@ -58,4 +58,4 @@ def get_running_replicas(client: Client, workload: AnyWorkload, number: int | No
             f"service {get_service_name(workload)} has no running task{replica}",
             hint="run `cloudless compose ps --all` to see the state of the services",
         )
-    return tasks
+    return [entry for entry in tasks if not entry.task.desired.run] or tasks

@@ -72,12 +72,12 @@ def read_task_usage(
 
 def find_running_task(client: Client, namespace: str, workload: str, slot: int | None = None) -> str:
     """Return the ID of the running task for a workload replica. `slot` is the replica index; if it is None, the lowest
-    index is used.
+    index is used. The task of a run is returned only if no replica is running.
 
     Raises NotFound.
     """
     tasks = [task for task in list_tasks(client, namespace, workload) if slot in (None, task.desired.slot)]
-    running = [(task.desired.slot, task.desired.id) for task in tasks if task.state == "RUNNING"]
+    running = [(task.desired.run, task.desired.slot, task.desired.id) for task in tasks if task.state == "RUNNING"]
     if not running:
         where = "" if slot is None else f" in slot {slot}"
         unknown = next((task.desired for task in tasks if task.state == "UNKNOWN"), None)
@@ -91,7 +91,7 @@ def find_running_task(client: Client, namespace: str, workload: str, slot: int |
             f"workload {namespace}/{workload} has no running task{where}{detail}",
             hint="run `cloudless workload explain` to see why no task is running",
         )
-    return min(running)[1]
+    return min(running)[-1]
 
 
 def complete_task_id(

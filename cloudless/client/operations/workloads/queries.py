@@ -57,7 +57,7 @@ def explain_workload(
 def list_wait_reasons(client: Client, workload: Workload, *, read: ReadOptions | None = None) -> list[str]:
     """Return what a workload with dependencies is waiting for. The list is empty for any other workload."""
     record = workload.record
-    if not record.spec.after or workload.summary.state in ("RUNNING", "COMPLETED"):
+    if not record.spec.after or workload.summary.state in ("RUNNING", "COMPLETED", "SCHEDULED"):
         return []
     return list(explain_workload(client, record.namespace, record.name, read=read).waiting)
 

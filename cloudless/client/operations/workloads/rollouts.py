@@ -194,6 +194,11 @@ def wait_completed(client: Client, namespace: str, name: str, timeout_s: float) 
         response = watch.read(name)
         workload, log_source = response.workload, response.blocked_by or name
         condition, summary = workload.record.spec.restart_policy.condition, workload.summary
+        if workload.record.spec.HasField("schedule"):
+            raise InvalidSpec(
+                [Problem("schedule", "a workload with a schedule never completes")],
+                hint=f"run `cloudless workload run {job} --wait` to start a run and wait for it",
+            )
         if RestartCondition.Name(condition).endswith("_ALWAYS"):
             message = (
                 "the restart policy of a job must be ON_FAILURE or NEVER; with ALWAYS, the job's tasks never complete"

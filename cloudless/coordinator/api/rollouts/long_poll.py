@@ -30,7 +30,9 @@ async def wait_for_change(access: StateAccess, request: GetRolloutRequest, conte
     namespace, names = request.namespace or "default", {request.name, *request.wait_names}
     if not request.wait_s or any(_has_changed(access.view, namespace, name, request.wait_revision) for name in names):
         return 0.0
-    record_keys = {build_key(namespace, name) for name in names for build_key in (keys.workload, keys.rollout)}
+    record_keys = {
+        build_key(namespace, name) for name in names for build_key in (keys.workload, keys.rollout, keys.runs)
+    }
     changed, started_s = asyncio.Event(), access.clock.monotonic_s()
 
     def on_applied(applied: Applied) -> None:
@@ -73,6 +75,8 @@ def _has_changed(view: View, namespace: str, name: str, revision: int) -> bool:
 def _list_status_revisions(view: View, record: WorkloadRecord) -> Iterator[int]:
     if (rollout := find_rollout(view, record)) is not None:
         yield rollout.mod_revision
+    if (runs := view.entries_of(keys.Kind.RUNS).get((record.namespace, record.name))) is not None:
+        yield runs.mod_revision
     for task_id in view.tasks_of(record.namespace, record.name):
         task = view.tasks[task_id]
         yield max(task.desired_revision, task.observed_revision)

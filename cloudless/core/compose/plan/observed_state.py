@@ -21,6 +21,7 @@ class ObservedWorkload:
     active: int = 0
     exited: int = 0
     prefetch_failures: int = 0
+    has_failed_pre_deploy: bool = False
 
     @property
     def is_finished(self) -> bool:

@@ -35,6 +35,7 @@ class RestartReason(Enum):
     REQUESTED          the user requested the restart
     EXITED             a task has exited and the cluster will not restart it
     IMAGE_UNAVAILABLE  the new image could not be fetched, and a new rollout retries without a backoff
+    PRE_DEPLOY_FAILED  a pre-deploy step has failed, and a new rollout repeats the steps
     """
 
     NEW_VALUES = "new-values"
@@ -42,6 +43,7 @@ class RestartReason(Enum):
     REQUESTED = "requested"
     EXITED = "exited"
     IMAGE_UNAVAILABLE = "image-unavailable"
+    PRE_DEPLOY_FAILED = "pre-deploy-failed"
 
 
 @dataclass(frozen=True, slots=True)

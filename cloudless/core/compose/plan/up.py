@@ -139,6 +139,9 @@ def plan_startup(
     unfetched = {service for service, workload in before.services.items() if workload.prefetch_failures}
     unfetched -= renewed | {*starts, *(step.service for step in restarts)}
     restarts += [RestartStep(service, RestartReason.IMAGE_UNAVAILABLE) for service in awaited if service in unfetched]
+    unprepared = {service for service, workload in before.services.items() if workload.has_failed_pre_deploy}
+    unprepared -= renewed | {*starts, *(step.service for step in restarts)}
+    restarts += [RestartStep(service, RestartReason.PRE_DEPLOY_FAILED) for service in awaited if service in unprepared]
     not_applied_yet = (step.service for step in applies if step.service not in current.services)
     return StartupPlan(restarts=tuple(restarts), starts=starts, awaited=(*awaited, *not_applied_yet), renewed=renewed)
 

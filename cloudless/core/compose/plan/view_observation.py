@@ -5,6 +5,7 @@ from __future__ import annotations
 from cloudless.core.compose.plan.observed_state import ObservedProject, ObservedWorkload
 from cloudless.core.compose.plan.project_workloads import group_workloads
 from cloudless.core.model import WorkloadRecord
+from cloudless.core.orchestration.runs.status import find_pre_deploy_error
 from cloudless.core.orchestration.status_summary import summarize_workload
 from cloudless.core.state.cluster_view import View
 
@@ -25,4 +26,5 @@ def _observe_workload(view: View, record: WorkloadRecord) -> ObservedWorkload:
         active=summary.active,
         exited=exited,
         prefetch_failures=summary.prefetch_failures,
+        has_failed_pre_deploy=bool(find_pre_deploy_error(view, record)),
     )

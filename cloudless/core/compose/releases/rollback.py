@@ -227,7 +227,9 @@ def _has_exited_tasks(view: View, existing: WorkloadRecord, released: WorkloadRe
     """Return whether a task with the released template has exited on its own and no such task is still running."""
     template = build_task_spec(released.spec)
     tasks = [task for task in tasks_of(view, existing.namespace, existing.name) if task.desired.spec == template]
-    return any(task.ended and task.wanted for task in tasks) and not any(task.active for task in tasks)
+    return any(task.ended and task.wanted and not task.desired.run for task in tasks) and not any(
+        task.active for task in tasks
+    )
 
 
 def _get_state(view: View, record: WorkloadRecord) -> WorkloadState:

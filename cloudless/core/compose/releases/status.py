@@ -17,6 +17,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.orchestration.prefetch.prefetch_status import list_prefetch_failures
 from cloudless.core.orchestration.revisions import find_rollout, is_rollout_complete
+from cloudless.core.orchestration.runs.status import find_pre_deploy_error
 from cloudless.core.orchestration.status_summary import WorkloadState, summarize_workload
 from cloudless.core.orchestration.task_inventory import TaskInventory, build_task_inventory
 from cloudless.core.plan import Change, Precondition, PutRecord
@@ -94,6 +95,8 @@ def _with_status(
 def _describe_failure(view: View, record: WorkloadRecord, released: WorkloadRecord, inventory: TaskInventory) -> str:
     if record.rollback_of and not same_task_template(record.spec, released.spec):
         return "was rolled back"
+    if find_pre_deploy_error(view, record):
+        return "has a failed pre-deploy step"
     slots = inventory.slots.values()
     if any(slot.outcome.done is not None and slot.outcome.done.state is not TaskState.COMPLETED for slot in slots):
         return "failed and will not be restarted"

@@ -11,6 +11,7 @@ from cloudless.core.manifest.declarations.isolation import CONTAINERS, SECURITY
 from cloudless.core.manifest.declarations.lifecycle import HEALTH, ROLLOUT
 from cloudless.core.manifest.declarations.name_resolution import NAME_RESOLUTION
 from cloudless.core.manifest.declarations.network import INGRESS, PORTS
+from cloudless.core.manifest.declarations.runs import RUNS
 from cloudless.core.manifest.declarations.scheduling import PLACEMENT, REPLICAS, RESOURCES
 from cloudless.core.manifest.declarations.storage import FILES, SECRETS, VOLUMES
 from cloudless.core.manifest.declarations.task import TASK
@@ -53,6 +54,7 @@ SECTIONS: dict[str, tuple[Field, ...]] = {
     "Placement": PLACEMENT,
     "Health and lifecycle": HEALTH,
     "Rollout": ROLLOUT,
+    "Jobs and hooks": RUNS,
     "Containers": CONTAINERS,
     "Security": SECURITY,
 }

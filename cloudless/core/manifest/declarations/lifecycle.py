@@ -7,7 +7,7 @@ from functools import partial
 from cloudless.core.manifest import probes, rollout
 from cloudless.core.manifest.container import read_stop_signal
 from cloudless.core.manifest.declarations.task import COMMAND
-from cloudless.core.manifest.fields.declaration import Field, Inline, Nested, Record, Since, always
+from cloudless.core.manifest.fields.declaration import Computed, Field, Inline, Nested, Record, Since, always
 from cloudless.core.manifest.fields.value_types import (
     FLAG,
     NAME_OR_NUMBER,
@@ -216,7 +216,8 @@ HEALTH = (
         "restart_policy.condition",
         Custom(_read_restart_condition, AnyOf((Choice(RestartCondition), Literals((False, "no", "No", "NO"))))),
         "Determines when a task that has exited is restarted. You can also set the value directly, as in "
-        "`restartPolicy: NEVER`. `no` is the same as `NEVER`.",
+        "`restartPolicy: NEVER`. `no` is the same as `NEVER`. With a `schedule`, the default is `NEVER`.",
+        default=Computed(lambda default, schedule: RestartCondition.NEVER if schedule else default, ("schedule",)),
         written=always,
         is_shorthand=True,
     ),

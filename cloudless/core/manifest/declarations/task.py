@@ -36,6 +36,8 @@ def _clears_entrypoint(owner: object, spec: TaskSpec | WorkloadSpec) -> bool:
     return spec.executor is ExecutorKind.DOCKER and spec.command == ("",) and not spec.args
 
 
+ENV = Custom(_read_env, _CONTAINER_ENV, needs=("executor",))
+
 TASK = (
     Field(
         "executor",
@@ -83,7 +85,7 @@ TASK = (
     Field(
         "env",
         "env",
-        Custom(_read_env, _CONTAINER_ENV, needs=("executor",)),
+        ENV,
         "The environment variables of the task. Values such as `022`, `1.10` and `no` are passed exactly as written, "
         "even without quotes. For a container, names can also contain `.` and `-`.",
         since=(Since("0.3", for_keys=lambda name: "." in name or "-" in name, feature=""),),

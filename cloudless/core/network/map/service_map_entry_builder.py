@@ -106,7 +106,7 @@ def derive_entry(view: View, key: str, domain: str, coordinators: Mapping[str, s
 
 def build_task_entry(desired: TaskDesired, host: str, ports: Mapping[str, int]) -> MapEntry:
     """Return the map entry for a ready task, using the host and ports that its agent reported."""
-    if not (host := find_host(host)):
+    if desired.run or not (host := find_host(host)):
         return MapEntry(key=TASKS + desired.id)
     known = (*desired.spec.ports, *(list_discovered(ports) if discovers_ports(desired.spec) else ()))
     numbers = {port.name: ports[port.name] for port in known if 0 < ports.get(port.name, 0) <= PORT_MAX}

@@ -92,7 +92,9 @@ class PrefetchPlanner:
     def _find_previous_task(self, slot: int) -> Task | None:
         if self._previous_tasks is None:
             tasks = tasks_of(self.view, self.record.namespace, self.record.name)
-            ordered = sorted(tasks, key=lambda task: task.desired_create_revision)
+            ordered = sorted(
+                (task for task in tasks if not task.desired.run), key=lambda task: task.desired_create_revision
+            )
             self._previous_tasks = {t.desired.slot: t for t in ordered if t.desired.workload_uid == self.record.uid}
         return self._previous_tasks.get(slot)
 

@@ -37,24 +37,34 @@ class OwnerChoice(NamedTuple):
 
 
 def choose_owner(
-    view: View, record: WorkloadRecord, sidecar: SidecarOf, volume: VolumeLocation | None, planned: Iterable[Task]
+    view: View,
+    record: WorkloadRecord,
+    sidecar: SidecarOf,
+    volume: VolumeLocation | None,
+    planned: Iterable[Task],
+    *,
+    for_run: bool = False,
 ) -> OwnerChoice:
     """Choose the owner for a new task of the workload `record`.
 
     `volume` is the location of the new task's volumes. `planned` lists the owners that the current plan has already
-    chosen for other tasks of the workload.
+    chosen for other tasks of the workload. A run uses no ports, so it may join any replica of the owner.
     """
-    own_tasks = tasks_of(view, record.namespace, record.name)
+    own_tasks = [task for task in tasks_of(view, record.namespace, record.name) if not task.desired.run]
     if ONE_OFF_ANNOTATION in record.annotations and own_tasks:
         return OwnerChoice(wait_reason="the task of `compose run` is not replaced, because its command would run twice")
     owner = view.workloads.get((record.namespace, sidecar.workload))
     if owner is None:
         return OwnerChoice(wait_reason=f"waiting for workload {sidecar.workload}, which does not exist yet")
-    active = [task for task in tasks_of(view, record.namespace, sidecar.workload) if task.active]
+    active = [
+        task for task in tasks_of(view, record.namespace, sidecar.workload) if task.active and not task.desired.run
+    ]
     replicas = len(active) if owner.record.spec.mode is WorkloadMode.PER_NODE else owner.record.spec.replicas
     share = -(-record.spec.replicas // max(1, replicas))
     counts = Counter([*(task.desired.owner_task_id for task in own_tasks if not task.ended), *(t.id for t in planned)])
-    candidates = [task for task in active if counts[task.id] < share and _can_be_joined(view, task, sidecar)]
+    candidates = [
+        task for task in active if (for_run or counts[task.id] < share) and _can_be_joined(view, task, sidecar)
+    ]
     if not candidates:
         state = "ready" if sidecar.when_ready else "running"
         return OwnerChoice(wait_reason=f"the sidecar is waiting for a {state} task of workload {sidecar.workload}")

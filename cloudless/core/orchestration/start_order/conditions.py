@@ -8,6 +8,8 @@ Conditions are evaluated on the newest template of the dependency::
     STARTED      a task is running or has terminated
     COMPLETED    the desired number of tasks has completed, and the template was not restored by a rollback
 
+A workload with a schedule is always started and ready, and has completed if its last run has succeeded.
+
 While a rollout is paused, awaits promotion or has failed, the tasks of the previous template also count, because they
 are the tasks that are actually running.
 """
@@ -28,6 +30,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.orchestration.per_node_planner import count_desired_tasks
 from cloudless.core.orchestration.revisions import find_rollout
+from cloudless.core.orchestration.runs.status import find_last_result, find_pre_deploy_error, read_history
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, TaskInventory, build_task_inventory
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
@@ -60,8 +63,15 @@ def find_unmet_dependencies(
 
     The result is empty once the workload or its newest rollout has started.
     """
-    if not record.spec.after or _has_started(view, record):
+    if not record.spec.after or record.spec.schedule or _has_started(view, record):
         return ()
+    return check_dependencies(view, record, now_ms, unreachable_s)
+
+
+def check_dependencies(
+    view: View, record: WorkloadRecord, now_ms: int, unreachable_s: Mapping[str, float]
+) -> tuple[UnmetDependency, ...]:
+    """Return the dependencies of a workload that are not met at the moment."""
     results = (
         (dependency, check_condition(view, record.namespace, dependency, now_ms, unreachable_s))
         for dependency in record.spec.after
@@ -119,7 +129,7 @@ def _has_started(view: View, record: WorkloadRecord) -> bool:
         return True
     if not record.rollout_generation:
         tasks = (view.tasks[task_id] for task_id in view.tasks_of(record.namespace, record.name))
-        return any(task.desired.workload_uid == record.uid for task in tasks)
+        return any(task.desired.workload_uid == record.uid and not task.desired.run for task in tasks)
     stored = find_rollout(view, record)
     current = stored is not None and stored.record.rollout == record.rollout_generation
     return current and stored is not None and not stored.record.awaits_others
@@ -136,6 +146,12 @@ def check_condition(
     record = workload.record
     if record.deleted_at_ms:
         return UnmetDependency("it is being deleted")
+    if record.spec.schedule and record.spec.replicas:
+        last = find_last_result(read_history(view, record))
+        is_met = dependency.condition is not StartCondition.COMPLETED or (last is not None and not last.failed)
+        return None if is_met else UnmetDependency("its last run has not succeeded")
+    if error := find_pre_deploy_error(view, record):
+        return UnmetDependency(f"its {error}; {_restart_hint(record)}", failed=True)
     replicas = count_desired_tasks(view, record)
     if not replicas:
         return UnmetDependency(

@@ -18,6 +18,7 @@ from tests.harness.sim.checkers.placement import PlacementKept
 from tests.harness.sim.checkers.requests import AcknowledgedSurvive, AnsweredInTime, OneEffect, ReadsFresh
 from tests.harness.sim.checkers.revisions import Forward, NeverServedBack, SameDigest
 from tests.harness.sim.checkers.rollouts import DeadlineKept, PauseKept, RolledBackOnce, SurgeKept
+from tests.harness.sim.checkers.schedules import DueTimesKept, RunsExecutedOnce
 from tests.harness.sim.checkers.secrets import SecretsKept
 from tests.harness.sim.checkers.tasks import (
     FloorKept,
@@ -66,6 +67,9 @@ OF_ROLLOUTS: tuple[type[Checker], ...] = (SurgeKept, PauseKept, RolledBackOnce, 
 
 def checkers_for(options: Options) -> tuple[type[Checker], ...]:
     """Return what watches a run under these options."""
+    if options.schedules:
+        of_replicas = (SlotsFilledOnce, HealthyTasksStay, FloorKept, MovesKept, OneEffect, AcknowledgedSurvive)
+        return (DueTimesKept, RunsExecutedOnce, *(checker for checker in ALL if checker not in of_replicas))
     # Who has a volume moved has its task stopped.
     common = [checker for checker in ALL if not options.moving or checker not in (HealthyTasksStay, FloorKept)]
     return (

@@ -19,9 +19,11 @@ from cloudless.core.model import (
     NetworkNames,
     NodeOperator,
     NodeTerm,
+    OverlapPolicy,
     Placement,
     Port,
     PortProtocol,
+    PreDeployStep,
     Probe,
     ProbeKind,
     Reconcile,
@@ -34,6 +36,7 @@ from cloudless.core.model import (
     Route,
     RouteProtocol,
     RouteTls,
+    RunSchedule,
     SecretUse,
     SecurityContext,
     ServicePort,
@@ -219,6 +222,18 @@ FULL = WorkloadSpec(
     stop_after_s=60.0,
     init=True,
     kill_mode=KillMode.MIXED,
+    pre_deploy=(
+        PreDeployStep(
+            command=("migrate",),
+            args=("up",),
+            image="tools",
+            env={"B": "2"},
+            working_dir="/app",
+            run_as_user=7,
+            run_as_group=8,
+            timeout_s=9.0,
+        ),
+    ),
 )
 """Every field differs from its default but `mode` and `hostNetwork`, which exclude others; so do percentages."""
 
@@ -247,7 +262,12 @@ SIDECAR = replace(
     ),
 )
 OFFLINE = replace(HOSTED, container=ContainerSettings(no_network=True))
-SAMPLES = (PLAIN, OFFLINE, SIDECAR, FULL, PER_NODE, COUNTED, HOSTED)
+SCHEDULED = replace(
+    PLAIN,
+    restart_policy=RestartPolicy(condition=RestartCondition.NEVER),
+    schedule=RunSchedule(cron="0 3 * * *", time_zone="Europe/Berlin", overlap=OverlapPolicy.QUEUE, timeout_s=0.0),
+)
+SAMPLES = (PLAIN, SCHEDULED, OFFLINE, SIDECAR, FULL, PER_NODE, COUNTED, HOSTED)
 
 
 def read(spec: Any) -> tuple[WorkloadSpec, list[str]]:

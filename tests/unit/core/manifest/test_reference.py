@@ -18,7 +18,7 @@ from tests.architecture.tree import ROOT
 from tests.unit.core.manifest.samples import SAMPLES
 
 FREE_MAPPINGS = {"env", "placement.nodeSelector", "extraHosts", "sysctls", "containerLabels", "tmpfs"}
-FREE_MAPPINGS |= {"networkNames.links", "staticAddresses"}
+FREE_MAPPINGS |= {"networkNames.links", "staticAddresses", "preDeploy[].env"}
 """Their keys are the user's own."""
 
 SAME_FIELDS = (
@@ -40,7 +40,7 @@ def paths(value: Any, at: str) -> Iterator[str]:
         and at not in FREE_MAPPINGS
         and not at.endswith(("[].labels", "[].driverOptions", "Headers"))
     ):
-        if at.endswith(("Probe", ".http", ".tcp", ".exec", ".image")):
+        if at.endswith(("Probe", "schedule", ".http", ".tcp", ".exec", ".image")):
             yield at
         for name, held in value.items():
             yield from paths(held, f"{at}.{name}" if at else name)

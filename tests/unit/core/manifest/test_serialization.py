@@ -21,12 +21,13 @@ from cloudless.core.model import (
     WorkloadSpec,
 )
 from cloudless.core.text.field_reader import to_snake
-from tests.unit.core.manifest.samples import FULL, PLAIN, SAMPLES, SIDECAR, read
+from tests.unit.core.manifest.samples import FULL, PLAIN, SAMPLES, SCHEDULED, SIDECAR, read
 
 OTHER = replace(
     FULL,
     mode=WorkloadMode.PER_NODE,
     gives_gpus=True,
+    schedule=SCHEDULED.schedule,
     image_digest="ab",
     security_context=replace(FULL.security_context, run_as_user_name="web", run_as_group_name="www"),
     container=replace(FULL.container, sidecar_of=SIDECAR.container.sidecar_of, host_network=True, no_network=True),
@@ -42,7 +43,7 @@ def names_of(value_class: type[Any]) -> set[str]:
     return {field.name for field in fields(value_class)} - {"unknown_fields"}
 
 
-TEMPLATE = names_of(TaskSpec)
+TEMPLATE = names_of(TaskSpec) | {"pre_deploy"}
 
 
 def changes(before: Any, after: Any) -> Iterator[tuple[str, Any]]:
@@ -143,5 +144,5 @@ def test_changing_what_runs_replaces_the_tasks(name: str) -> None:
 
 def test_what_a_task_cannot_know_is_left_out_of_its_template() -> None:
     left = names_of(WorkloadSpec) - TEMPLATE
-    assert left == set("mode replicas priority placement rollout lost_after_s reconcile after service".split())
+    assert left == set("mode replicas priority placement rollout lost_after_s reconcile after service schedule".split())
     assert names_of(WorkloadSpec) > TEMPLATE

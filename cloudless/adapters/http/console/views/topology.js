@@ -11,7 +11,7 @@ import { Places } from "./places.js";
 import { ProblemList, plain, problemsOf } from "./problems.js";
 import { askForOpen } from "./rollouts.js";
 
-const CALM = new Set(["RUNNING", "COMPLETED", "SCALED_TO_ZERO"]);
+const CALM = new Set(["RUNNING", "COMPLETED", "SCALED_TO_ZERO", "SCHEDULED"]);
 const WANTING_MAX = 8;
 // The sort order of workload states. States that are most likely to need an operator's attention come first.
 const BY_NEED = ["FAILED", "DEGRADED", "PENDING", "UPDATING", "STARTING", "DELETING"];

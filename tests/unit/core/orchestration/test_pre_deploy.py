@@ -1,0 +1,145 @@
+"""Pre-deploy steps run once per template, and their failure stops the rollout."""
+
+import pytest
+
+from cloudless.core.artifacts.image_references import list_registry_images
+from cloudless.core.model import ImagePullPolicy, PreDeployStep, PrefetchStatus, Rollout, StartAfter, TaskState
+from cloudless.core.orchestration.plan_preview import preview_workloads
+from cloudless.core.orchestration.revisions import renew_template
+from tests.harness.builders import DOCKER
+from tests.unit.core.orchestration.runs import RunStage
+from tests.unit.core.orchestration.test_volumes import DATA
+
+MIGRATE = PreDeployStep(args=("migrate",))
+V2 = ("run", "v2")
+
+
+def deploy(steps=(MIGRATE,), **spec):
+    stage = RunStage(pre_deploy=steps, **spec)
+    for _ in steps:
+        assert not stage.replicas
+        stage.finish()
+    return stage
+
+
+def test_the_steps_use_the_new_template_while_the_old_replicas_keep_running():
+    stage = deploy((MIGRATE, PreDeployStep(command=("seed",), env={"B": "2"})), replicas=2, env={"A": "1"})
+    stage.update(command=V2)
+    assert (stage.run_task.desired.spec.command, stage.run_task.desired.spec.args) == (V2, ("migrate",))
+    stage.finish()
+    assert (stage.replicas, stage.run_task.desired.spec.env) == (["v1", "v1"], {"A": "1", "B": "2"})
+    assert stage.explain().hindrances == ("new tasks are waiting for pre-deploy step 2 of 2",)
+    stage.finish()
+    assert (stage.replicas, stage.notes.phase.value) == (["v2", "v2"], "COMPLETED")
+
+
+def test_scaling_restarts_rollbacks_and_new_leaders_do_not_repeat_the_steps():
+    stage = deploy()
+    stage.update(command=V2)
+    stage.term += 1
+    stage.advance()
+    stage.finish()
+    stage.update(replicas=2)
+    for _ in range(3):
+        stage.restart()
+    stage.update(command=("run", "v1"))
+    assert (stage.states, stage.replicas) == (["SUCCEEDED"] * 2, ["v1", "v1"])
+
+
+def test_a_restart_that_may_pull_another_image_repeats_the_steps():
+    stage = deploy(executor=DOCKER, image="app", image_pull_policy=ImagePullPolicy.ALWAYS)
+    stage.restart()
+    assert stage.states == ["SUCCEEDED", "RUNNING"]
+
+
+@pytest.mark.parametrize("volumes", [(), (DATA,)])
+def test_a_failure_rolls_back_at_once_and_the_next_apply_tries_again(volumes):
+    stage = deploy(volumes=volumes)
+    stage.update(command=V2)
+    stage.finish(3)
+    assert (stage.replicas, stage.notes.cause) == (["v1"], "pre-deploy step 1 failed: exit code 3")
+    stage.update(command=V2)
+    stage.finish()
+    assert (stage.states, stage.replicas) == (["SUCCEEDED", "FAILED", "SUCCEEDED"], ["v2"])
+
+
+@pytest.mark.parametrize("volumes", [(), (DATA,)])
+def test_without_a_rollback_the_old_version_runs_until_a_user_retries(volumes):
+    stage = deploy(volumes=volumes, rollout=Rollout(auto_rollback=False))
+    stage.update(command=V2)
+    stage.advance(MIGRATE.timeout_s)
+    stage.advance(3_600)
+    assert (stage.replicas, stage.notes.phase.value, stage.problems) == (["v1"], "FAILED", {"pre-deploy-failed": ()})
+    stage.restart()
+    stage.finish()
+    assert (stage.states, stage.replicas, stage.problems) == (["SUCCEEDED", "TIMED_OUT", "SUCCEEDED"], ["v2"], {})
+
+
+def test_a_template_that_was_applied_while_stopped_never_starts_without_its_steps():
+    stage = deploy()
+    stage.update(command=V2, replicas=0)
+    stage.update(replicas=1)
+    stage.finish(1)
+    stage.advance(3_600)
+    assert (stage.explain().summary.state.value, stage.problems) == ("FAILED", {"pre-deploy-failed": ()})
+    stage.update(command=("run", "v3"))
+    assert stage.replicas == []
+
+
+def test_a_newer_update_waits_for_the_running_step():
+    stage = deploy()
+    stage.update(command=V2)
+    stage.update(command=("run", "v3"))
+    assert stage.states[1:] == ["RUNNING", "PENDING"]
+    stage.finish()
+    assert stage.replicas == ["v1"]
+    stage.finish()
+    assert stage.replicas == ["v3"]
+
+
+def test_the_steps_wait_for_the_dependencies():
+    stage = RunStage(pre_deploy=(MIGRATE,), after=(StartAfter(workload="db"),))
+    stage.advance(3_600)
+    assert (stage.tasks(), stage.problems) == ([], {"workload-degraded": ()})
+
+
+def test_an_exclusive_volume_requires_the_order_fetch_stop_migrate_start():
+    stage = deploy((MIGRATE, MIGRATE), volumes=(DATA,), executor=DOCKER, image="app:1")
+    stage.update(command=V2, image="app:2")
+    (old,) = (task for task in stage.tasks() if task.active)
+    stage.cluster.report(
+        old.id, TaskState.RUNNING, prefetch=PrefetchStatus(revision=old.desired.prefetch.revision, done=True)
+    )
+    stage.plan()
+    assert (stage.states[-1], stage.versions()) == ("PENDING", {})
+    stage.advance()
+    assert stage.run_task.desired.volume_ids == old.desired.volume_ids
+    stage.finish()
+    stage.finish()
+    assert sorted(task.desired.spec.image for task in stage.tasks() if not task.desired.run) == ["app:1", "app:2"]
+
+
+def test_with_overlapping_volumes_the_replica_stops_only_if_the_agent_finds_a_database():
+    stage = deploy(volumes=(DATA,), rollout=Rollout(overlap_volumes=True))
+    stage.update(command=V2)
+    assert (stage.states[-1], stage.replicas) == ("RUNNING", ["v1"])
+    message = f"waiting for task {stage.run_task.desired.overlapped_task_id} to stop because it is using the data"
+    stage.cluster.report(stage.run_task.id, TaskState.BACKOFF, message=message)
+    stage.advance()
+    assert stage.replicas == []
+    stage.finish()
+    assert stage.replicas == ["v2"]
+
+
+def test_a_step_can_have_its_own_image_and_user():
+    step = PreDeployStep(image="tools", command=("chown",), run_as_user=0)
+    stage = deploy((step,), executor=DOCKER, image="app")
+    spec = stage.run_task.desired.spec
+    assert (spec.image, spec.security_context.run_as_user) == ("tools", 0)
+    assert list_registry_images(stage.view) == ["app", "tools"]
+
+
+def test_the_preview_of_an_update_shows_the_first_step():
+    stage = deploy(executor=DOCKER, image="app", image_pull_policy=ImagePullPolicy.ALWAYS)
+    (preview,) = preview_workloads(stage.view, [renew_template(stage.view, stage.record, 0, "")], stage.now_ms)
+    assert [task.spec.args for task in preview.starts] == [("migrate",)]
