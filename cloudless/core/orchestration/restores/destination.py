@@ -6,8 +6,10 @@ available, any node that can run the dependent workloads is a candidate.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 
+from cloudless.core.keys import Kind
 from cloudless.core.model import NodeInfo, Resources, VolumeRecord
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.orchestration.task_transactions import Template
@@ -83,7 +85,7 @@ def _check_nodes(
     group_names = [*names, *(record.name for record in related)]
     capacity = FreeCapacity(view)
     requests = _build_requests(view, capacity, namespace, group_names)
-    incoming = _reserve_other_restores(view, capacity, namespace)
+    incoming = _reserve_other_restores(view, capacity)
     needed = sum((request.requests for request in requests), Resources())
     previous_nodes = {record.node_id.removeprefix(LOST_NODE_PREFIX) for record in related}
     claim_nodes = list_claimed_nodes(view, namespace) if any(map(is_claim, names)) else ()
@@ -96,7 +98,7 @@ def _check_nodes(
             node_id not in previous_nodes,
             node_id not in claim_nodes,
             not node.schedulable or bool(node.spec.taints),
-            len(incoming.get(node_id, ())) + len(node.info.volumes if node.info is not None else ()),
+            incoming[node_id] + len(node.info.volumes if node.info is not None else ()),
         )
 
     return {
@@ -105,17 +107,20 @@ def _check_nodes(
     }
 
 
-def _reserve_other_restores(view: View, capacity: FreeCapacity, namespace: str) -> dict[str, list[str]]:
-    """Account for the tasks that will follow other restores to a new node. Return those volumes' names by node."""
-    incoming: dict[str, list[str]] = {}
-    for stored in list_stored_volumes(view, namespace):
-        restore = find_restore(stored.record)
-        if restore is not None and restore.node_id in capacity.nodes and restore.agent_id != stored.record.agent_id:
-            incoming.setdefault(restore.node_id, []).append(stored.record.name)
-    for node_id, names in incoming.items():
+def _reserve_other_restores(view: View, capacity: FreeCapacity) -> Counter[str]:
+    """Account for the tasks that will follow other restores to a new node. Return each node's number of restores."""
+    incoming: dict[tuple[str, str], list[str]] = {}
+    for (namespace, name), entry in sorted(view.entries_of(Kind.VOLUME).items()):
+        if not isinstance(entry.record, VolumeRecord) or (restore := find_restore(entry.record)) is None:
+            continue
+        if restore.node_id in capacity.nodes and restore.agent_id != entry.record.agent_id:
+            incoming.setdefault((restore.node_id, namespace), []).append(name)
+    counts: Counter[str] = Counter()
+    for (node_id, namespace), names in incoming.items():
+        counts[node_id] += len(names)
         for request in _build_requests(view, capacity, namespace, names):
             capacity.reserve(request, capacity.nodes[node_id])
-    return incoming
+    return counts
 
 
 def _build_requests(view: View, capacity: FreeCapacity, namespace: str, names: Sequence[str]) -> list[PlacementRequest]:
