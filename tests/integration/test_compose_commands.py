@@ -542,3 +542,45 @@ def test_cache_starts_again_after_an_interrupted_renewal(shell):
     assert (renewal.returncode, "cache/db.anonymous" in undo) == (130, True)
     shell.compose("up", "-d")
     assert list_files() == ["/named/rows"]
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(400)
+def test_jobs_run_before_each_release_and_on_a_schedule(shell):
+    def write(step):
+        shell.write(
+            "compose.yaml",
+            f"""
+            services:
+              web:
+                {{image: {IMAGE}, command: [sleep, "1000"], volumes: ["data:/data"], {QUICK},
+                 pre_start: [{{command: [sh, -c, "{step}"]}}]}}
+              report:
+                image: {IMAGE}
+                command: [cat, /data/log]
+                volumes: ["data:/data:ro"]
+                depends_on: [web]
+                x-cloudless: {{schedule: {{cron: "* * * * *"}}}}
+            volumes: {{data: {{}}}}
+            """,
+        )
+
+    def list_states(service):
+        listed = shell.cloudless("workload", "runs", f"jobs/{service}", "-o", "json")
+        return [run["state"] for run in json.loads(listed.stdout)]
+
+    write("echo first >> /data/log")
+    assert "report is scheduled" in shell.compose("up", "-d").stderr
+    write("echo no such table; exit 4")
+    for _ in range(2):
+        assert "no such table" in shell.compose("up", "-d", code=10).stderr
+    assert "pre-deploy step 1 failed" in shell.compose("ps").stderr
+    shell.compose("rollback", "-y")
+    write("echo second >> /data/log")
+    for command in (("up", "-d"), ("up", "-d"), ("restart",), ("stop",), ("start",), ("stop",), ("up", "-d")):
+        shell.compose(*command)
+    assert shell.compose("exec", "-T", "web", "cat", "/data/log").stdout == "first\nsecond\n"
+    assert list_states("web") == ["SUCCEEDED", "FAILED", "FAILED", "SUCCEEDED"]
+    shell.cluster.until(lambda: "SUCCEEDED" in list_states("report"), "a scheduled run has succeeded", 120)
+    shell.cluster.until(lambda: "SCHEDULED" in shell.compose("ps").stdout, "the service is between two runs")
+    shell.compose("down", "-v", "-y")
