@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1 import node_pb2
     from cloudless.rpc.v1 import recovery_pb2
     from cloudless.rpc.v1 import release_pb2
+    from cloudless.rpc.v1 import run_pb2
     from cloudless.rpc.v1 import secret_pb2
     from cloudless.rpc.v1 import usage_pb2
     from cloudless.rpc.v1 import volume_pb2
@@ -105,6 +106,8 @@ RESUME_AUTOMATION: Method[recovery_pb2.ResumeAutomationRequest, recovery_pb2.Res
 LIST_RELEASES: Method[release_pb2.ListReleasesRequest, release_pb2.ListReleasesResponse] = Method("ReleaseService/ListReleases", "release")
 RESTORE_RELEASE: Method[release_pb2.RestoreReleaseRequest, release_pb2.RestoreReleaseResponse] = Method("ReleaseService/RestoreRelease", "release", attempt_s=10.0)
 DELETE_RELEASES: Method[release_pb2.DeleteReleasesRequest, release_pb2.DeleteReleasesResponse] = Method("ReleaseService/DeleteReleases", "release")
+START_RUN: Method[run_pb2.StartRunRequest, run_pb2.StartRunResponse] = Method("RunService/StartRun", "run")
+LIST_RUNS: Method[run_pb2.ListRunsRequest, run_pb2.ListRunsResponse] = Method("RunService/ListRuns", "run")
 SET_SECRET: Method[secret_pb2.SetSecretRequest, secret_pb2.SetSecretResponse] = Method("SecretService/SetSecret", "secret", attempt_s=10.0)
 LIST_SECRETS: Method[secret_pb2.ListSecretsRequest, secret_pb2.ListSecretsResponse] = Method("SecretService/ListSecrets", "secret")
 DELETE_SECRET: Method[secret_pb2.DeleteSecretRequest, secret_pb2.DeleteSecretResponse] = Method("SecretService/DeleteSecret", "secret")

@@ -24,6 +24,7 @@ from cloudless.rpc.v1 import node_storage_pb2
 from cloudless.rpc.v1 import peer_pb2
 from cloudless.rpc.v1 import recovery_pb2
 from cloudless.rpc.v1 import release_pb2
+from cloudless.rpc.v1 import run_pb2
 from cloudless.rpc.v1 import secret_pb2
 from cloudless.rpc.v1 import usage_pb2
 from cloudless.rpc.v1 import volume_backup_pb2
@@ -48,6 +49,7 @@ SERVICES: dict[str, ServiceDescriptor] = {
     "peers": peer_pb2.DESCRIPTOR.services_by_name["PeerService"],
     "recovery": recovery_pb2.DESCRIPTOR.services_by_name["RecoveryService"],
     "releases": release_pb2.DESCRIPTOR.services_by_name["ReleaseService"],
+    "runs": run_pb2.DESCRIPTOR.services_by_name["RunService"],
     "secrets": secret_pb2.DESCRIPTOR.services_by_name["SecretService"],
     "configs": secret_pb2.DESCRIPTOR.services_by_name["ConfigService"],
     "registries": secret_pb2.DESCRIPTOR.services_by_name["RegistryService"],
@@ -69,6 +71,8 @@ LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("releases", "ListReleases"): "releases.handlers.ReleaseHandlers",
     ("releases", "RestoreRelease"): "releases.handlers.ReleaseHandlers",
     ("releases", "DeleteReleases"): "releases.handlers.ReleaseHandlers",
+    ("runs", "StartRun"): "runs.RunHandlers",
+    ("runs", "ListRuns"): "runs.RunHandlers",
     ("volume-backups", "SetBackupTarget"): "volume_backups.targets.TargetHandlers",
     ("volume-backups", "ListBackupTargets"): "volume_backups.targets.TargetHandlers",
     ("volume-backups", "DeleteBackupTarget"): "volume_backups.targets.TargetHandlers",

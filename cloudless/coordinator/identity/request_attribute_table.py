@@ -34,6 +34,8 @@ ATTRIBUTE_SOURCES: dict[str, str] = {
     "cloudless.rpc.v1.ReleaseService/ListReleases": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.ReleaseService/RestoreRelease": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.ReleaseService/DeleteReleases": "FIELD_OR_DEFAULT",
+    "cloudless.rpc.v1.RunService/StartRun": "FIELD_OR_DEFAULT",
+    "cloudless.rpc.v1.RunService/ListRuns": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.SecretService/SetSecret": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.SecretService/ListSecrets": "FIELD_OR_ALL",
     "cloudless.rpc.v1.SecretService/DeleteSecret": "FIELD_OR_DEFAULT",

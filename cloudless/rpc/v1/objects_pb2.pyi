@@ -10,6 +10,7 @@ its default is not zero or if it can be None. The few older fields that do not f
 written.
 """
 
+from cloudless.rpc.v1 import run_records_pb2 as _run_records_pb2
 from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -3176,6 +3177,8 @@ class WorkloadSpec(_message.Message):
     GIVES_GPUS_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
     SERVICE_FIELD_NUMBER: _builtins.int
+    SCHEDULE_FIELD_NUMBER: _builtins.int
+    PRE_DEPLOY_FIELD_NUMBER: _builtins.int
     IMAGE_DIGEST_FIELD_NUMBER: _builtins.int
     executor: Global___ExecutorKind.ValueType
     image: _builtins.str
@@ -3239,6 +3242,14 @@ class WorkloadSpec(_message.Message):
     def service(self) -> Global___ServiceSpec:
         """The workload's service ports, aliases and routes. Changing them does not replace any tasks."""
 
+    @_builtins.property
+    def schedule(self) -> _run_records_pb2.RunSchedule:
+        """The times at which the workload runs. Absent if the workload runs continuously. Since 0.9."""
+
+    @_builtins.property
+    def pre_deploy(self) -> _containers.RepeatedCompositeFieldContainer[_run_records_pb2.PreDeployStep]:
+        """The steps that must succeed before a new template gets replicas. Since 0.9."""
+
     def __init__(
         self,
         *,
@@ -3276,11 +3287,13 @@ class WorkloadSpec(_message.Message):
         gives_gpus: _builtins.bool = ...,
         after: _abc.Iterable[Global___StartAfter] | None = ...,
         service: Global___ServiceSpec | None = ...,
+        schedule: _run_records_pb2.RunSchedule | None = ...,
+        pre_deploy: _abc.Iterable[_run_records_pb2.PreDeployStep] | None = ...,
         image_digest: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "limits", b"limits", "liveness_probe", b"liveness_probe", "placement", b"placement", "readiness_probe", b"readiness_probe", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "security_context", b"security_context", "service", b"service"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "limits", b"limits", "liveness_probe", b"liveness_probe", "placement", b"placement", "readiness_probe", b"readiness_probe", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "schedule", b"schedule", "security_context", b"security_context", "service", b"service"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "args", b"args", "command", b"command", "container", b"container", "env", b"env", "executor", b"executor", "files", b"files", "gives_gpus", b"gives_gpus", "image", b"image", "image_digest", b"image_digest", "image_pull_policy", b"image_pull_policy", "init", b"init", "kill_mode", b"kill_mode", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_size_mb", b"log_size_mb", "lost_after_s", b"lost_after_s", "mode", b"mode", "placement", b"placement", "ports", b"ports", "priority", b"priority", "readiness_probe", b"readiness_probe", "reconcile", b"reconcile", "replicas", b"replicas", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "secrets", b"secrets", "security_context", b"security_context", "service", b"service", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "volumes", b"volumes", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "args", b"args", "command", b"command", "container", b"container", "env", b"env", "executor", b"executor", "files", b"files", "gives_gpus", b"gives_gpus", "image", b"image", "image_digest", b"image_digest", "image_pull_policy", b"image_pull_policy", "init", b"init", "kill_mode", b"kill_mode", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_size_mb", b"log_size_mb", "lost_after_s", b"lost_after_s", "mode", b"mode", "placement", b"placement", "ports", b"ports", "pre_deploy", b"pre_deploy", "priority", b"priority", "readiness_probe", b"readiness_probe", "reconcile", b"reconcile", "replicas", b"replicas", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "schedule", b"schedule", "secrets", b"secrets", "security_context", b"security_context", "service", b"service", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "volumes", b"volumes", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4052,6 +4065,7 @@ class TaskDesired(_message.Message):
     OWNER_TASK_ID_FIELD_NUMBER: _builtins.int
     OVERLAPPED_TASK_ID_FIELD_NUMBER: _builtins.int
     PREFETCH_FIELD_NUMBER: _builtins.int
+    RUN_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     workload: _builtins.str
@@ -4084,6 +4098,8 @@ class TaskDesired(_message.Message):
     """For a sidecar, the task whose namespaces it joins."""
     overlapped_task_id: _builtins.str
     """The task that this task replaces, if both may write to the same volumes during the rollout."""
+    run: _builtins.int
+    """The number of the run that the task executes, or 0 if the task is a replica. Since 0.9."""
     @_builtins.property
     def spec(self) -> Global___TaskSpec: ...
     @_builtins.property
@@ -4128,10 +4144,11 @@ class TaskDesired(_message.Message):
         owner_task_id: _builtins.str = ...,
         overlapped_task_id: _builtins.str = ...,
         prefetch: Global___PrefetchRequest | None = ...,
+        run: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "reason", b"reason", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "reason", b"reason", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5529,6 +5546,7 @@ class StoredRecord(_message.Message):
     BACKUP_STATUS_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     ROLLOUT_FIELD_NUMBER: _builtins.int
+    RUNS_FIELD_NUMBER: _builtins.int
     NAMESPACE_FIELD_NUMBER: _builtins.int
     SECRET_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
@@ -5600,6 +5618,8 @@ class StoredRecord(_message.Message):
     @_builtins.property
     def rollout(self) -> Global___RolloutRecord: ...
     @_builtins.property
+    def runs(self) -> _run_records_pb2.RunHistory: ...
+    @_builtins.property
     def namespace(self) -> Global___NamespaceRecord: ...
     @_builtins.property
     def secret(self) -> Global___SecretRecord: ...
@@ -5666,6 +5686,7 @@ class StoredRecord(_message.Message):
         backup_status: Global___BackupStatus | None = ...,
         revision: Global___RevisionRecord | None = ...,
         rollout: Global___RolloutRecord | None = ...,
+        runs: _run_records_pb2.RunHistory | None = ...,
         namespace: Global___NamespaceRecord | None = ...,
         secret: Global___SecretRecord | None = ...,
         volume: Global___VolumeRecord | None = ...,
@@ -5686,11 +5707,11 @@ class StoredRecord(_message.Message):
         project: Global___ComposeProjectRecord | None = ...,
         release: Global___ReleaseRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "namespace", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "claims", "service_address", "project", "release"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "claims", "service_address", "project", "release"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 
