@@ -1,4 +1,4 @@
-"""Repair a repository, and remove the backups that have expired or that a user has deleted.
+"""Check and repair a repository, and remove the backups that have expired or that a user has deleted.
 
 A backup is marked as `deleting` in etcd before it is removed from the target. That write is fenced and conflicts with
 a restore request, so neither a former leader nor a race can remove a backup that is still needed.
@@ -12,6 +12,7 @@ from cloudless.coordinator.volume_backups.job_context import JobContext
 from cloudless.core.model import BackupRepository
 from cloudless.core.volume_backups import catalog, transitions
 from cloudless.core.volume_backups.planner import plan_record_removal, select_removable
+from cloudless.core.volume_backups.schedule import is_full_check_due
 from cloudless.core.volume_backups.snapshot_list import list_incomplete
 from cloudless.core.volume_backups.snapshot_tags import parse_tags
 from cloudless.errors import RepositoryMissing
@@ -22,12 +23,23 @@ async def prune(context: JobContext) -> None:
     if record.deleting:
         await _delete_repository(context, record)
         return
-    async with context.dependencies.repositories.open(record, pruning=True) as repository:
-        if record.needs_repair:
-            await context.start_phase("repairing")
-            await context.update(record, transitions.apply_repair, await repository.repair())
+    try:
+        if record.needs_repair or is_full_check_due(record, context.now_ms()):
+            await check_repository(context, record)
         await context.start_phase("pruning")
-        await _remove_backups(context, record, repository)
+        async with context.dependencies.repositories.open(record, pruning=True) as repository:
+            await _remove_backups(context, record, repository)
+    except RepositoryMissing:
+        await context.update(record, transitions.apply_listing, (), context.now_ms())
+        raise
+
+
+async def check_repository(context: JobContext, record: BackupRepository) -> BackupRepository:
+    """Read all data, discard corrupted files, and return the record in which the affected backups are marked."""
+    await context.start_phase("checking repository")
+    async with context.dependencies.repositories.open(record, pruning=True) as repository:
+        damaged_ids = await repository.repair()
+    return await context.update(record, transitions.apply_repair, damaged_ids, context.now_ms())
 
 
 async def _remove_backups(context: JobContext, record: BackupRepository, repository: Repository) -> None:

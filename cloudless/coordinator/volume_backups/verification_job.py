@@ -1,4 +1,7 @@
-"""Verify the newest backup of a volume by restoring it, on another node if possible."""
+"""Verify the newest backup of a volume by restoring it, on another node if possible.
+
+A verification that a user has requested also reads the data of all older backups.
+"""
 
 from __future__ import annotations
 
@@ -6,10 +9,11 @@ from loguru import logger
 
 from cloudless.coordinator.volume_backups.backup_job import refresh_snapshots
 from cloudless.coordinator.volume_backups.job_context import JobContext
+from cloudless.coordinator.volume_backups.pruning_job import check_repository
 from cloudless.core.model import BackupRepository, VolumeSnapshot
-from cloudless.core.volume_backups.catalog import resolve_policy
+from cloudless.core.volume_backups.catalog import can_prune, is_paused, resolve_policy
 from cloudless.core.volume_backups.placement import select_verifiers
-from cloudless.core.volume_backups.schedule import find_snapshot_to_verify
+from cloudless.core.volume_backups.schedule import find_snapshot_to_verify, is_requested
 from cloudless.core.volume_backups.transitions import CORRUPTED, mark_verified, update_snapshots
 from cloudless.errors import (
     BackupError,
@@ -39,6 +43,10 @@ async def verify(context: JobContext) -> None:
         await refresh_snapshots(context, record)
         raise
     await context.update(record, mark_verified, snapshot.id, node_id, context.now_ms())
+    if is_requested(record.verification) and can_prune(context.view, record.target) and not is_paused(context.view):
+        checked = await check_repository(context, record)
+        if checked.damaged_at_ms != record.damaged_at_ms:
+            raise BackupError(f"the newest backup of volume {record.volume} was restored, but {checked.damage}")
 
 
 async def _restore_on_any_node(context: JobContext, record: BackupRepository, snapshot: VolumeSnapshot) -> str:

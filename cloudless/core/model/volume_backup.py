@@ -121,6 +121,7 @@ class BackupRepository(Evolving):
 
     `damage` describes lost or corrupted data, until a later backup has been verified. `needs_repair` is set until the
     corrupted files have been removed. The record of a repository that is `deleting` is removed after its backups.
+    `checked_at_ms` is the last time that all data in the repository was read.
     """
 
     namespace: str
@@ -138,3 +139,4 @@ class BackupRepository(Evolving):
     damaged_at_ms: int = 0
     needs_repair: bool = False
     deleting: bool = False
+    checked_at_ms: int = 0

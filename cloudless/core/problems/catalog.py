@@ -93,7 +93,7 @@ _VOLUME_BACKUPS = (
     ProblemKind("volume-backup-damaged", ERROR,
         "Backups in the target are corrupted or missing. Once another backup has been verified, this is a warning "
         "until a day has passed."),
-    ProblemKind("volume-backup-pruning-failed", WARNING, "Old backups cannot be removed from the target."),
+    ProblemKind("volume-backup-pruning-failed", WARNING, "Old backups in the target cannot be checked or removed."),
     ProblemKind("volume-restore-failed", ERROR,
         "The restore of a volume has failed or cannot find a node. This is a warning if the volume still has its "
         "previous data, or if the backup was to become a new volume."),

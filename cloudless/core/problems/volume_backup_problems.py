@@ -137,7 +137,7 @@ class _RepositoryAnalysis:
     def _check_pruning(self) -> Iterator[ClusterProblem]:
         target, error = self.repository.target, self.repository.pruning.error
         if error and catalog.can_prune(self.view, target):
-            message = f"old backups of volume {self._name} cannot be removed from {target}: {error}"
+            message = f"old backups of volume {self._name} in {target} cannot be checked or removed: {error}"
             yield self._build("pruning-failed", message, "Fix the reported error. The leader retries automatically.")
 
     def _has_failed(self, status: BackupOperation) -> bool:

@@ -43,7 +43,7 @@ def _require_authorized(view: View, policy: BackupPolicy, workload: WorkloadReco
         raise Denied(
             f"the backup commands of volume {policy.volume} cannot run in the privileged workload {workload.name}, "
             "because their author is restricted to namespaces",
-            hint="ask an admin to set the commands",
+            hint="an admin must set all commands of the volume in one `cloudless backup enable`",
         )
 
 

@@ -181,6 +181,8 @@ def _is_pruning_due(view: View, repository: BackupRepository, policy: BackupPoli
         return schedule.compute_retry_ms(view, repository, repository.pruning) <= now_ms
     if repository.deleting or repository.needs_repair or any(snapshot.deleting for snapshot in repository.snapshots):
         return True
+    if schedule.is_full_check_due(repository, now_ms):
+        return True
     return policy is not None and bool(select_expired(repository, policy, now_ms))
 
 

@@ -19,11 +19,18 @@ from cloudless.errors import UserError
 RETRY_DELAYS_S = (15, 60, 300, 900, 1_800, 3_600, 4 * 3_600)
 """The delay after each consecutive failure. The last delay repeats."""
 REVERIFY_INTERVAL_MS = 7 * 86_400_000
+FULL_CHECK_INTERVAL_MS = 7 * 86_400_000
 FALLBACK_INTERVAL_MS = 86_400_000
 
 
 def is_requested(operation: BackupOperation) -> bool:
     return operation.requested > operation.completed
+
+
+def is_full_check_due(repository: BackupRepository, now_ms: int) -> bool:
+    """Return whether to read the whole repository. A verification reads only the data of the newest backup."""
+    last_ms = repository.checked_at_ms or repository.created_at_ms
+    return any(not snapshot.damage for snapshot in repository.snapshots) and now_ms >= last_ms + FULL_CHECK_INTERVAL_MS
 
 
 def compute_retry_ms(view: View, repository: BackupRepository, operation: BackupOperation) -> int:

@@ -86,10 +86,7 @@ def add_snapshot(
 def apply_listing(repository: BackupRepository, listed: Sequence[Snapshot], now_ms: int) -> BackupRepository:
     """Reconcile the record with the target. Backups that have disappeared are reported as damage."""
     updated = replace(repository, snapshots=merge_listing(repository.snapshots, listed, now_ms))
-    intact = {snapshot.id for snapshot in repository.snapshots if not snapshot.damage}
-    if count := sum(1 for snapshot in updated.snapshots if snapshot.damage and snapshot.id in intact):
-        damage = f"{count} of {len(intact)} backups have disappeared from the target"
-        updated = replace(updated, damage=damage, damaged_at_ms=now_ms)
+    updated = _report_new_damage(repository, updated, "have disappeared from the target", now_ms)
     is_pending = updated.pruning.requested > updated.pruning.completed
     return add_request(updated, Operation.PRUNING) if list_incomplete(listed) and not is_pending else updated
 
@@ -114,8 +111,15 @@ def mark_verified(repository: BackupRepository, snapshot_id: str, node_id: str, 
     return update_snapshots(repository, {snapshot_id}, verified_at_ms=now_ms, verified_on=node_id, check_failed=False)
 
 
-def apply_repair(repository: BackupRepository, damaged_ids: Collection[str]) -> BackupRepository:
+def apply_repair(repository: BackupRepository, damaged_ids: Collection[str], now_ms: int) -> BackupRepository:
     """Record which backups have lost data according to a check of the whole repository."""
     present = {snapshot.id for snapshot in repository.snapshots if snapshot.damage != MISSING}
     updated = update_snapshots(update_snapshots(repository, present, damage=""), damaged_ids, damage=CORRUPTED)
-    return replace(updated, needs_repair=False)
+    updated = replace(updated, needs_repair=False, checked_at_ms=now_ms)
+    return _report_new_damage(repository, updated, "contain corrupted data", now_ms)
+
+
+def _report_new_damage(before: BackupRepository, after: BackupRepository, finding: str, now_ms: int) -> BackupRepository:
+    intact = {snapshot.id for snapshot in before.snapshots if not snapshot.damage}
+    count = sum(1 for snapshot in after.snapshots if snapshot.damage and snapshot.id in intact)
+    return replace(after, damage=f"{count} of {len(intact)} backups {finding}", damaged_at_ms=now_ms) if count else after

@@ -138,7 +138,8 @@ def _apply_settings(view: View, existing: BackupPolicy, request: Any) -> BackupP
     if problems := list(validate_policy(policy)):
         raise InvalidSpec(problems)
     if updates.keys() & {*COMMAND_FIELDS, "workload"}:
-        policy = replace(policy, privileged=not allowed_namespaces())
+        keeps_commands = any(getattr(existing, name) for name in COMMAND_FIELDS if name not in updates)
+        policy = replace(policy, privileged=not allowed_namespaces() and (existing.privileged or not keeps_commands))
         if policy.workload or any(getattr(policy, name) for name in COMMAND_FIELDS):
             # The choice is stored, so that the commands keep working if another workload mounts the volume later.
             policy = replace(policy, workload=get_command_workload(view, policy).name)

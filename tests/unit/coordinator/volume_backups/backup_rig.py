@@ -23,7 +23,7 @@ from cloudless.core.volume_backups.snapshot_tags import Snapshot, SnapshotTags, 
 from cloudless.errors import CorruptBackup, NotFound, RepositoryMissing, TargetFailed, WrongKey
 from cloudless.rpc.v1 import agent_backup_pb2 as agent_pb
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
-from tests.harness.builders import build_node, build_workload
+from tests.harness.builders import DOCKER, build_node, build_workload
 from tests.harness.virtual_time import running
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context, serving
 from tests.unit.coordinator.leading import CLOCK
@@ -178,7 +178,7 @@ class Rig:
         await self.put(keys.volume(namespace, name), VolumeRecord(namespace=namespace, name=name, **fields))
 
     async def put_workload(self, *mounts, name="db"):
-        await self.put(keys.workload("default", name), build_workload(name, volumes=mounts))
+        await self.put(keys.workload("default", name), build_workload(name, executor=DOCKER, image="db", volumes=mounts))
 
     async def set_online(self, node_id, online):
         reachability = Reachability.REACHABLE if online else Reachability.UNREACHABLE

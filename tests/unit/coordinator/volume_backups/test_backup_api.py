@@ -172,6 +172,8 @@ async def test_commands_never_run_with_more_privileges_than_their_author_has(tmp
         assert "privileged workload" in rig.problems["failed"].message
         assert not rig.agents.backups
         act_as(Role.ADMIN)
+        with pytest.raises(errors.Denied):  # this request would also authorize the operator's dump command
+            await rig.enable(check_command=command)
         await rig.enable(dump_command=command)
         await rig.settle()
         assert [call.dump_workload for call in rig.agents.backups] == ["db"]

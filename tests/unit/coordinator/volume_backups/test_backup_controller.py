@@ -287,3 +287,18 @@ async def test_paused_cluster_does_not_touch_the_target(tmp_path):
         ):
             with pytest.raises(errors.Conflict, match="cluster resume"):
                 await request
+
+
+@pytest.mark.parametrize("on_request", [False, True])
+@virtually
+async def test_damage_in_an_older_backup_is_detected(tmp_path, on_request):
+    async with backup_rig(tmp_path) as rig:
+        await rig.protect()
+        rig.corrupted.update(rig.stored_snapshots)
+        await rig.settle(DAY_S)
+        if on_request:
+            await rig.call("RunVolumeBackup", volume="data", verify=True)
+        await rig.settle(0 if on_request else 6 * DAY_S)
+        assert "1 of 2 backups contain corrupted data" in rig.problems["damaged"].message
+        assert bool(rig.repository.verification.error) == on_request
+
