@@ -119,7 +119,11 @@ def apply_repair(repository: BackupRepository, damaged_ids: Collection[str], now
     return _report_new_damage(repository, updated, "contain corrupted data", now_ms)
 
 
-def _report_new_damage(before: BackupRepository, after: BackupRepository, finding: str, now_ms: int) -> BackupRepository:
+def _report_new_damage(
+    before: BackupRepository, after: BackupRepository, finding: str, now_ms: int
+) -> BackupRepository:
     intact = {snapshot.id for snapshot in before.snapshots if not snapshot.damage}
     count = sum(1 for snapshot in after.snapshots if snapshot.damage and snapshot.id in intact)
-    return replace(after, damage=f"{count} of {len(intact)} backups {finding}", damaged_at_ms=now_ms) if count else after
+    return (
+        replace(after, damage=f"{count} of {len(intact)} backups {finding}", damaged_at_ms=now_ms) if count else after
+    )

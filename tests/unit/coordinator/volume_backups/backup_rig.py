@@ -178,7 +178,9 @@ class Rig:
         await self.put(keys.volume(namespace, name), VolumeRecord(namespace=namespace, name=name, **fields))
 
     async def put_workload(self, *mounts, name="db"):
-        await self.put(keys.workload("default", name), build_workload(name, executor=DOCKER, image="db", volumes=mounts))
+        await self.put(
+            keys.workload("default", name), build_workload(name, executor=DOCKER, image="db", volumes=mounts)
+        )
 
     async def set_online(self, node_id, online):
         reachability = Reachability.REACHABLE if online else Reachability.UNREACHABLE

@@ -301,4 +301,3 @@ async def test_damage_in_an_older_backup_is_detected(tmp_path, on_request):
         await rig.settle(0 if on_request else 6 * DAY_S)
         assert "1 of 2 backups contain corrupted data" in rig.problems["damaged"].message
         assert bool(rig.repository.verification.error) == on_request
-
