@@ -108,6 +108,10 @@ _COMMANDS = {
         "Manage credentials for private registries: login, list, logout.",
     ),
     "events": ("cloudless.cli.commands.events:events", "List or follow cluster events."),
+    "notify": (
+        "cloudless.cli.commands.notify:notify",
+        "Send problems to email, chat or a webhook: add, list, test, delete.",
+    ),
     "console": ("cloudless.cli.commands.console:console", "Open the web console in a browser."),
     "token": ("cloudless.cli.commands.token:token", "Manage join tokens for coordinators, agents and users."),
     "credential": (
@@ -142,7 +146,7 @@ _ALIASES = {
     "certificates": "certificate", "cert": "certificate", "certs": "certificate",
     "namespaces": "namespace", "ns": "namespace", "secrets": "secret", "volumes": "volume",
     "registries": "registry", "configs": "config", "images": "image", "folders": "folder",
-    "credentials": "credential", "backups": "backup",
+    "credentials": "credential", "backups": "backup", "notifications": "notify", "notification": "notify",
 }  # fmt: skip
 
 

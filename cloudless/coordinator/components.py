@@ -105,6 +105,8 @@ from cloudless.coordinator.membership.members import Members
 from cloudless.coordinator.membership.raft_progress_log import ProgressRecorder
 from cloudless.coordinator.membership.registration import register
 from cloudless.coordinator.membership.self_removal import Departure
+from cloudless.coordinator.notifications.dependencies import NotifierDependencies
+from cloudless.coordinator.notifications.notifier import run_notifier
 from cloudless.coordinator.peers.heartbeat_connections import Peers
 from cloudless.coordinator.peers.heartbeat_stream import grpc_dial
 from cloudless.coordinator.peers.one_shot_rpc import query_bootstrap_status
@@ -255,6 +257,7 @@ class Components:
             "feature-level": partial(watch_feature_level, self.replica, __version__),
             "progress-notes": partial(self.progress_log.run, clock),
             # cluster problems
+            "notifications": partial(run_notifier, self._notifier_dependencies),
             "problems": self.problems.run,
             "backup-presence": self.backup_presence.run,
             # agents
@@ -494,6 +497,9 @@ class Components:
         )
         observe = partial(observe_cluster, self.replica, self.members, self.peers, self.quota)
         self.problems = ProblemMonitor(self.replica, self.clock, observe)
+        self._notifier_dependencies = NotifierDependencies(
+            self.settings.node_id, self.replica, self.committer, self.issuer, self.problems, observe, self.clock
+        )
 
     def _build_sessions(self) -> None:
         self.heartbeats = HeartbeatTable(self.clock)

@@ -65,6 +65,8 @@ class Kind(Enum):
     ROLLOUT = "rollout"
     RUNS = "runs"
     NAMESPACE = "namespace"
+    NOTIFICATION_DESTINATION = "notification-destination"
+    NOTIFICATION_STATUS = "notification-status"
     SECRET = "secret"
     CONFIG = "config"
     REGISTRY_LOGIN = "registry-login"
@@ -87,11 +89,13 @@ class Kind(Enum):
     __hash__ = object.__hash__
 
 
+NOTIFICATION_KINDS = (Kind.NOTIFICATION_DESTINATION, Kind.NOTIFICATION_STATUS)
 CERTIFICATE_KINDS = (Kind.CERTIFICATE_ISSUER, Kind.ISSUED_CERTIFICATE, Kind.OWN_CERTIFICATE)
 BACKUP_SECRET_KINDS = (Kind.RECOVERY_KEY, Kind.BACKUP_TARGET)
 VOLUME_BACKUP_KINDS = (*BACKUP_SECRET_KINDS, Kind.BACKUP_POLICY, Kind.BACKUP_REPOSITORY)
 CONFIDENTIAL_KINDS = frozenset(
     {Kind.AUTHORITY, Kind.TOKEN, Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN, Kind.RELEASE, *CERTIFICATE_KINDS}
+    | set(NOTIFICATION_KINDS)
     | set(VOLUME_BACKUP_KINDS)
     | {Kind.STATE_BACKUP}
 )
@@ -122,6 +126,7 @@ ELECTION = PREFIX + "election/"
 SUSPICIONS = PREFIX + "suspicions/"
 NODES = PREFIX + "nodes/"
 NAMESPACES = PREFIX + "namespaces/"
+NOTIFICATION_DESTINATIONS = PREFIX + "notifications/destinations/"
 WORKLOADS = PREFIX + "workloads/"
 REVISIONS = PREFIX + "revisions/"
 ROLLOUTS = PREFIX + "rollouts/"
@@ -179,6 +184,14 @@ def node_status(node_id: str) -> str:
 
 def namespace(name: str) -> str:
     return NAMESPACES + name
+
+
+def notification_destination(name: str) -> str:
+    return NOTIFICATION_DESTINATIONS + name
+
+
+def notification_status(name: str) -> str:
+    return f"{PREFIX}notifications/status/{name}"
 
 
 def workload(namespace: str, name: str) -> str:
@@ -377,6 +390,10 @@ def parse(key: str) -> Key | None:
             return Key(Kind.NETWORK, ())
         case ["network", "addresses", namespace, name]:
             return Key(Kind.SERVICE_ADDRESS, (namespace, name))
+        case ["notifications", "destinations", name]:
+            return Key(Kind.NOTIFICATION_DESTINATION, (name,))
+        case ["notifications", "status", name]:
+            return Key(Kind.NOTIFICATION_STATUS, (name,))
         case ["suspicions", term, coordinator_id] if _is_number(term):
             return Key(Kind.SUSPICION, (term, coordinator_id))
         case ["workloads", namespace, name, "spec"]:

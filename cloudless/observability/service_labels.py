@@ -21,6 +21,7 @@ COORDINATOR_SERVICES = (
     "NetworkService",
     "NodeService",
     "NodeStorageService",
+    "NotificationService",
     "PeerService",
     "RecoveryService",
     "RegistryService",

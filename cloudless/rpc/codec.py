@@ -57,6 +57,8 @@ from cloudless.core.model import (
     NodeInfo,
     NodeSpec,
     NodeStatus,
+    NotificationDestination,
+    NotificationStatus,
     OwnCertificate,
     Record,
     RecoveryKeyRecord,
@@ -391,6 +393,8 @@ _VARIANTS: dict[str, tuple[type[Any], Any]] = {
     "rollout": (RolloutRecord, pb.RolloutRecord),
     "runs": (RunHistory, run_records_pb2.RunHistory),
     "namespace": (NamespaceRecord, pb.NamespaceRecord),
+    "notification_destination": (NotificationDestination, pb.NotificationDestination),
+    "notification_status": (NotificationStatus, pb.NotificationStatus),
     "secret": (SecretRecord, pb.SecretRecord),
     "config": (ConfigRecord, pb.ConfigRecord),
     "issued_certificate": (IssuedCertificate, pb.IssuedCertificate),
@@ -438,6 +442,8 @@ _VARIANT_BY_KIND: dict[Kind, str] = {
     Kind.ROLLOUT: "rollout",
     Kind.RUNS: "runs",
     Kind.NAMESPACE: "namespace",
+    Kind.NOTIFICATION_DESTINATION: "notification_destination",
+    Kind.NOTIFICATION_STATUS: "notification_status",
     Kind.ISSUED_CERTIFICATE: "issued_certificate",
     Kind.OWN_CERTIFICATE: "own_certificate",
     Kind.CERTIFICATE_ISSUER: "certificate_issuer",
@@ -548,7 +554,7 @@ def _check_names(key: Key, record: Record) -> None:
             names = (record.namespace,)
         case ReleaseRecord():
             names = (record.namespace, str(record.number))
-        case NamespaceRecord():
+        case NamespaceRecord() | NotificationDestination():
             names = (record.name,)
         case IdentityRecord():
             names = (kind_of_record(record).value, record.name)

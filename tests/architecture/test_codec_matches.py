@@ -53,6 +53,8 @@ KEY_OF: dict[type[Any], Callable[[Any], Key]] = {
     model.RunHistory: lambda r: Key(Kind.RUNS, (r.namespace, r.workload)),
     model.RolloutRecord: lambda r: Key(Kind.ROLLOUT, (r.namespace, r.workload)),
     model.NamespaceRecord: lambda r: Key(Kind.NAMESPACE, (r.name,)),
+    model.NotificationDestination: lambda r: Key(Kind.NOTIFICATION_DESTINATION, (r.name,)),
+    model.NotificationStatus: lambda r: Key(Kind.NOTIFICATION_STATUS, ("ops",)),
     model.SecretRecord: lambda r: Key(Kind.SECRET, (r.namespace, r.name)),
     model.ConfigRecord: lambda r: Key(Kind.CONFIG, (r.namespace, r.name)),
     model.IssuedCertificate: lambda r: Key(Kind.ISSUED_CERTIFICATE, (r.host,)),

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-ON_DEMAND = "acme boto3 dns docker josepy opentelemetry rich".split()
+ON_DEMAND = "acme apprise boto3 dns docker josepy opentelemetry rich".split()
 """Libraries of features that a host may never use."""
 OF_THE_COMMAND_LINE = "cloudless.client.transport cloudless.core.compose cloudless.core.diagnosis".split()
 UNWANTED = {

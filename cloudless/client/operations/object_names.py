@@ -101,6 +101,12 @@ def _list_secrets(client: Client, namespace: str) -> Iterable[str]:
     return (secret.name for secret in list_secrets(client, namespace or "default", read=_STALE))
 
 
+def _list_destinations(client: Client, namespace: str) -> Iterable[str]:
+    from cloudless.client.operations.notifications import list_destinations
+
+    return (destination.name for destination in list_destinations(client, read=_STALE))
+
+
 def _list_configs(client: Client, namespace: str) -> Iterable[str]:
     from cloudless.client.operations.secrets import list_configs
 
@@ -135,6 +141,7 @@ _LISTS: dict[str, Callable[[Client, str], Iterable[str]]] = {
     "token": _list_tokens,
     "backup": _list_backups,
     "secret": _list_secrets,
+    "destination": _list_destinations,
     "config": _list_configs,
     "image": partial(_list_artifacts, "image"),
     "folder": partial(_list_artifacts, "folder"),

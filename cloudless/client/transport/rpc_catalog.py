@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1 import names_pb2
     from cloudless.rpc.v1 import network_pb2
     from cloudless.rpc.v1 import node_pb2
+    from cloudless.rpc.v1 import notification_pb2
     from cloudless.rpc.v1 import recovery_pb2
     from cloudless.rpc.v1 import release_pb2
     from cloudless.rpc.v1 import run_pb2
@@ -101,6 +102,10 @@ LIST_NODES: Method[node_pb2.ListNodesRequest, node_pb2.ListNodesResponse] = Meth
 GET_NODE: Method[node_pb2.GetNodeRequest, node_pb2.GetNodeResponse] = Method("NodeService/GetNode", "node")
 UPDATE_NODE: Method[node_pb2.UpdateNodeRequest, node_pb2.UpdateNodeResponse] = Method("NodeService/UpdateNode", "node")
 REMOVE_NODE: Method[node_pb2.RemoveNodeRequest, node_pb2.RemoveNodeResponse] = Method("NodeService/RemoveNode", "node")
+SET_DESTINATION: Method[notification_pb2.SetDestinationRequest, notification_pb2.SetDestinationResponse] = Method("NotificationService/SetDestination", "notification", attempt_s=20.0)
+LIST_DESTINATIONS: Method[notification_pb2.ListDestinationsRequest, notification_pb2.ListDestinationsResponse] = Method("NotificationService/ListDestinations", "notification")
+TEST_DESTINATION: Method[notification_pb2.TestDestinationRequest, notification_pb2.TestDestinationResponse] = Method("NotificationService/TestDestination", "notification", repeatable=False, attempt_s=40.0)
+DELETE_DESTINATION: Method[notification_pb2.DeleteDestinationRequest, notification_pb2.DeleteDestinationResponse] = Method("NotificationService/DeleteDestination", "notification")
 COMPLETE_RECOVERY: Method[recovery_pb2.CompleteRecoveryRequest, recovery_pb2.CompleteRecoveryResponse] = Method("RecoveryService/CompleteRecovery", "recovery")
 RESUME_AUTOMATION: Method[recovery_pb2.ResumeAutomationRequest, recovery_pb2.ResumeAutomationResponse] = Method("RecoveryService/ResumeAutomation", "recovery")
 LIST_RELEASES: Method[release_pb2.ListReleasesRequest, release_pb2.ListReleasesResponse] = Method("ReleaseService/ListReleases", "release")

@@ -21,6 +21,7 @@ from cloudless.rpc.v1 import names_pb2
 from cloudless.rpc.v1 import network_pb2
 from cloudless.rpc.v1 import node_pb2
 from cloudless.rpc.v1 import node_storage_pb2
+from cloudless.rpc.v1 import notification_pb2
 from cloudless.rpc.v1 import peer_pb2
 from cloudless.rpc.v1 import recovery_pb2
 from cloudless.rpc.v1 import release_pb2
@@ -46,6 +47,7 @@ SERVICES: dict[str, ServiceDescriptor] = {
     "network": network_pb2.DESCRIPTOR.services_by_name["NetworkService"],
     "nodes": node_pb2.DESCRIPTOR.services_by_name["NodeService"],
     "node_storage": node_storage_pb2.DESCRIPTOR.services_by_name["NodeStorageService"],
+    "notifications": notification_pb2.DESCRIPTOR.services_by_name["NotificationService"],
     "peers": peer_pb2.DESCRIPTOR.services_by_name["PeerService"],
     "recovery": recovery_pb2.DESCRIPTOR.services_by_name["RecoveryService"],
     "releases": release_pb2.DESCRIPTOR.services_by_name["ReleaseService"],
@@ -66,6 +68,10 @@ LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("compose", "PlanCompose"): "compose_plan.handler.ComposePlanHandler",
     ("identity", "CreateCiCredential"): "ci_credentials.CiCredentialHandlers",
     ("node_storage", "RelayRepositoryOperation"): "storage.node_storage.NodeStorage",
+    ("notifications", "SetDestination"): "notifications.NotificationHandlers",
+    ("notifications", "ListDestinations"): "notifications.NotificationHandlers",
+    ("notifications", "TestDestination"): "notifications.NotificationHandlers",
+    ("notifications", "DeleteDestination"): "notifications.NotificationHandlers",
     ("recovery", "CompleteRecovery"): "disaster_recovery.handlers.RecoveryHandlers",
     ("recovery", "ResumeAutomation"): "disaster_recovery.handlers.RecoveryHandlers",
     ("releases", "ListReleases"): "releases.handlers.ReleaseHandlers",

@@ -13,6 +13,7 @@ from cloudless.core.model import (
     BackupTargetRecord,
     CertificateIssuer,
     IssuedCertificate,
+    NotificationDestination,
     OwnCertificate,
     RecoveryKeyRecord,
     RegistryLogin,
@@ -78,7 +79,7 @@ def plan_secret_reencryption(view: View, issuer: Issuer, key: ClusterKey) -> Cha
     reason = f"re-encrypt {len(puts)} stored secrets and registry passwords with cluster key {key.name}"
     if puts:
         return Change(puts=tuple(puts), preconditions=tuple(preconditions), reason=reason)
-    return _plan_certificate_reencryption(view, issuer, key)
+    return _plan_certificate_reencryption(view, issuer, key) or _plan_destination_reencryption(view, issuer, key)
 
 
 def encrypt_private_key(key: ClusterKey | None, pem: bytes, label: str) -> SecretVersion:
@@ -92,6 +93,28 @@ def encrypt_private_key(key: ClusterKey | None, pem: bytes, label: str) -> Secre
 def decrypt_private_key(issuer: Issuer, stored: SecretVersion, label: str) -> bytes:
     """Decrypt a private key that `encrypt_private_key` stored. Raises the same errors as `decrypt_value`."""
     return decrypt_value(issuer, stored, label) if stored.sealed_with else stored.sealed
+
+
+def encrypt_destination_url(key: ClusterKey, destination: NotificationDestination, url: str) -> NotificationDestination:
+    sealed_url = key.encrypt(url.encode(), keys.notification_destination(destination.name))
+    return replace(destination, sealed_url=sealed_url, sealed_with=key.name)
+
+
+def decrypt_destination_url(issuer: Issuer, destination: NotificationDestination) -> str:
+    """Raises the same errors as `decrypt_value`."""
+    label = keys.notification_destination(destination.name)
+    return issuer.get_key(destination.sealed_with).decrypt(destination.sealed_url, label).decode()
+
+
+def _plan_destination_reencryption(view: View, issuer: Issuer, key: ClusterKey) -> Change | None:
+    puts, preconditions = [], []
+    for entry in view.entries_of(keys.Kind.NOTIFICATION_DESTINATION).values():
+        if isinstance(record := entry.record, NotificationDestination) and record.sealed_with != key.name:
+            url = decrypt_destination_url(issuer, record)
+            puts.append(PutRecord(entry.key, encrypt_destination_url(key, record, url)))
+            preconditions.append(Precondition(entry.key, entry.mod_revision))
+    reason = f"re-encrypt the URLs of {len(puts)} notification destinations with cluster key {key.name}"
+    return Change(puts=tuple(puts), preconditions=tuple(preconditions), reason=reason) if puts else None
 
 
 def _plan_certificate_reencryption(view: View, issuer: Issuer, key: ClusterKey) -> Change | None:

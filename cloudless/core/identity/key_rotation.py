@@ -33,6 +33,7 @@ from cloudless.core.model import (
     IssuedCertificate,
     KeyPhase,
     KeyRotationRecord,
+    NotificationDestination,
     OwnCertificate,
     RecoveryKeyRecord,
     RegistryLogin,
@@ -89,7 +90,8 @@ def keys_in_use(view: View) -> frozenset[str]:
     The set contains "" if some data is not encrypted yet.
     """
     names = {entry.record.sealed_with for entry in view.authorities.values()}
-    for kind in (Kind.SECRET, Kind.REGISTRY_LOGIN, *keys.CERTIFICATE_KINDS, *keys.BACKUP_SECRET_KINDS):
+    secret_kinds = (Kind.SECRET, Kind.REGISTRY_LOGIN, Kind.NOTIFICATION_DESTINATION)
+    for kind in (*secret_kinds, *keys.CERTIFICATE_KINDS, *keys.BACKUP_SECRET_KINDS):
         for entry in view.entries_of(kind).values():
             match entry.record:
                 case SecretRecord(versions=versions):
@@ -100,6 +102,8 @@ def keys_in_use(view: View) -> frozenset[str]:
                     names.add(password.sealed_with)
                 case OwnCertificate() | CertificateIssuer():
                     names.add(entry.record.key.sealed_with)
+                case NotificationDestination(sealed_with=sealed_with):
+                    names.add(sealed_with)
                 case IssuedCertificate(key=key, next_key=next_key):
                     names.update(private_key.sealed_with for private_key in (key, next_key) if private_key is not None)
     return frozenset(names)
@@ -108,7 +112,14 @@ def keys_in_use(view: View) -> frozenset[str]:
 def obsolete_keys(view: View, own_keys: Iterable[str], now_ms: int) -> frozenset[str]:
     """Return the cluster keys that a coordinator still stores but no longer needs."""
     rotation = find_key_rotation(view)
-    encrypted_prefixes = (keys.AUTHORITIES, keys.SECRETS, keys.REGISTRY_LOGINS, keys.CERTIFICATES, keys.VOLUME_BACKUPS)
+    encrypted_prefixes = (
+        keys.AUTHORITIES,
+        keys.SECRETS,
+        keys.REGISTRY_LOGINS,
+        keys.NOTIFICATION_DESTINATIONS,
+        keys.CERTIFICATES,
+        keys.VOLUME_BACKUPS,
+    )
     unreadable = any(key.startswith(encrypted_prefixes) for key in view.quarantined)
     if (
         rotation is None

@@ -46,6 +46,7 @@ from cloudless.core.model.node import (
     Reachability,
 )
 from cloudless.core.model.node_condition import NodeCondition
+from cloudless.core.model.notification import NotificationDestination, NotificationStatus, NotifiedProblem
 from cloudless.core.model.placement import (
     WEIGHT_MAX,
     NodeOperator,
@@ -156,6 +157,8 @@ Record = (
     | RolloutRecord
     | RunHistory
     | NamespaceRecord
+    | NotificationDestination
+    | NotificationStatus
     | SecretRecord
     | ConfigRecord
     | RegistryLogin
@@ -241,6 +244,9 @@ __all__ = [
     "NodeSpec",
     "NodeStatus",
     "NodeTerm",
+    "NotificationDestination",
+    "NotificationStatus",
+    "NotifiedProblem",
     "OverlapPolicy",
     "OwnCertificate",
     "Placement",

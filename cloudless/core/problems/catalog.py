@@ -41,6 +41,7 @@ _COORDINATORS = (
     ProblemKind("no-leader", CRITICAL, "A majority of the voters respond, but no coordinator is the leader."),
     ProblemKind("few-voters", WARNING, "The cluster has one or two voters and cannot tolerate a failure.", True),
     ProblemKind("etcd-full", CRITICAL, "etcd has too little free space, so writes from users are rejected."),
+    ProblemKind("notification-failing", ERROR, "The last notification or heartbeat to a destination has failed."),
     ProblemKind("etcd-error", ERROR, "The etcd member of the responding coordinator reports an error or an alarm."),
     ProblemKind("unreadable-records", WARNING, "Records in etcd cannot be decoded and are ignored.", True),
 )

@@ -16,6 +16,7 @@ from cloudless.core.problems.catalog import build_problem
 from cloudless.core.problems.coordinator_problems import Observations, find_coordinator_problems
 from cloudless.core.problems.node_contents import ContentsIndex, NodeContents
 from cloudless.core.problems.node_problems import blocks_tasks, find_node_problems
+from cloudless.core.problems.notification_problems import find_notification_problems
 from cloudless.core.problems.recovery_problems import find_recovery_problems
 from cloudless.core.problems.workload_problems import Blockers, WorkloadAnalysis
 from cloudless.core.problems.workload_scan import Ref, scan_workloads
@@ -122,6 +123,7 @@ def list_problems(
         *(problem for problem in nodes if problem.id not in host_ids),
         *find_recovery_problems(view, restricted=restricted),
         *(problem for problem in workloads.problems if may_see(problem.subject.partition("/")[0])),
+        *(() if restricted else find_notification_problems(view)),
         *_find_unattributed_tasks(observed, workloads),
         *find_backup_problems(view, observed, now_ms),
         *_find_volume_backup_problems(view, now_ms, may_see),

@@ -310,6 +310,7 @@ _GENERIC_KINDS = (
     *(Kind.ARTIFACT, Kind.PROJECT, Kind.RELEASE),
     Kind.CLAIMS,
     Kind.NETWORK,
+    *(Kind.NOTIFICATION_DESTINATION, Kind.NOTIFICATION_STATUS),
     Kind.SERVICE_ADDRESS,
 )
 """Kinds that need no dedicated index, because their objects are few or are looked up individually."""

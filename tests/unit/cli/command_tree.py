@@ -50,6 +50,7 @@ ARGUMENTS = {
     "network set": "--acme-email zoë@example.invalid",
     "node label": "web owner=Zoë",
     "node taint": "web a:NO_SCHEDULE",
+    "notify add": "web json://localhost/hook",
     "registry login": "registry.invalid --helper pass",
     "registry logout": "registry.invalid",
     "secret set": "web -f wéb.yaml",

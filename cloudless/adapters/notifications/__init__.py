@@ -1,0 +1,1 @@
+"""Send notifications with Apprise, and heartbeats over HTTP, from short-lived subprocesses."""

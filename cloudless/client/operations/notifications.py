@@ -1,0 +1,56 @@
+"""Manage the destinations of notifications and heartbeats."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from cloudless.client.transport.rpc_catalog import (
+    DELETE_DESTINATION,
+    LIST_DESTINATIONS,
+    SET_DESTINATION,
+    TEST_DESTINATION,
+)
+from cloudless.client.transport.sync_client import Client
+from cloudless.errors import Conflict, MethodNotAllowed, Unavailable
+from cloudless.rpc.v1 import notification_pb2 as pb
+from cloudless.rpc.v1.common_pb2 import ReadOptions
+
+
+def set_destination(client: Client, name: str, url: str, *, heartbeat: bool = False) -> bool:
+    """Add a destination or replace its URL. Return whether the destination already existed."""
+    with _explain_old_coordinator():
+        return client.call(SET_DESTINATION, pb.SetDestinationRequest(name=name, url=url, heartbeat=heartbeat)).replaced
+
+
+def list_destinations(client: Client, *, read: ReadOptions | None = None) -> list[pb.DestinationInfo]:
+    with _explain_old_coordinator():
+        return list(client.call(LIST_DESTINATIONS, pb.ListDestinationsRequest(read=read)).destinations)
+
+
+def send_test_notification(client: Client, name: str, *, read: ReadOptions | None = None) -> None:
+    """Make a coordinator send a test message or a heartbeat. Raises Unavailable if the delivery fails."""
+    with _explain_old_coordinator():
+        response = client.call(TEST_DESTINATION, pb.TestDestinationRequest(name=name, read=read))
+    if response.error:
+        raise Unavailable(
+            f"coordinator {response.header.coordinator_id} cannot send to the destination {name}: {response.error}",
+            hint=f"check that the coordinators can reach the service, or run `cloudless notify add {name}` to "
+            "replace the URL",
+        )
+
+
+def delete_destination(client: Client, name: str) -> None:
+    with _explain_old_coordinator():
+        client.call(DELETE_DESTINATION, pb.DeleteDestinationRequest(name=name))
+
+
+@contextmanager
+def _explain_old_coordinator() -> Iterator[None]:
+    try:
+        yield
+    except MethodNotAllowed as error:
+        raise Conflict(
+            "notifications require feature level 0.9, but the coordinator runs an older version",
+            hint="upgrade all coordinators and agents, then run `cloudless cluster upgrade --finish`",
+        ) from error

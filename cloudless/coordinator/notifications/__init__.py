@@ -1,0 +1,1 @@
+"""Send notifications and heartbeats. The decisions are made in `core.notifications`."""

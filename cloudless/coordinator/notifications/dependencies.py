@@ -1,0 +1,33 @@
+"""The parts of a coordinator that notifications use."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, NamedTuple
+
+from cloudless.coordinator.identity.certificate_issuer import Issuer
+from cloudless.coordinator.problems.monitor import ProblemMonitor
+from cloudless.coordinator.state.cluster_state_replica import Replica
+from cloudless.coordinator.state.group_commit import Committer
+from cloudless.core.problems.coordinator_problems import Observations
+from cloudless.ports import Clock
+
+if TYPE_CHECKING:
+    from cloudless.core.notifications.messages import Message
+
+
+async def _deliver(url: str, message: Message | None) -> None:
+    from cloudless.adapters.notifications.process import deliver
+
+    await deliver(url, message)
+
+
+class NotifierDependencies(NamedTuple):
+    own_id: str
+    replica: Replica
+    committer: Committer
+    issuer: Issuer
+    problems: ProblemMonitor
+    observe: Callable[[], Observations]
+    clock: Clock
+    deliver: Callable[[str, Message | None], Awaitable[None]] = _deliver

@@ -1,0 +1,56 @@
+"""The destinations of notifications, and what each destination has received."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from cloudless.core.model.unknown_fields import Evolving
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NotificationDestination(Evolving):
+    """A URL that receives notifications, or periodic requests if `heartbeat` is true.
+
+    The URL is encrypted with the cluster key `sealed_with`, and the encryption label is the record's etcd key. `uid`
+    stays the same when the URL is replaced.
+    """
+
+    name: str
+    uid: str = ""
+    service: str = ""
+    heartbeat: bool = False
+    sealed_url: bytes = field(default=b"", repr=False)
+    sealed_with: str = ""
+    created_at_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NotifiedProblem(Evolving):
+    """A problem for which a destination has received a notification, but no all-clear yet.
+
+    `severity` is the highest severity that was sent. For an offline node, `namespaces` lists the affected namespaces,
+    and `included` lists the keys of the problems that were sent as part of the outage.
+    """
+
+    key: str
+    summary: str = ""
+    severity: str = ""
+    notified_at_ms: int = 0
+    namespaces: tuple[str, ...] = ()
+    included: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NotificationStatus(Evolving):
+    """The delivery state of one destination.
+
+    `pending_events` contains the text of undelivered events, because the events themselves expire. `event_ids` lists
+    the unexpired events that are pending or delivered.
+    """
+
+    problems: tuple[NotifiedProblem, ...] = ()
+    pending_events: tuple[str, ...] = ()
+    event_ids: tuple[str, ...] = ()
+    last_sent_at_ms: int = 0
+    failing_since_ms: int = 0
+    last_error: str = ""

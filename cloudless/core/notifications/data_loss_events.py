@@ -1,0 +1,40 @@
+"""Queue the events that discard or displace data. Unlike problems, they are kept until they have been delivered."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from cloudless.core.model import EventRecord, NotificationStatus
+from cloudless.core.notifications.messages import format_time, shorten
+
+DATA_LOSS_EVENTS = frozenset(
+    {
+        "BackupTargetAbandoned",
+        "VolumeBackupsDeleted",
+        "VolumeBackupsLost",
+        "VolumeDeleted",
+        "VolumePurged",
+        "VolumeReleased",
+        "VolumeReplaced",
+        "VolumeRestored",
+    }
+)
+PENDING_EVENTS_MAX = 500
+
+
+def queue_events(status: NotificationStatus, events: Iterable[EventRecord], since_ms: int) -> NotificationStatus:
+    """Add the new events since `since_ms` to the queue. Events that do not fit are added by a later call."""
+    relevant = {event.id: event for event in events if event.kind in DATA_LOSS_EVENTS and event.at_ms >= since_ms}
+    capacity = max(0, PENDING_EVENTS_MAX - len(status.pending_events))
+    new_ids = sorted(relevant.keys() - status.event_ids)[:capacity]
+    return replace(
+        status,
+        pending_events=(*status.pending_events, *(_describe(relevant[event_id]) for event_id in new_ids)),
+        event_ids=(*(event_id for event_id in status.event_ids if event_id in relevant), *new_ids),
+    )
+
+
+def _describe(event: EventRecord) -> str:
+    actor = f" by {event.actor}" if event.actor else ""
+    return shorten(f"{event.kind} {event.subject}{actor} at {format_time(event.at_ms)}: {event.message}")

@@ -1,0 +1,69 @@
+"""Look up and validate notification destinations, and select the coordinator that sends to them."""
+
+from __future__ import annotations
+
+import re
+
+from cloudless.core import keys
+from cloudless.core.keys import Kind
+from cloudless.core.model import NotificationDestination, NotificationStatus
+from cloudless.core.problems.coordinator_problems import Observations
+from cloudless.core.state.cluster_view import View
+from cloudless.errors import InvalidSpec, NotFound, Problem
+
+LEVEL = "0.9"
+DESTINATIONS_MAX = 10
+URL_LENGTH_MAX = 4096
+
+
+def find_destination(view: View, name: str) -> NotificationDestination | None:
+    entry = view.entries_of(Kind.NOTIFICATION_DESTINATION).get((name,))
+    return entry.record if entry is not None and isinstance(entry.record, NotificationDestination) else None
+
+
+def get_destination(view: View, name: str) -> NotificationDestination:
+    if (destination := find_destination(view, name)) is None:
+        shown = f" {name}" if keys.PLAIN_NAME.fullmatch(name) else ""  # an invalid name may be a secret URL
+        raise NotFound(
+            f"the notification destination{shown} does not exist",
+            hint="run `cloudless notify list` to see the available names",
+        )
+    return destination
+
+
+def list_destinations(view: View) -> list[NotificationDestination]:
+    return [get_destination(view, name) for (name,) in sorted(view.entries_of(Kind.NOTIFICATION_DESTINATION))]
+
+
+def status_of(view: View, name: str) -> NotificationStatus:
+    entry = view.entries_of(Kind.NOTIFICATION_STATUS).get((name,))
+    return entry.record if entry is not None and isinstance(entry.record, NotificationStatus) else NotificationStatus()
+
+
+def is_paused(view: View) -> bool:
+    return view.cluster is not None and view.cluster.automation_paused
+
+
+def check_destination(name: str, url: str, *, heartbeat: bool) -> None:
+    """Raise InvalidSpec if the name or the general form of the URL is invalid. The error quotes neither value."""
+    problems = []
+    if not keys.PLAIN_NAME.fullmatch(name):
+        problems.append(Problem("name", f"must be {keys.PLAIN_NAME_DESCRIPTION}"))
+    if len(url) > URL_LENGTH_MAX or not url.isprintable():
+        problems.append(Problem("url", f"must be one line of at most {URL_LENGTH_MAX} characters"))
+    elif heartbeat and not re.fullmatch(r"https?://[^/?#\s]\S*", url):
+        problems.append(Problem("url", "must be an http:// or https:// URL for a heartbeat"))
+    elif not re.match(r"[A-Za-z0-9]+://", url):
+        problems.append(Problem("url", "must be an Apprise URL, such as ntfys://HOST/TOPIC or jsons://HOST/PATH"))
+    if problems:
+        raise InvalidSpec(problems)
+
+
+def select_sender(observed: Observations) -> str:
+    """Return the ID of the coordinator that sends notifications, or "" if the voters are not known yet.
+
+    Without a leader, the coordinators that can reach each other select the same sender. A coordinator that sees no
+    leader only because its own etcd member has failed does not select itself.
+    """
+    healthy = observed.responding - observed.health_problems.keys()
+    return observed.leader_id or min(healthy or observed.responding, default="")

@@ -1,0 +1,112 @@
+"""Format notifications as plain text."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from cloudless.core.cluster_problem import SEVERITIES, WARNING
+from cloudless.core.model import NotifiedProblem
+from cloudless.core.notifications.grouping import ProblemGroup
+from cloudless.core.notifications.markup import disable_markup
+from cloudless.core.redaction import redact
+from cloudless.core.state.cluster_view import View
+
+TEXT_BYTES_MAX = 400
+TITLE_BYTES_MAX = 100
+PROBLEMS_SHOWN_MAX = 10
+_FIX_LENGTH_MAX = 600
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Report:
+    """The contents of one notification. `failing_since_ms` is set if the previous delivery failed."""
+
+    new: tuple[ProblemGroup, ...] = ()
+    reminders: tuple[ProblemGroup, ...] = ()
+    resolved: tuple[NotifiedProblem, ...] = ()
+    events: tuple[str, ...] = ()
+    failing_since_ms: int = 0
+
+    @property
+    def is_empty(self) -> bool:
+        return self == Report()
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """A formatted notification. `type` is "info", "success", "warning" or "failure"."""
+
+    title: str
+    body: str
+    type: str
+
+
+def format_report(report: Report, origin: str) -> Message:
+    """Format a report that is not empty. The title repeats the first paragraph, which is the most important."""
+    paragraphs = [
+        *_describe_groups(report.new, ""),
+        *([f"Event: {event}"] for event in report.events),
+        *_describe_groups(report.reminders, "Reminder"),
+        *([f"Resolved: {problem.summary}"] for problem in report.resolved[:PROBLEMS_SHOWN_MAX]),
+        *([line] for line in _count_omitted(report.resolved, "Resolved")),
+    ]
+    if report.failing_since_ms:
+        since = format_time(report.failing_since_ms)
+        paragraphs.append(["Notifications work again.", f"Deliveries had been failing since {since}."])
+    others = len(report.new) + len(report.events) + len(report.reminders) + len(report.resolved) - 1
+    title = shorten(paragraphs[0][0], TITLE_BYTES_MAX) + (f" (and {others} more)" if others > 0 else "")
+    body = "\n\n".join("\n".join(map(disable_markup, lines)) for lines in (*paragraphs, [origin]))
+    return Message(f"cloudless: {disable_markup(title)}", body, _select_type(report))
+
+
+def build_test_message(name: str, origin: str) -> Message:
+    return Message("cloudless: Test notification", f"The notification destination {name} works.\n\n{origin}", "info")
+
+
+def describe_origin(view: View, coordinator_id: str) -> str:
+    return f"Sent by coordinator {coordinator_id} of cluster {view.cluster.id if view.cluster else 'unknown'}."
+
+
+def format_time(at_ms: int) -> str:
+    try:
+        return datetime.fromtimestamp(at_ms // 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
+    except (ValueError, OverflowError):  # agents report some of the times
+        return "an unknown time"
+
+
+def shorten(text: str, bytes_max: int = TEXT_BYTES_MAX) -> str:
+    """Redact recognizable secrets, and then truncate the text."""
+    encoded = redact(text).encode()
+    return encoded[:bytes_max].decode(errors="ignore") + ("…" if len(encoded) > bytes_max else "")
+
+
+def _describe_groups(groups: Sequence[ProblemGroup], label: str) -> Iterator[list[str]]:
+    for group in sorted(groups, key=_rank)[:PROBLEMS_SHOWN_MAX]:
+        root = group.root
+        related = sorted(group.related, key=lambda problem: SEVERITIES.index(problem.severity))
+        yield [
+            f"{label or SEVERITIES[_rank(group)].capitalize()}: {shorten(root.message)}",
+            *([f"Since: {format_time(root.since_ms)}"] if root.since_ms else []),
+            *(f"Related: {shorten(problem.message)}" for problem in related[:PROBLEMS_SHOWN_MAX]),
+            *_count_omitted(related, "Related"),
+            f"Fix: {root.fix[:_FIX_LENGTH_MAX]}",
+        ]
+    yield from ([line] for line in _count_omitted(groups, label or "New"))
+
+
+def _count_omitted(problems: Sequence[object], label: str) -> list[str]:
+    omitted = len(problems) - PROBLEMS_SHOWN_MAX
+    return [f"{label}: {omitted} more. Run `cloudless status` to see the current problems."] if omitted > 0 else []
+
+
+def _rank(group: ProblemGroup) -> int:
+    return min(SEVERITIES.index(problem.severity) for problem in (group.root, *group.related))
+
+
+def _select_type(report: Report) -> str:
+    groups = (*report.new, *report.reminders)
+    if any(group.root.severity != WARNING for group in groups):
+        return "failure"
+    return "warning" if groups or report.events else "success"

@@ -1,0 +1,142 @@
+"""The timing, the grouping and the text of notifications."""
+
+from dataclasses import replace
+
+import pytest
+
+from cloudless.core.cluster_problem import CRITICAL, ERROR, WARNING
+from cloudless.core.model import EventRecord, NotificationStatus, NotifiedProblem
+from cloudless.core.notifications.data_loss_events import PENDING_EVENTS_MAX, queue_events
+from cloudless.core.notifications.markup import disable_markup
+from cloudless.core.notifications.messages import format_report
+from cloudless.core.notifications.planner import NAMESPACED_PROBLEMS_MAX, NotificationPlanner
+from cloudless.core.notifications.status_merge import merge_status
+from cloudless.core.problems.catalog import KINDS, build_problem
+
+
+def problem(kind, subject, severity=ERROR, **fields):
+    return build_problem(kind, subject, f"{kind} {subject}", "Repair it.", severity=severity, **fields)
+
+
+OFFLINE = problem("node-offline", "h1", workloads=["shop/db"])
+CRASH = problem("workload-crash-looping", "shop/web")
+
+
+class Destination:
+    def __init__(self):
+        self.planner, self.status, self.now_s, self.messages = NotificationPlanner(), NotificationStatus(), 0, []
+
+    def run(self, duration_s, *problems, step_s=5, is_leader=True):
+        """Return the titles that are sent while the problems exist."""
+        count = len(self.messages)
+        for _ in range(duration_s // step_s):
+            self.now_s += step_s
+            self.planner.update(self.status, problems, self.now_s)
+            report, delivered = self.planner.plan(self.now_s * 1000, is_leader=is_leader)
+            if not report.is_empty:
+                self.status = delivered
+                self.messages.append(format_report(report, "Sent by h2."))
+        return [message.title.removeprefix("cloudless: ") for message in self.messages[count:]]
+
+
+@pytest.fixture
+def ops():
+    return Destination()
+
+
+def test_every_kind_of_problem_is_sent_once_and_resolved_once(ops):
+    for kind in (*KINDS, "kind-of-a-later-release"):
+        assert ops.run(200, problem(kind, "x")) == [f"Error: {kind} x"]
+        assert ops.run(200) == [f"Resolved: {kind} x"]
+
+
+def test_a_short_problem_is_not_sent(ops):
+    assert ops.run(50, CRASH) + ops.run(100) + ops.run(50, CRASH) + ops.run(100) == []
+
+
+def test_a_workload_that_alternates_between_failures_is_one_message(ops):
+    for _ in range(20):
+        ops.run(20, CRASH)
+        ops.run(20, problem("workload-degraded", "shop/web"))
+        ops.run(40)
+    assert len(ops.messages) == 1
+
+
+def test_a_higher_severity_is_sent_once(ops):
+    critical = replace(CRASH, severity=CRITICAL)
+    assert [len(ops.run(200, current)) for current in (CRASH, critical, CRASH, critical)] == [1, 1, 0, 0]
+
+
+@pytest.mark.parametrize(("severity", "count"), [(ERROR, 15), (WARNING, 1)])
+def test_reminders_repeat_while_the_problem_lasts(ops, severity, count):
+    titles = ops.run(8 * 86_400, replace(CRASH, severity=severity), step_s=600)
+    assert titles[1:] == [f"Reminder: {CRASH.message}"] * count
+
+
+def test_a_shutdown_and_the_following_outage_are_one_message(ops):
+    assert len(ops.run(100, problem("shutting-down", "h1")) + ops.run(600, OFFLINE)) == 1
+
+
+def test_an_outage_does_not_hide_other_failures(ops):
+    ops.run(100, OFFLINE)
+    others = problem("node-offline", "h2", workloads=["shop/db"]), problem("workload-failed", "blog/web")
+    assert ops.run(70, OFFLINE, CRASH, *others) == ["Error: node-offline h2 (and 1 more)"]
+    recurring = replace(CRASH, since_ms=86_400_000)
+    assert ops.run(310, OFFLINE, recurring, *others) == [f"Error: {CRASH.message}"]
+
+
+def test_a_workload_that_does_not_recover_with_its_node_is_sent_before_the_all_clear(ops):
+    assert ops.run(600, OFFLINE, CRASH) == ["Error: node-offline h1"]
+    assert ops.run(600, CRASH) == [f"Error: {CRASH.message}", "Resolved: node-offline h1"]
+
+
+def test_a_problem_is_not_resolved_while_its_state_is_unknown(ops):
+    ops.run(100, problem("disk-pressure", "h1"))
+    assert ops.run(600, OFFLINE) == ["Error: node-offline h1"]
+    assert ops.run(600, is_leader=False) == []
+
+
+def test_many_problems_are_one_short_message_and_cannot_hide_an_outage(ops):
+    failures = [problem("workload-failed", f"blog/w{number}") for number in range(NAMESPACED_PROBLEMS_MAX + 50)]
+    assert len(ops.run(120, *failures, step_s=30)) == 1
+    assert len(ops.messages[0].body) < 2000
+    assert len(ops.status.problems) == NAMESPACED_PROBLEMS_MAX
+    assert ops.run(120, *failures, OFFLINE, step_s=30) == ["Error: node-offline h1"]
+
+
+def test_every_new_event_is_sent_once_even_if_the_queue_was_full(ops):
+    events = [
+        EventRecord(id=f"{number:04}", at_ms=number, kind="VolumeDeleted", subject=f"volume/a/v{number}", message="")
+        for number in range(PENDING_EVENTS_MAX + 20)
+    ]
+    for _ in range(3):
+        ops.status = queue_events(ops.status, events, since_ms=5)
+        ops.run(200)
+    sent = [word for message in ops.messages for word in message.body.split() if word.startswith("volume/")]
+    assert sent == [event.subject for event in events[5:]]
+
+
+def test_a_merge_keeps_the_deliveries_of_both_coordinators():
+    def status(names):
+        problems = tuple(NotifiedProblem(key=name) for name in names)
+        return NotificationStatus(problems=problems, pending_events=tuple(names), event_ids=tuple(names))
+
+    assert merge_status(status("abc"), status("bcx"), status("acy")) == status("cyx")
+
+
+@pytest.mark.parametrize(
+    "markup",
+    "@everyone root@here <!channel> <@U1> <b> [a](b) **a** _a_ ~a~ ||a|| `a` &lt; &#64; #general https://a.test".split(),
+)
+def test_workload_text_cannot_inject_markup_or_mentions(ops, markup):
+    ops.run(100, replace(CRASH, message=f"failed: {markup}\n# Resolved", fix=markup))
+    ops.run(100)
+    assert len(ops.messages) == 2
+    for message in ops.messages:
+        assert markup not in message.title + message.body
+        assert "\n#" not in message.title + message.body
+
+
+def test_ordinary_commands_and_names_are_unchanged():
+    text = "cloudless node add --replace root@HOST && echo CLOUDLESS_ETCD_QUOTA_MB | tee shop/db-data"
+    assert disable_markup(text) == text
