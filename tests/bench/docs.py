@@ -50,7 +50,7 @@ _UNIT_FORMATS = {"": "{}", "1/s": "{} per second", "ratio": "{}", "% of a proces
 
 
 def page_of(stored: Result) -> str:
-    """Return the page as Markdown. It contains only the figures of the newest measured version."""
+    """Return the page as Markdown. It omits the figures of outdated versions."""
     result = select_current(stored)
     placed = {name for layout in LAYOUTS for name in layout.sections}
     unplaced = sorted({section_name(key) for key in result["sections"]} - placed)

@@ -34,10 +34,14 @@ def merge(stored: Result, fresh: Result) -> Result:
 
 
 def select_current(result: Result) -> Result:
-    """Return the result without the sections that were measured on an older minor version than the newest one."""
+    """Return the result without the sections that are more than one minor version older than the newest one.
+
+    A release measures the sections that it affects. The page states the version of each section.
+    """
     versions = {key: _minor_version(section) for key, section in result["sections"].items()}
-    newest = max(versions.values(), default=())
-    return {**result, "sections": {key: result["sections"][key] for key in versions if versions[key] == newest}}
+    major, minor = max(versions.values(), default=(0, 0))
+    oldest = (major, minor - 1)
+    return {**result, "sections": {key: result["sections"][key] for key in versions if versions[key] >= oldest}}
 
 
 def _minor_version(section: dict[str, Any]) -> tuple[int, ...]:
