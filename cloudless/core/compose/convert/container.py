@@ -53,6 +53,12 @@ def convert_container(draft: ManifestDraft) -> None:
     _convert_logging(draft, draft["logging"])
 
 
+def parse_user(user: str) -> dict[str, int | str]:
+    """Convert `USER[:GROUP]` to manifest fields."""
+    names = zip(("runAsUser", "runAsGroup"), user.split(":", 1), strict=False)
+    return {field: int(name) if is_number(name) else name for field, name in names if name}
+
+
 def _convert_command(draft: ManifestDraft) -> None:
     entrypoint, command = draft["entrypoint"], draft["command"]
     if entrypoint.value:
@@ -89,9 +95,8 @@ def _convert_mappings(draft: ManifestDraft) -> None:
 
 def _convert_user(draft: ManifestDraft) -> None:
     setting = draft["user"]
-    for field, name in zip(("runAsUser", "runAsGroup"), str(setting.value or "").split(":", 1), strict=False):
-        if name:
-            draft.put(f"securityContext.{field}", int(name) if is_number(name) else name, setting)
+    for field, name in parse_user(str(setting.value or "")).items():
+        draft.put(f"securityContext.{field}", name, setting)
     if setting.value in ("", ":"):  # This results from `$UID:$GID`, because shells do not export these variables.
         setting.mark_no_effect("`user` is empty, so the image's default user is used")
 

@@ -99,6 +99,10 @@ class ConversionReport:
     def has_result(self, path: KeyPath) -> bool:
         return path in self._results
 
+    def has_rejected(self, service: str) -> bool:
+        rejected = (path for path, result in self._results.items() if result.outcome is ConversionOutcome.REFUSED)
+        return any(path[:2] == ("services", service) for path in rejected)
+
     def reject_field(self, service: str, field: str, message: str) -> None:
         """Reject the Compose setting from which an invalid manifest field was generated. An example of a field is
         `spec.ports[0].publish`.

@@ -17,6 +17,13 @@ from cloudless.core.compose.convert.conversion_report import ComposeSetting, Con
 from cloudless.core.compose.convert.host_names import convert_names, reject_swarm_templates
 from cloudless.core.compose.convert.image import convert_image
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion, DeploymentFacts, Prerequisites
+from cloudless.core.compose.convert.jobs.hooks_and_schedules import (
+    JOBS_UNSUPPORTED,
+    adapt_to_schedule,
+    convert_pre_start,
+)
+from cloudless.core.compose.convert.jobs.ofelia_labels import read_jobs
+from cloudless.core.compose.convert.jobs.ofelia_manifests import build_job_manifest
 from cloudless.core.compose.convert.labels import convert_labels
 from cloudless.core.compose.convert.lifecycle import convert_lifecycle, convert_start_order, is_stack
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
@@ -60,7 +67,8 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
         RouterConverter(root["services"], facts, prerequisites),
         MountConverter(root, facts, prerequisites),
     )
-    drafts = _create_drafts(root["services"], routers.replaced)
+    jobs, services = read_jobs(_omit_traefik(root["services"], routers.replaced), facts)
+    drafts = _create_drafts(services)
     stack = is_stack(project.document)
     for draft in drafts.values():
         convert_image(draft, prerequisites)
@@ -68,6 +76,8 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
         convert_resources(draft)
         convert_placement(draft, namespace)
         convert_lifecycle(draft, facts, stack=stack)
+        convert_pre_start(draft, facts)
+        adapt_to_schedule(draft)
         if has_own_network(draft):
             convert_network(draft, facts)
         convert_secrets_and_configs(draft, facts, prerequisites)
@@ -92,6 +102,10 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
     placement_warnings += assign_groups(groups, drafts, facts)
     reasons = {service: explain_placement(draft, groups, facts) for service, draft in drafts.items()}
     manifests = {service: _build_manifest(draft, namespace, facts) for service, draft in drafts.items()}
+    for job in jobs:
+        if not report.has_rejected(job.owner):
+            manifests[job.name] = build_job_manifest(job, manifests[job.owner])
+            reasons[job.name] = f"runs beside a task of {job.owner}"
     allow_privileged_owners(manifests.values())
     routers.mark_unused(list(drafts.values()))
     mounts.mark_unused()
@@ -109,13 +123,17 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
     )
 
 
-def _create_drafts(services: ComposeSetting, replaced: list[ComposeSetting]) -> dict[str, ManifestDraft]:
+def _omit_traefik(services: ComposeSetting, replaced: list[ComposeSetting]) -> list[ComposeSetting]:
+    for traefik in replaced:
+        traefik.mark_different(_TRAEFIK_REPLACED)
+    return [service for service in services if service.key not in (traefik.key for traefik in replaced)]
+
+
+def _create_drafts(services: list[ComposeSetting]) -> dict[str, ManifestDraft]:
     drafts: dict[str, ManifestDraft] = {}
     for service in services:
         draft = ManifestDraft(service)
-        if service.key in (traefik.key for traefik in replaced):
-            service.mark_different(_TRAEFIK_REPLACED)
-        elif draft.name in (other.name for other in drafts.values()):
+        if draft.name in (other.name for other in drafts.values()):
             service.reject(
                 f"this service and another service both map to the workload name {draft.name}; rename one of them"
             )
@@ -158,6 +176,7 @@ def _convert_top_level_keys(
 ) -> None:
     root["name"].accept("the project name is used to name the namespace")
     root["version"].mark_no_effect("this key is obsolete")
+    root["jobs"].reject(JOBS_UNSUPPORTED)
     convert_networks(root["networks"], drafts, facts, has_routes=has_routes)
     mark_unused_declarations(root["secrets"], prerequisites.secrets)
     mark_unused_declarations(root["configs"], prerequisites.configs)

@@ -1,0 +1,1 @@
+"""Convert pre-deploy hooks and scheduled jobs."""

@@ -1,0 +1,141 @@
+"""Read the jobs that a project declares with the labels of ofelia, a job scheduler for Docker.
+
+A project's own ofelia is replaced only if all its jobs can be converted, so that no job is lost or runs twice.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from cloudless.core.compose.convert.conversion_report import ComposeSetting
+from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
+from cloudless.core.compose.convert.jobs.hooks_and_schedules import LEVEL, UPGRADE_REQUIRED
+from cloudless.core.compose.convert.jobs.ofelia_schedules import convert_schedule
+from cloudless.core.compose.convert.traefik.labels import Options, is_true
+from cloudless.core.compose.convert.traefik.own_traefik import KEEP_KEY
+from cloudless.core.compose.names import to_object_name
+from cloudless.errors import UserError
+
+_IMAGE = re.compile(r"(.*/)?ofelia([:@].*)?")
+_OPTIONS = frozenset({"schedule", "command", "user", "environment", "no-overlap", "tty"})
+_REPLACED = "cloudless runs the jobs in the project's ofelia labels, so the ofelia service is not started"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OfeliaJob:
+    """A `job-exec` job of the service `owner`. `name` is the name of the job's workload."""
+
+    name: str
+    owner: str
+    schedule: dict[str, Any]
+    command: list[str]
+    env: dict[str, str]
+    user: str
+    labels: Options
+
+
+def read_jobs(services: list[ComposeSetting], facts: DeploymentFacts) -> tuple[list[OfeliaJob], list[ComposeSetting]]:
+    """Return the jobs that cloudless runs, and the services that remain to be started."""
+    schedulers = [service for service in services if _IMAGE.fullmatch(service.value.get("image", ""))]
+    groups = [group for service in services for group in _group_labels(service)]
+    switches = [service[KEEP_KEY] for service in (*schedulers, *(service for service, _, _ in groups))]
+    for switch in switches:
+        if str(switch.value).lower() not in ("true", "false"):
+            switch.reject("this key must be true or false")
+        switch.accept("selects whether ofelia or cloudless runs the jobs")
+    if not groups or any(map(is_true, switches)):
+        return [], services
+    zones = (scheduler.value.get("environment", {}).get("TZ") for scheduler in schedulers)
+    time_zone = next(filter(None, zones), "UTC")
+    try:
+        _require_replaceable(schedulers, facts)
+        jobs = [_read_job(service, key, labels, time_zone) for service, key, labels in groups]
+        _require_unique_names(jobs, services)
+    except UserError as error:
+        for _, _, labels in groups:
+            next(iter(labels.values())).mark_different(
+                f"cloudless does not run the project's ofelia jobs, so they need an ofelia on the same node: {error}"
+            )
+        return [], services
+    for scheduler in schedulers:
+        scheduler.mark_different(_REPLACED)
+    return jobs, [service for service in services if service not in schedulers]
+
+
+def _group_labels(service: ComposeSetting) -> Iterator[tuple[ComposeSetting, str, Options]]:
+    """Yield the labels of each job, with a key such as `job-exec.cleanup`. ofelia ignores a disabled service."""
+    labels = {label.key: label for label in service["labels"]}
+    groups: dict[str, Options] = {}
+    for key, label in labels.items():
+        if key.startswith("ofelia.job-") and is_true(labels.get("ofelia.enabled")):
+            job, _, option = key.removeprefix("ofelia.").rpartition(".")
+            groups.setdefault(job, {})[option.lower()] = label
+    yield from ((service, job, options) for job, options in groups.items())
+
+
+def _require_replaceable(schedulers: list[ComposeSetting], facts: DeploymentFacts) -> None:
+    if not facts.supports(LEVEL):
+        raise UserError(UPGRADE_REQUIRED)
+    for scheduler in schedulers:
+        if scheduler.key in facts.deployed:
+            raise UserError(
+                f"service {scheduler.key} is already deployed; to replace it, run `cloudless compose down "
+                f"{scheduler.key}` and then `cloudless compose up`"
+            )
+        definition = scheduler.value
+        labels = (key for key in definition.get("labels", ()) if key not in ("ofelia.enabled", "ofelia.service"))
+        files = (mount.get("target", "") for mount in (*definition.get("volumes", ()), *definition.get("configs", ())))
+        if any(key.startswith("ofelia.") for key in labels) or any(
+            "ofelia" in word or word.startswith("--config") for word in (*files, *(definition.get("command") or ()))
+        ):
+            raise UserError(f"service {scheduler.key} has ofelia labels or a configuration file of its own")
+
+
+def _read_job(service: ComposeSetting, key: str, labels: Options, time_zone: str) -> OfeliaJob:
+    kind, _, name = key.partition(".")
+    values = {option: str(label.value) for option, label in labels.items()}
+    if kind != "job-exec":
+        raise UserError(f"{key} is not a `job-exec` job; define it as a service with a schedule in `x-cloudless`")
+    if unknown := sorted(values.keys() - _OPTIONS):
+        raise UserError(f"the option `{unknown[0]}` of {key} is not supported")
+    if any(mount["type"] == "volume" and not mount.get("source") for mount in service.value.get("volumes", ())):
+        raise UserError(f"{key} cannot mount the anonymous volume of service {service.key}; name the volume")
+    try:
+        command, env = shlex.split(values.get("command", "")), _parse_environment(values.get("environment", "[]"))
+    except (ValueError, RecursionError) as error:
+        raise UserError(f"the command or environment of {key} is malformed ({error})") from error
+    if not command or "schedule" not in values:
+        raise UserError(f"{key} needs a `schedule` and a `command`")
+    return OfeliaJob(
+        name=to_object_name(f"{service.key}-{name}"),
+        owner=service.key,
+        schedule={
+            "cron": convert_schedule(values["schedule"], time_zone),
+            "timeZone": time_zone,
+            "overlap": "SKIP" if is_true(labels.get("no-overlap")) else "ALLOW",
+            "timeout": 0,
+        },
+        command=command,
+        env=env,
+        user=values.get("user") or "0",
+        labels=labels,
+    )
+
+
+def _parse_environment(text: str) -> dict[str, str]:
+    """Parse one `NAME=VALUE` pair or a JSON array of such pairs."""
+    pairs = (str(pair).partition("=") for pair in (json.loads(text) if text.startswith("[") else [text]))
+    return {name: value for name, _, value in pairs if name}
+
+
+def _require_unique_names(jobs: list[OfeliaJob], services: list[ComposeSetting]) -> None:
+    names = {to_object_name(service.key) for service in services}
+    for job in jobs:
+        if job.name in names:
+            raise UserError(f"another service or job also has the workload name {job.name}; rename the job")
+        names.add(job.name)

@@ -1,0 +1,129 @@
+"""`pre_start`, schedules in `x-cloudless` and ofelia's labels become hooks and scheduled workloads."""
+
+import json
+from functools import partial
+
+import pytest
+
+from cloudless.core.compose.convert.inputs_and_outputs import DeployedService
+from tests.unit.core.compose.converting import Converted
+
+OFELIA = {
+    "image": "mcuadros/ofelia:latest",
+    "command": "daemon --docker",
+    "environment": {"TZ": "Europe/Berlin"},
+    "volumes": ["/var/run/docker.sock:/var/run/docker.sock:ro"],
+}
+SCHEDULE_LABEL = "ofelia.job-exec.clean_up.schedule"
+
+
+@pytest.fixture
+def convert(tmp_path):
+    return partial(Converted, tmp_path)
+
+
+def project(job=(), app=(), ofelia=(), **others):
+    options = {"schedule": "@hourly", "command": "sh -c 'rm /data/*.tmp'", **dict(job)}
+    labels = {"ofelia.enabled": "true", **{f"ofelia.job-exec.clean_up.{key}": value for key, value in options.items()}}
+    service = {"image": "app", "user": "7:8", "ports": ["81:80"], "volumes": ["data:/data"], "labels": labels}
+    services = {"app": service | {"environment": {"A": "1"}} | dict(app), "cron": OFELIA | dict(ofelia), **others}
+    return json.dumps({"services": {key: value for key, value in services.items() if value}, "volumes": {"data": {}}})
+
+
+def test_pre_start_steps_become_the_pre_deploy_hook(convert):
+    made = convert("""
+    services:
+      web:
+        image: web
+        pre_start:
+          - {image: busybox, command: chown 7 /data, user: "0:staff", working_dir: /, environment: [A=1]}
+          - {command: migrate, per_replica: false}
+          - {command: migrate}
+    """)
+    first = {"image": "busybox", "args": ["chown", "7", "/data"], "workingDir": "/", "env": {"A": "1"}}
+    assert made["web"]["preDeploy"] == [first | {"runAsUser": 0, "runAsGroup": "staff"}, *[{"args": ["migrate"]}] * 2]
+
+
+@pytest.mark.parametrize("key", ["privileged", "per_replica", "unknown"])
+def test_an_unsupported_key_of_a_step_is_rejected(convert, key):
+    made = convert(f"services: {{web: {{image: web, pre_start: [{{command: migrate, {key}: true}}]}}}}")
+    assert list(made.said("refused")) == [f"services.web.pre_start[0].{key}"]
+
+
+def test_pre_start_requires_a_finished_upgrade(convert):
+    made = convert("services: {web: {image: web, pre_start: [{command: migrate}]}}", feature_level="0.8")
+    assert "upgrade --finish" in made.said("refused")["services.web.pre_start[0]"]
+
+
+def test_the_jobs_section_is_rejected_with_the_alternatives(convert):
+    message = convert("services: {web: {image: web}}\njobs: {report: {image: web}}").said("refused")["jobs"]
+    assert "x-cloudless: {schedule" in message
+    assert "pre_start" in message
+
+
+def test_a_scheduled_service_is_not_restarted_forever(convert):
+    made = convert("services: {job: {image: a, restart: always, x-cloudless: {schedule: {cron: '@daily'}}}}")
+    assert (made["job"]["restartPolicy"], made["job"]["schedule"]) == ({"policy": "NEVER"}, {"cron": "@daily"})
+    assert "services.job.restart" in made.said("differs")
+
+
+def test_an_ofelia_job_becomes_a_scheduled_sidecar_and_replaces_ofelia(convert):
+    made = convert(project({"no-overlap": "true", "environment": '["B=2=3"]'}))
+    job = made["app-clean-up"]
+    assert list(made.conversion.manifests) == list(made.conversion.placement_reasons) == ["app", "app-clean-up"]
+    assert job["schedule"] == {"cron": "0 * * * *", "timeZone": "Europe/Berlin", "overlap": "SKIP", "timeout": 0}
+    assert (job["command"], job["env"]) == (["sh", "-c", "rm /data/*.tmp"], {"A": "1", "B": "2=3"})
+    assert (job["securityContext"], job["volumes"]) == ({"runAsUser": 0}, made["app"]["volumes"])
+    assert job["sidecarOf"] == {"workload": "app", "network": True, "pid": True}
+    assert made["app"]["containerLabels"] == {"ofelia.enabled": "true"}
+    assert made["app"]["securityContext"] == {"runAsUser": 7, "runAsGroup": 8}
+
+
+@pytest.mark.parametrize(
+    ("schedule", "cron"),
+    [
+        ("0 30 2 * * ?", "30 2 * * *"),
+        ("30 2 * * *", "30 2 * * *"),
+        ("@every 5m", "*/5 * * * *"),
+        ("@every 1h60m", "0 */2 * * *"),
+        ("@every 24h", "0 0 * * *"),
+    ],
+)
+def test_schedules_are_converted_without_an_ofelia_service(convert, schedule, cron):
+    assert convert(project({"schedule": schedule}, cron=None))["app-clean-up"]["schedule"]["cron"] == cron
+
+
+@pytest.mark.parametrize(
+    ("text", "facts", "reason"),
+    [
+        (project({"schedule": "@every 10s"}), {}, "no cron expression is equivalent"),
+        (project({"schedule": "*/5 * * * * *"}), {}, "more than once per minute"),
+        (project({"schedule": "61 * * * *"}), {}, "not a valid cron expression"),
+        (project({"command": "echo '"}), {}, "malformed"),
+        (project({"slack-webhook": "x"}), {}, "`slack-webhook`"),
+        (project(app={"volumes": ["/data"]}), {}, "anonymous volume"),
+        (project(ofelia={"command": "daemon --config=/jobs.ini"}), {}, "configuration file"),
+        (project(app_clean_up={"image": "a"}), {}, "rename the job"),
+        (project(), {"feature_level": "0.8"}, "upgrade --finish"),
+        (project(), {"deployed": {"cron": DeployedService()}}, "compose down cron"),
+    ],
+    ids=lambda value: value if isinstance(value, str) and "{" not in value else "",
+)
+def test_ofelia_keeps_running_if_it_cannot_be_replaced(convert, text, facts, reason):
+    made = convert(text, **facts)
+    assert reason in made.said("differs")[f"services.app.labels.{SCHEDULE_LABEL}"]
+    assert made["cron"]["image"] == OFELIA["image"]
+    assert SCHEDULE_LABEL in made["app"]["containerLabels"]
+    assert "app-clean-up" not in made.conversion.manifests
+
+
+@pytest.mark.parametrize("service", ["app", "ofelia"])
+def test_a_project_can_keep_ofelia(convert, service):
+    made = convert(project(**{service: {"x-cloudless-keep": True}}))
+    assert list(made.conversion.manifests) == ["app", "cron"]
+    assert SCHEDULE_LABEL in made["app"]["containerLabels"]
+
+
+def test_an_invalid_service_is_reported_without_its_jobs(convert):
+    made = convert(project(app={"x-cloudless": {"securityContext": 5}}))
+    assert list(made.said("refused")) == ["services.app.x-cloudless.securityContext"]
