@@ -17,7 +17,7 @@ from cloudless.agent.network.kernel.host_network_scan import HostScan, scan_host
 from cloudless.agent.network.kernel.network_mode import advertised_host
 from cloudless.core.network.kernel.conntrack import Flow, find_outdated_protocols, find_stale
 from cloudless.core.network.kernel.forwarding_rules import Forward, Target, list_published, plan_forwards
-from cloudless.core.network.kernel.host_network import Host, find_overlaps, parse_network
+from cloudless.core.network.kernel.host_network import Host, Link, find_overlaps, parse_network
 from cloudless.core.network.kernel.local_task_ports import TaskPort
 from cloudless.core.network.kernel.ruleset import build_table
 from cloudless.core.network.network_membership import Member
@@ -39,6 +39,7 @@ class RuleWriter:
         self._forwarding = forwarding
         self._scan = HostScan(host=Host(node_id=settings.node_id), own_routes={})
         self._scan_inputs: object = None
+        self._containers: set[str] = set()
         self._written: object = None
         self._saved_footprint: Footprint | None = None
         self._forwards: Sequence[Forward] = ()
@@ -65,7 +66,8 @@ class RuleWriter:
     ) -> None:
         """Install the kernel rules for the given service map and local tasks.
 
-        The host is scanned again if `rescan` is set or if anything other than endpoints has changed.
+        The host is scanned again if `rescan` is set or if anything other than endpoints and local tasks has changed.
+        A scan during the start of a task would add to the downtime of an update.
         """
         if not self.table.is_intact():
             self.own = self.members = ()  # if this write fails, no port is considered protected
@@ -73,7 +75,7 @@ class RuleWriter:
         scan_inputs = (
             replace(services, revision=0, services=(), replaced_tasks=()),
             list(list_published(services)),
-            footprint,
+            replace(footprint, chosen={}, containers={}, reserved={}),
         )
         if rescan := rescan or scan_inputs != self._scan_inputs:
             self._scan_inputs = None
@@ -81,8 +83,12 @@ class RuleWriter:
             self._forwarding = footprint.forwarding = tuple(link.name for link in self.host.forwarding)
         self._put_table(services, own, members)
         if rescan:
-            self._prepare_host(services)
-            self._save_footprint(footprint)
+            self._put_routes(services)
+        if rescan or footprint.containers.keys() - self._containers:
+            self._allow_hairpins(self._scan.links if rescan else network_interfaces.list_links())
+        self._containers = set(footprint.containers)
+        self._save_footprint(footprint)
+        if rescan:
             network_interfaces.set_forwarding(self._forwarding, on=True)
         if "udp" in self._outdated:
             delete_flows(self._find_stale("udp"))
@@ -136,13 +142,15 @@ class RuleWriter:
         self._written = (services, own, members, self.host)
         self._forwards, self._dns_target, self.own, self.members = forwards, names, own, members
 
-    def _prepare_host(self, services: ServiceMap) -> None:
+    def _put_routes(self, services: ServiceMap) -> None:
         scan, host = self._scan, self.host
         network = str(parse_network(services.service_range))
         is_routed = host.address and network not in find_overlaps(services, host)
         network_interfaces.put_routes(scan.own_routes, {network: host.address} if is_routed else {})
-        bridges = {bridge.name for bridge in host.bridges if host.filters_bridges}
-        for link in scan.links:
+
+    def _allow_hairpins(self, links: Sequence[Link]) -> None:
+        bridges = {bridge.name for bridge in self.host.bridges if self.host.filters_bridges}
+        for link in links:
             if link.bridge in bridges and not link.hairpin:
                 network_interfaces.allow_hairpin(link.name)
 
