@@ -67,7 +67,7 @@ class RunPlanner:
         stored = self._history
         self._stop_ended_runs()
         self._evaluate_runs()
-        self._advance_pre_deploy(may_begin=not awaited and not is_paused(self._record))
+        self._advance_pre_deploy(may_start=not awaited and not is_paused(self._record))
         self._guard_volumes()
         pending = next((run for run in self._history.runs if run.state is RunState.PENDING), None)
         start = self._start(pending) if pending is not None else None
@@ -105,7 +105,7 @@ class RunPlanner:
         )
         self._history = replace(self._history, runs=tuple(runs))
 
-    def _advance_pre_deploy(self, *, may_begin: bool) -> None:
+    def _advance_pre_deploy(self, *, may_start: bool) -> None:
         record = self._record
         if not record.spec.pre_deploy:
             return
@@ -115,7 +115,7 @@ class RunPlanner:
             retained = set(self._history.prepared_generations).intersection(record.history)
             prepared = tuple(sorted({*retained, record.task_generation}))
             self._history = replace(self._history, prepared_generations=prepared)
-        elif status.needs_pre_deploy(self._view, record) and (done or (current is None and may_begin)):
+        elif status.needs_pre_deploy(self._view, record) and (done or (current is None and may_start)):
             step = Run(
                 trigger=RunTrigger.PRE_DEPLOY,
                 step=done + 1,
