@@ -46,8 +46,8 @@ def list_problems(cluster):
 @virtually
 async def test_the_state_is_stored_hourly_unless_the_cluster_is_paused():
     async with leading() as cluster:
-        backups, uploader = await set_up(cluster)
         await cluster.put(keys.CLUSTER, ClusterRecord(id="c", automation_paused=True))
+        backups, uploader = await set_up(cluster)
         async with running(backups.run(1, cluster.committer)):
             await CLOCK.sleep(60)
             assert uploader.count == 0
