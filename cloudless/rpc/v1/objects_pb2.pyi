@@ -2043,6 +2043,7 @@ class BackupRepository(_message.Message):
     DAMAGED_AT_MS_FIELD_NUMBER: _builtins.int
     NEEDS_REPAIR_FIELD_NUMBER: _builtins.int
     DELETING_FIELD_NUMBER: _builtins.int
+    CHECKED_AT_MS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     id: _builtins.str
     target: _builtins.str
@@ -2054,6 +2055,7 @@ class BackupRepository(_message.Message):
     damaged_at_ms: _builtins.int
     needs_repair: _builtins.bool
     deleting: _builtins.bool
+    checked_at_ms: _builtins.int
     @_builtins.property
     def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeSnapshot]: ...
     @_builtins.property
@@ -2080,10 +2082,11 @@ class BackupRepository(_message.Message):
         damaged_at_ms: _builtins.int = ...,
         needs_repair: _builtins.bool = ...,
         deleting: _builtins.bool = ...,
+        checked_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "pruning", b"pruning", "verification", b"verification"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "created_at_ms", b"created_at_ms", "damage", b"damage", "damaged_at_ms", b"damaged_at_ms", "deleting", b"deleting", "id", b"id", "namespace", b"namespace", "needs_repair", b"needs_repair", "pruning", b"pruning", "snapshots", b"snapshots", "storage_agent_id", b"storage_agent_id", "target", b"target", "verification", b"verification", "volume", b"volume", "volume_id", b"volume_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "checked_at_ms", b"checked_at_ms", "created_at_ms", b"created_at_ms", "damage", b"damage", "damaged_at_ms", b"damaged_at_ms", "deleting", b"deleting", "id", b"id", "namespace", b"namespace", "needs_repair", b"needs_repair", "pruning", b"pruning", "snapshots", b"snapshots", "storage_agent_id", b"storage_agent_id", "target", b"target", "verification", b"verification", "volume", b"volume", "volume_id", b"volume_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
