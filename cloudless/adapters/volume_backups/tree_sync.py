@@ -19,7 +19,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from cloudless.adapters.volume_backups.file_sync import ContentSync, sync_metadata
-from cloudless.adapters.volume_backups.source_tree import SourceEntry, list_names, open_entry
+from cloudless.adapters.volume_backups.source_tree import DEPTH_MAX, SourceEntry, list_names, open_entry
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
 from cloudless.errors import BackupError
 
@@ -122,20 +122,28 @@ class TreeSync:
 
 
 def remove_tree(path: Path) -> None:
-    """Remove a private directory if it exists, even if it contains read-only directories."""
-    if os.path.lexists(path):
-        _remove_entry(str(path), None)
+    """Remove a private directory if it exists, even if it contains read-only or deeply nested directories."""
+    while os.path.lexists(path):
+        _remove_entry(str(path), None, path)
 
 
-def _remove_entry(name: str, parent_fd: int | None) -> None:
-    """Unlike `shutil.rmtree`, this function does not load all names of a directory into memory."""
+def _remove_entry(name: str, parent_fd: int | None, top: Path | None = None, depth: int = 0) -> None:
+    """Unlike `shutil.rmtree`, this function does not load all names of a directory into memory.
+
+    A check command can create a tree of any depth. Deep directories are moved to `top`, which then needs another call.
+    """
     if not stat.S_ISDIR(os.lstat(name, dir_fd=parent_fd).st_mode):
         os.unlink(name, dir_fd=parent_fd)
         return
     os.chmod(name, 0o700, dir_fd=parent_fd)
+    if top is not None and depth > DEPTH_MAX:
+        os.rename(name, top / os.urandom(16).hex(), src_dir_fd=parent_fd)
+        return
     with _open(name, os.O_DIRECTORY | os.O_NOFOLLOW, parent_fd) as directory_fd:
         for child in list_names(directory_fd):
-            _remove_entry(child, directory_fd)
+            _remove_entry(child, directory_fd, top, depth + 1)
+        if depth == 0 and any(list_names(directory_fd)):
+            return
     os.rmdir(name, dir_fd=parent_fd)
 
 

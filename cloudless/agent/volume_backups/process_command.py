@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import shutil
 import signal
 from contextlib import suppress
 from pathlib import Path
@@ -17,6 +16,7 @@ from cloudless.adapters.process.sandbox_settings import find_group
 from cloudless.adapters.process.task_command import build_environment
 from cloudless.adapters.volume_backups.child_process import build_command
 from cloudless.adapters.volume_backups.sandbox import SandboxSpec
+from cloudless.adapters.volume_backups.tree_sync import remove_tree
 from cloudless.agent.state.volumes import STAGING_PREFIX, volume_path
 from cloudless.agent.volume_backups.command_types import CommandRequest, CommandResult, OutputTail
 from cloudless.agent.volume_backups.container_command import resolve_source
@@ -106,4 +106,4 @@ async def _collect_result(process: asyncio.subprocess.Process, timeout_s: float)
 
 def _clean_up(groups: ControlGroups, scratch: Path, task_id: str) -> None:
     groups.find(task_id).remove()
-    shutil.rmtree(scratch, ignore_errors=True)
+    remove_tree(scratch)

@@ -5,6 +5,7 @@ import os
 import random
 import shutil
 import stat
+import subprocess
 import tracemalloc
 from contextlib import suppress
 
@@ -128,10 +129,12 @@ def test_metadata_is_preserved_and_sockets_are_omitted(volume):
     assert not volume.copy.exists()
 
 
-def test_excessive_nesting_is_an_error(volume):
-    volume.source.joinpath(*"d" * (DEPTH_MAX + 1)).mkdir(parents=True)
+def test_excessive_nesting_cannot_be_copied_but_can_be_removed(volume):
+    subprocess.run(["mkdir", "-p", "d/" * 6 * DEPTH_MAX], cwd=volume.source, check=True)
     with pytest.raises(BackupError, match="levels deep"):
         volume.copy_live()
+    remove_tree(volume.source)
+    assert not volume.source.exists()
 
 
 def test_memory_does_not_grow_with_the_number_or_the_size_of_files(volume):
