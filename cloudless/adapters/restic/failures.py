@@ -25,7 +25,7 @@ from cloudless.errors import (
 )
 
 DETAIL_LENGTH_MAX = 400
-_FIRST_SIGNAL_EXIT_CODE = 129
+FIRST_SIGNAL_EXIT_CODE = 129
 
 
 class Cause(NamedTuple):
@@ -54,6 +54,7 @@ _CORRUPT_SNAPSHOT_FILE = CORRUPT._replace(
 NOT_REMOVED = Cause(
     TargetFailed, "cannot remove data from {}", "an append-only target needs separate credentials for pruning"
 )
+NO_BUCKET = Cause(RepositoryMissing, "the bucket of {} does not exist", "check the name of the bucket and its endpoint")
 _UNTRUSTED = Cause(
     TargetFailed, "cannot verify the identity of the server of {}", "check the server's host key or TLS certificate"
 )
@@ -87,6 +88,7 @@ _NO_SPACE = r"(no space left|quota.*exceed|exceed.*quota|insufficient storage|\(
 _CAUSE_BY_PATTERN = {
     _REQUEST + _NO_SPACE: FULL,
     _NO_SPACE: _LOCAL_DISK_FULL,
+    r"bucket does not exist": NO_BUCKET,
     r"host key verification failed|x509: ": _UNTRUSTED,
     r"already contains (keys|snapshots)": _NO_CONFIG,
     _REQUEST + r"(denied|\(40[13]\)|forbidden|unauthorized|access key|signature|read-only file system)": DENIED,
@@ -121,7 +123,7 @@ def find_cause(messages: Sequence[str]) -> tuple[Cause | None, str]:
 
 
 def build_error(location: str, exit_code: int, messages: Sequence[str]) -> BackupError:
-    if exit_code >= _FIRST_SIGNAL_EXIT_CODE:
+    if exit_code >= FIRST_SIGNAL_EXIT_CODE:
         return _UNKNOWN.build_error(location, f"the process was killed by signal {exit_code - 128}")
     if cause := _CAUSE_BY_EXIT_CODE.get(exit_code):
         is_obvious = cause.error in (RepositoryMissing, WrongKey)

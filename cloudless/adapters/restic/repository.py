@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.adapters.restic.environment import open_memory_file
-from cloudless.adapters.restic.failures import CORRUPT, NOT_REMOVED, build_error, find_cause
+from cloudless.adapters.restic.failures import CORRUPT, FIRST_SIGNAL_EXIT_CODE, NOT_REMOVED, build_error, find_cause
 from cloudless.adapters.restic.output import JsonOutput, OnProgress, RepairPreview, build_snapshot
 from cloudless.adapters.restic.process import Command, Outcome, run_restic
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
@@ -196,11 +196,14 @@ class Repository:
             arguments=arguments, stall_timeout_s=timeout_s, cwd=cwd, work_dir=self._work_dir, on_output=on_output
         )
         outcome = await run_restic(self._access, command)
-        if outcome.exit_code != _LOCKED_EXIT_CODE:
-            return outcome
-        await self._run("unlock")
-        waiting = replace(command, arguments=(f"--retry-lock={self._timeouts.lock_s:g}s", *arguments))
-        return await run_restic(self._access, waiting)
+        if outcome.exit_code == _LOCKED_EXIT_CODE:
+            await self._run("unlock")
+            waiting = replace(command, arguments=(f"--retry-lock={self._timeouts.lock_s:g}s", *arguments))
+            outcome = await run_restic(self._access, waiting)
+        if outcome.exit_code >= FIRST_SIGNAL_EXIT_CODE and not {"--no-lock", "unlock"} & set(arguments):
+            with suppress(BackupError):  # other hosts would have to wait 30 minutes for the killed process's lock
+                await self._run("unlock")
+        return outcome
 
     def _build_error(self, outcome: Outcome) -> BackupError:
         return build_error(self._access.location, outcome.exit_code, outcome.messages)

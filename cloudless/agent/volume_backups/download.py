@@ -7,6 +7,7 @@ when it starts.
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
@@ -133,7 +134,7 @@ class SnapshotDownloader:
         mounted = await asyncio.to_thread(create_empty, tree, is_claim=loaded.is_claim)
         result = await self._run_command(source, source.restore_command, tree, dump.tree / DUMP_FILE)
         _require_success(result, "restore command")
-        if not await asyncio.to_thread(lambda: any(mounted.iterdir())):
+        if not await asyncio.to_thread(lambda: any(files for _, _, files in os.walk(mounted))):
             raise BackupVerificationFailed(
                 f"the restore command succeeded, but wrote nothing to volume {source.volume_name}",
                 hint="the command must read the dump from stdin and write to the volume's mount path",

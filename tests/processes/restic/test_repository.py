@@ -173,10 +173,9 @@ async def test_restic_unlocks_and_exits_if_its_parent_is_killed(access, endless_
     assert list_files(tmp_path / "repository/locks") == []
 
 
-async def test_a_killed_restic_is_an_error_and_its_lock_does_not_block_pruning(access, endless_source, tmp_path):
+async def test_a_killed_restic_is_an_error_and_its_lock_is_removed(access, endless_source, tmp_path):
     backup = asyncio.create_task(Repository(access).back_up(endless_source))
     (await wait_for_restic(tmp_path)).kill()
     with pytest.raises(errors.BackupError, match="killed by signal 9"):
         await backup
-    await Repository(access).prune()
     assert list_files(tmp_path / "repository/locks") == []
