@@ -59,7 +59,7 @@ class Database:
 def database(tmp_path, binary):
     with closing(LocalCluster(tmp_path, binary.path, trust=Trusted(tmp_path), timers=FAST_NODE_TIMEOUT)) as cluster:
         cluster.add_coordinators(["coordinator-1"])
-        cluster.bootstrap_with("coordinator-1")
+        cluster.found_together()
         for name in ("agent-1", "agent-2"):
             cluster.add_agent(name)
         cluster.start("coordinator-1")
