@@ -1,7 +1,8 @@
 """Delay Docker's health checks of a container by suspending the container's containerd shim.
 
 Docker has no API to suspend a health check, and a check fails immediately in a frozen container. While the shim is
-suspended, Docker instead waits up to 30 seconds for the check to start, which does not count toward its timeout.
+suspended, Docker instead waits up to 30 seconds for the check to start. Since Docker 23, this wait does not count
+toward the timeout of the check.
 """
 
 from __future__ import annotations

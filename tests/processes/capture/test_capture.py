@@ -3,18 +3,22 @@
 import asyncio
 import os
 import subprocess
-from contextlib import closing
+from contextlib import closing, nullcontext
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from cloudless.adapters.volume_backups import freezer
 from cloudless.adapters.volume_backups.copy_on_write import try_snapshot
+from cloudless.adapters.volume_backups.staging_space import StagingSpace
 from cloudless.agent.volume_backups.crash_recovery import SNAPSHOT, clean_up_capture
+from cloudless.agent.volume_backups.dump_command import DumpWriter
 from cloudless.core.model import Probe, ProbeKind, TaskState
 from cloudless.core.tasks.probes import ProbeAnswer
 from cloudless.core.tasks.state_machine_types import ProbePurpose
 from cloudless.errors import BackupError, InsufficientDiskSpace, NotFound
+from cloudless.ports import LogChunk
 from tests.docker_engine import image_layer
 from tests.processes.capture.node import DATA, mounted_filesystem, running_node
 from tests.waiting import DEADLINE_S, NEVER_S, until
@@ -102,7 +106,9 @@ async def test_probes_and_starts_wait_for_the_end_of_the_freeze(node):
 @pytest.mark.parametrize("freeze_s", [1.5, pytest.param(12, marks=pytest.mark.slow)])
 async def test_dockers_health_check_does_not_fail_during_a_freeze(node, freeze_s):
     with closing(node.daemon.client()) as client:
-        check = 'HEALTHCHECK --interval=500ms --timeout=8s --retries=1 CMD ["true"]'
+        # Before version 23, the delayed start of a check counts toward its timeout.
+        timeout_s = 8 if int(client.version()["Version"].split(".")[0]) >= 23 else 30
+        check = f'HEALTHCHECK --interval=500ms --timeout={timeout_s}s --retries=1 CMD ["true"]'
         client.import_image_from_data(image_layer(), repository="cloudless-test/checked", tag="1", changes=[check])
         await node.start(image="cloudless-test/checked:1")
 
@@ -132,6 +138,17 @@ async def test_a_dump_contains_only_the_standard_output_of_a_successful_command(
             async with node.capture.dump("data", ("sh", "-c", script), **options):
                 pass
     assert node.list_staging() == []
+
+
+async def test_a_dump_whose_end_docker_has_discarded_is_rejected(tmp_path):
+    async def output():
+        yield LogChunk("stdout", b"the first rows" * 100)
+
+    execution = SimpleNamespace(output=output, wait=lambda: asyncio.sleep(0, result=0))
+    target = SimpleNamespace(request=None, executor=SimpleNamespace(exec=lambda _: nullcontext(execution)))
+    writer = DumpWriter(tmp_path / "volume/dump", StagingSpace(tmp_path, 0), lambda *_: None)
+    with pytest.raises(BackupError, match="cut off"):
+        await writer.run(target, ("pg_dumpall",), DEADLINE_S)
 
 
 @only_process

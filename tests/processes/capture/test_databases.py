@@ -17,6 +17,7 @@ from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from tests.docker_engine import image_layer
 from tests.processes.capture.node import mounted_filesystem, running_node
 from tests.restic_binary import needs_restic
+from tests.restic_repository import create_repository
 from tests.waiting import DEADLINE_S, until
 
 pytestmark = [
@@ -108,6 +109,7 @@ class Workload:
 
     def __init__(self, node, database, tmp_path):
         self.node, self.database = node, database
+        create_repository(tmp_path / "repository", "test")
         self.repository = Repository(RepositoryAccess(location=str(tmp_path / "repository"), password="test"))
         section = GUIDE.read_text().split(f"### {database.name}\n")[1].split("\n##")[0]
         scripts = re.findall(r'title="(\w+)\.sh"\n(.*?)```', section, re.S)
@@ -123,7 +125,6 @@ class Workload:
             import_image(self.node.daemon)
             fields = {"image": IMAGE}
         self.spec = (await self.node.start(self._adapt(self.database.load), env=ENV, **fields)).spec
-        await self.repository.initialize()
         await until((self.node.data / "ready").exists)
 
     async def count_committed(self):
