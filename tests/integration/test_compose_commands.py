@@ -547,13 +547,14 @@ def test_cache_starts_again_after_an_interrupted_renewal(shell):
 @pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_jobs_run_before_each_release_and_on_a_schedule(shell):
-    def write(step):
+    def write(step, failure_action="rollback"):
         shell.write(
             "compose.yaml",
             f"""
             services:
               web:
                 {{image: {IMAGE}, command: [sleep, "1000"], volumes: ["data:/data"], {QUICK},
+                 deploy: {{update_config: {{failure_action: {failure_action}}}}},
                  pre_start: [{{command: [sh, -c, "{step}"]}}]}}
               report:
                 image: {IMAGE}
@@ -571,16 +572,18 @@ def test_jobs_run_before_each_release_and_on_a_schedule(shell):
 
     write("echo first >> /data/log")
     assert "report is scheduled" in shell.compose("up", "-d").stderr
-    write("echo no such table; exit 4")
-    for _ in range(2):
-        assert "no such table" in shell.compose("up", "-d", code=10).stderr
+    for failure_action in ("rollback", "pause", "pause"):
+        write("echo no such table; exit 4", failure_action)
+        output = shell.compose("up", "-d", code=10).stderr
+        assert "no such table" in output
+        assert "cloudless workload runs jobs/web" in output
     assert "pre-deploy step 1 failed" in shell.compose("ps").stderr
     shell.compose("rollback", "-y")
     write("echo second >> /data/log")
     for command in (("up", "-d"), ("up", "-d"), ("restart",), ("stop",), ("start",), ("stop",), ("up", "-d")):
         shell.compose(*command)
     assert shell.compose("exec", "-T", "web", "cat", "/data/log").stdout == "first\nsecond\n"
-    assert list_states("web") == ["SUCCEEDED", "FAILED", "FAILED", "SUCCEEDED"]
+    assert list_states("web") == ["SUCCEEDED", "FAILED", "FAILED", "FAILED", "SUCCEEDED"]
     shell.cluster.until(lambda: "SUCCEEDED" in list_states("report"), "a scheduled run has succeeded", 120)
     shell.cluster.until(lambda: "SCHEDULED" in shell.compose("ps").stdout, "the service is between two runs")
     shell.compose("down", "-v", "-y")

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import click
 
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.client_options import Options
 from cloudless.cli.output.formats import Column, Listing, show_list, show_plain
 from cloudless.cli.output.object_views import now_ms
 from cloudless.cli.output.serialization import to_plain

@@ -197,8 +197,9 @@ class _StartupTracker:
                 self.start_failure_hints[name] = _SECOND_SERVER_HINT if response.second_server else _IMAGE_HINT
             else:
                 self._report_output(name)
-            if workload.summary.runs.pre_deploy_error:  # `compose logs` would show the output of the old tasks.
-                self.failed[name], self.start_failure_hints[name] = error.message, error.hint
+            if self._has_failed_step(workload):  # `compose logs` would show the output of the old tasks.
+                hint = f"run `cloudless workload runs {self.namespace}/{name}` to see the steps and their output"
+                self.failed[name], self.start_failure_hints[name] = error.message, hint
             return ""
         if not missing:
             self._done.add(name)
@@ -217,6 +218,16 @@ class _StartupTracker:
             self._waiting.add(name)
             return self._describe_dependencies(unmet)
         return missing
+
+    def _has_failed_step(self, workload: Workload) -> bool:
+        """Return whether a pre-deploy step has failed the awaited rollout, which may have been rolled back since."""
+        if not workload.summary.HasField("runs"):
+            return False
+        name = workload.record.name
+        tasks = list_tasks(self._client, self.namespace, name)
+        newest = [task for task in tasks if task.desired.task_generation == self._goals[name].generation][-1:]
+        has_failed_run = any(task.desired.run and task.state != "COMPLETED" for task in newest)
+        return bool(workload.summary.runs.pre_deploy_error) or has_failed_run
 
     def _report_output(self, name: str) -> None:
         if name not in self._output_reported:
