@@ -8,24 +8,24 @@ import pytest
 from cloudless.client.transport.rpc_catalog import LIST_VOLUMES
 from cloudless.rpc.v1.volume_pb2 import ListVolumesRequest
 from tests.integration.cloudless_cli import must, run_cli
-from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
 from tests.integration.trusted import Trusted
 from tests.restic_binary import needs_restic
 
 pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.slow, needs_restic]
 
-COORDINATOR, AGENTS, VOLUME = "coordinator-1", ("agent-1", "agent-2", "agent-3"), "db.data.0"
+AGENTS, VOLUME = ("agent-1", "agent-2", "agent-3"), "db.data.0"
 UNPROTECTED = "without a copy outside their node"
 
 
 @pytest.fixture
 def cluster(tmp_path, binary):
     with closing(LocalCluster(tmp_path, binary.path, trust=Trusted(tmp_path))) as cluster:
-        cluster.add_coordinators([COORDINATOR])
-        cluster.bootstrap_with(COORDINATOR)
+        cluster.add_coordinators()
+        cluster.found_together()
         for name in AGENTS:
             cluster.add_agent(name)
-        cluster.start(COORDINATOR)
+        cluster.start(*COORDINATORS)
         cluster.trust.begin(cluster.coordinators)
         cluster.start(*AGENTS)
         cluster.wait_ready()
