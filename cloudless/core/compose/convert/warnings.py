@@ -19,6 +19,7 @@ def list_warnings(drafts: Mapping[str, ManifestDraft], unused_ignores: Sequence[
         service
         for service, draft in drafts.items()
         if draft.spec.get("restartPolicy") == {"policy": "NEVER"}
+        and not draft.spec.get("schedule")
         and not (draft["restart"] or draft["deploy"]["restart_policy"] or draft.name in awaited)
     ]
     if never_restarted:

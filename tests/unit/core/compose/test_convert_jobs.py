@@ -127,3 +127,7 @@ def test_a_project_can_keep_ofelia(convert, service):
 def test_an_invalid_service_is_reported_without_its_jobs(convert):
     made = convert(project(app={"x-cloudless": {"securityContext": 5}}))
     assert list(made.said("refused")) == ["services.app.x-cloudless.securityContext"]
+
+
+def test_a_scheduled_service_needs_no_restart_policy(convert):
+    assert convert("services: {job: {image: a, x-cloudless: {schedule: {cron: '@daily'}}}}").conversion.warnings == ()
