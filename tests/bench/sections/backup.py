@@ -65,7 +65,7 @@ async def measure(bench: Bench) -> list[Figure]:
 
 async def _measure_size(bench: Bench, restic: Path, size_gb: int) -> list[Figure]:
     size_mb, rounds = bench.size(size_gb * 1000), []
-    async with running_agent(CLOUDLESS_RESTIC_BIN=str(restic)) as (agent, pair):
+    async with running_agent(alone=True, CLOUDLESS_RESTIC_BIN=str(restic)) as (agent, pair):
         address = await _start_writer(pair)
         volume = volume_path(agent.data_dir, "v1")
         await asyncio.to_thread(_fill, volume, size_mb)

@@ -56,13 +56,16 @@ async def measure(bench: Bench) -> list[Figure]:
 
 
 @asynccontextmanager
-async def running_agent(*tasks: TaskDesired, **environment: str) -> AsyncIterator[tuple[AgentProcess, Pair]]:
+async def running_agent(
+    *tasks: TaskDesired, alone: bool = False, **environment: str
+) -> AsyncIterator[tuple[AgentProcess, Pair]]:
     """Run an agent with the production limits, and wait until its tasks run."""
     async with AsyncExitStack() as stack:
         agent = AgentProcess(
             Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="cloudless-bench-"))) / "agent"
         )
         agent.patient = False
+        agent.alone = alone
         stack.callback(stop_server, agent.data_dir)
         stack.push_async_callback(agent.discard)
         pair = ScriptedCoordinator("c1"), ScriptedCoordinator("c2")
