@@ -1,3 +1,5 @@
+"""A repository, a volume and a small disk for the tests that run restic."""
+
 import os
 import subprocess
 
