@@ -18,7 +18,7 @@ from cloudless.core.manifest import (
     restore_redacted_values,
 )
 from cloudless.core.manifest.defaults import complete_spec
-from cloudless.core.manifest.spec_redaction import redact_spec, redact_values
+from cloudless.core.manifest.redaction.spec_redaction import redact_spec, redact_values
 from cloudless.core.secrets import resolve_secret_versions
 from cloudless.core.state.cluster_view import View, Workload, feature_level_of
 from cloudless.core.validation_errors import ValidationErrors

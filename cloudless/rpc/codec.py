@@ -83,7 +83,6 @@ from cloudless.core.model import (
     WorkloadRecord,
 )
 from cloudless.rpc.v1 import objects_pb2 as pb
-from cloudless.rpc.v1 import run_records_pb2
 
 FORMAT = 1
 """The storage format that this version writes, which is also the newest format that it can read."""
@@ -391,7 +390,7 @@ _VARIANTS: dict[str, tuple[type[Any], Any]] = {
     "replacement": (ReplacementRecord, pb.ReplacementRecord),
     "revision": (RevisionRecord, pb.RevisionRecord),
     "rollout": (RolloutRecord, pb.RolloutRecord),
-    "runs": (RunHistory, run_records_pb2.RunHistory),
+    "runs": (RunHistory, pb.RunHistory),
     "namespace": (NamespaceRecord, pb.NamespaceRecord),
     "notification_destination": (NotificationDestination, pb.NotificationDestination),
     "notification_status": (NotificationStatus, pb.NotificationStatus),

@@ -27,6 +27,7 @@ SINGLE = (
     Kind.KEY_ROTATION,
     Kind.NETWORK,
     Kind.CLAIMS,
+    Kind.RECOVERY_KEY,
 )
 REQUEST_IDS = st.from_regex(keys.REQUEST_ID_PATTERN, fullmatch=True)
 NUMBERS = st.integers(1, 2**63 - 1)

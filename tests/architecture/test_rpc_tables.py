@@ -10,7 +10,10 @@ from tests.architecture.tree import ROOT
 from tests.integration.earlier_release import ask_release, unpack
 
 CHANGED = {
-    "access": {"cloudless.rpc.v1.EventService/ListEvents"},  # Users who are bound to namespaces may list events.
+    "access": {
+        "cloudless.rpc.v1.EventService/ListEvents",  # Users who are bound to namespaces may list events.
+        "cloudless.rpc.v1.BackupService/FetchBackup",  # Coordinators copy each other's backups.
+    },
 }
 """The keys whose entries differ from release 0.4.0 on purpose, by table."""
 OLD_IMPORTS = """

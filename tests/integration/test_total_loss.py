@@ -95,7 +95,14 @@ def test_a_drill_recovers_the_cluster_without_changing_the_original_or_the_targe
         assert "has not finished" in run_cli(drill, "cluster", "resume", "-y").text
         report = complete_recovery(drill.client(), source.target, source.credentials)
         results = {entry.name: entry.recovered for entry in report.objects}
-        assert results == {"site": True, "db.data.0": True, "db": True, "job": True, "cache.data.0": False, "cache": False}
+        assert results == {
+            "site": True,
+            "db.data.0": True,
+            "db": True,
+            "job": True,
+            "cache.data.0": False,
+            "cache": False,
+        }
         assert run_in_db(drill, "cat /mnt/rows /srv/*; echo $PASSWORD") == ["first", "second", "page", "page"]
         assert [task.desired.node_id for task in drill.tasks("job", all=True)] == [f"lost_{AGENT}"]
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from cloudless.adapters.caddy.releases import RELEASES
 from cloudless.adapters.caddy.versions import TESTED_VERSION, parse_version_output
-from cloudless.adapters.host.program_download import Release
-from cloudless.adapters.host.program_lookup import Program, find_program
+from cloudless.adapters.host.programs.download import Release
+from cloudless.adapters.host.programs.lookup import Program, find_program
 from cloudless.etcd.progress import ProgressReporter, ignore_progress
 
 

@@ -7,7 +7,7 @@ checksums.txt, and also appear in the Dockerfiles at github.com/caddyserver/cadd
 from __future__ import annotations
 
 from cloudless.adapters.caddy.versions import TESTED_VERSION
-from cloudless.adapters.host.program_download import Release
+from cloudless.adapters.host.programs.download import Release
 
 
 def _official(architecture: str, machines: tuple[str, ...], sha512: str) -> Release:

@@ -7,8 +7,8 @@ import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from cloudless.adapters.host.program_download import Release
-from cloudless.adapters.host.program_lookup import Program, find_program
+from cloudless.adapters.host.programs.download import Release
+from cloudless.adapters.host.programs.lookup import Program, find_program
 from cloudless.errors import HostNotReady, ToolMissing
 from cloudless.etcd.progress import ProgressReporter, ignore_progress
 

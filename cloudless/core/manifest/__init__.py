@@ -21,9 +21,9 @@ from cloudless.core.manifest.document import (
     parse_manifests,
 )
 from cloudless.core.manifest.names import require_dns_name
+from cloudless.core.manifest.redaction.spec_redaction import redact_record, restore_annotations, restore_redacted_values
 from cloudless.core.manifest.rollout import REPLICAS_MAX
 from cloudless.core.manifest.serialization import diff_fields, diff_values, to_manifest
-from cloudless.core.manifest.spec_redaction import redact_record, restore_annotations, restore_redacted_values
 from cloudless.core.manifest.unquoted_env_values import env_order, resolve_unquoted_env
 from cloudless.core.tasks.task_template import build_task_spec, same_task_template
 

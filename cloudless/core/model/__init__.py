@@ -5,8 +5,6 @@ info, and the leader writes the desired state. One object can therefore be split
 exception: during an automatic rollback, the leader restores an earlier template in the spec, as `rollout undo` does.
 """
 
-from cloudless.core.model.artifact import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
-from cloudless.core.model.backup import BackupSettings, BackupStatus, StateBackupStatus
 from cloudless.core.model.certificate import (
     CertificateChain,
     CertificateIssuer,
@@ -87,6 +85,26 @@ from cloudless.core.model.service import (
     ServiceSpec,
 )
 from cloudless.core.model.start_order import StartAfter, StartCondition
+from cloudless.core.model.storage.artifact import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
+from cloudless.core.model.storage.backup import BackupSettings, BackupStatus, StateBackupStatus
+from cloudless.core.model.storage.volume import (
+    HeldVolume,
+    RestorePhase,
+    RestoreSource,
+    TrashedVolume,
+    Volume,
+    VolumeMove,
+    VolumeRecord,
+    VolumeRestore,
+)
+from cloudless.core.model.storage.volume_backup import (
+    BackupOperation,
+    BackupPolicy,
+    BackupRepository,
+    BackupTargetRecord,
+    RecoveryKeyRecord,
+    VolumeSnapshot,
+)
 from cloudless.core.model.taint import Taint, TaintEffect, Toleration, TolerationOperator
 from cloudless.core.model.task import (
     Desired,
@@ -97,24 +115,6 @@ from cloudless.core.model.task import (
     TaskObserved,
     TaskSpec,
     TaskState,
-)
-from cloudless.core.model.volume import (
-    HeldVolume,
-    RestorePhase,
-    RestoreSource,
-    TrashedVolume,
-    Volume,
-    VolumeMove,
-    VolumeRecord,
-    VolumeRestore,
-)
-from cloudless.core.model.volume_backup import (
-    BackupOperation,
-    BackupPolicy,
-    BackupRepository,
-    BackupTargetRecord,
-    RecoveryKeyRecord,
-    VolumeSnapshot,
 )
 from cloudless.core.model.workload import (
     ExecutorKind,

@@ -14,9 +14,9 @@ from enum import Enum
 from cloudless.core.model.node_condition import NodeCondition
 from cloudless.core.model.resources import Resources
 from cloudless.core.model.service import NodeNetwork
+from cloudless.core.model.storage.volume import HeldVolume, TrashedVolume
 from cloudless.core.model.taint import Taint
 from cloudless.core.model.unknown_fields import Evolving
-from cloudless.core.model.volume import HeldVolume, TrashedVolume
 
 NODE_LABEL, HOSTNAME_LABEL = "cloudless.io/node", "cloudless.io/hostname"
 """Built-in labels that contain the ID and the name of each node.

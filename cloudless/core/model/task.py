@@ -20,8 +20,8 @@ from cloudless.core.model.probe import Probe
 from cloudless.core.model.resources import Limits, Resources
 from cloudless.core.model.secret import ConfigFile, SecretUse
 from cloudless.core.model.security import SecurityContext
+from cloudless.core.model.storage.volume import Volume
 from cloudless.core.model.unknown_fields import Evolving
-from cloudless.core.model.volume import Volume
 from cloudless.core.model.workload import ExecutorKind, ImagePullPolicy, KillMode, RestartPolicy
 
 

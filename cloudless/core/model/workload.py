@@ -21,8 +21,8 @@ from cloudless.core.model.secret import ConfigFile, SecretUse
 from cloudless.core.model.security import SecurityContext
 from cloudless.core.model.service import ServiceSpec
 from cloudless.core.model.start_order import StartAfter
+from cloudless.core.model.storage.volume import Volume
 from cloudless.core.model.unknown_fields import Evolving
-from cloudless.core.model.volume import Volume
 
 
 class ExecutorKind(Enum):

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from cloudless.core.artifacts.pinned_versions import list_pins
 from cloudless.core.identity.privileges import find_privileges, is_privileged
 from cloudless.core.model import BackupPolicy, WorkloadRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volume_backups.catalog import list_repositories, resolve_policy
-from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.names import parse_name
-from cloudless.core.volumes.restore_state import find_restore
 from cloudless.errors import Conflict, Denied
 
 
@@ -45,19 +41,6 @@ def _require_authorized(view: View, policy: BackupPolicy, workload: WorkloadReco
             "because their author is restricted to namespaces",
             hint="an admin must set all commands of the volume in one `cloudless backup enable`",
         )
-
-
-def is_needed_for_commands(view: View, node_id: str, namespace: str, digest: str) -> bool:
-    """Return whether a node needs a pushed image or folder to run the commands of a verification or restore."""
-    restores = filter(None, (find_restore(stored.record) for stored in list_stored_volumes(view, namespace)))
-    restoring = {restore.source.repository_id for restore in restores if restore.node_id == node_id}
-    policies = (
-        resolve_policy(view, namespace, repository.volume)
-        for repository in list_repositories(view, namespace)
-        if repository.id in restoring or (repository.verification.phase and repository.verification.node_id == node_id)
-    )
-    workloads = filter(None, (view.workloads.get((namespace, policy.workload)) for policy in policies))
-    return any(pin.digest == digest for workload in workloads for pin in list_pins(workload.record.spec))
 
 
 def _list_writers(view: View, policy: BackupPolicy) -> list[WorkloadRecord]:

@@ -10,7 +10,6 @@ its default is not zero or if it can be None. The few older fields that do not f
 written.
 """
 
-from cloudless.rpc.v1 import run_records_pb2 as _run_records_pb2
 from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -651,6 +650,73 @@ ROUTE_PROTOCOL_HTTP: RouteProtocol.ValueType  # 1
 ROUTE_PROTOCOL_GRPC: RouteProtocol.ValueType  # 2
 ROUTE_PROTOCOL_HTTPS: RouteProtocol.ValueType  # 3
 Global___RouteProtocol: _TypeAlias = RouteProtocol  # noqa: Y015
+
+class _OverlapPolicy:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _OverlapPolicyEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_OverlapPolicy.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    OVERLAP_POLICY_UNSPECIFIED: _OverlapPolicy.ValueType  # 0
+    OVERLAP_POLICY_SKIP: _OverlapPolicy.ValueType  # 1
+    OVERLAP_POLICY_QUEUE: _OverlapPolicy.ValueType  # 2
+    OVERLAP_POLICY_REPLACE: _OverlapPolicy.ValueType  # 3
+    OVERLAP_POLICY_ALLOW: _OverlapPolicy.ValueType  # 4
+
+class OverlapPolicy(_OverlapPolicy, metaclass=_OverlapPolicyEnumTypeWrapper): ...
+
+OVERLAP_POLICY_UNSPECIFIED: OverlapPolicy.ValueType  # 0
+OVERLAP_POLICY_SKIP: OverlapPolicy.ValueType  # 1
+OVERLAP_POLICY_QUEUE: OverlapPolicy.ValueType  # 2
+OVERLAP_POLICY_REPLACE: OverlapPolicy.ValueType  # 3
+OVERLAP_POLICY_ALLOW: OverlapPolicy.ValueType  # 4
+Global___OverlapPolicy: _TypeAlias = OverlapPolicy  # noqa: Y015
+
+class _RunTrigger:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _RunTriggerEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RunTrigger.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    RUN_TRIGGER_UNSPECIFIED: _RunTrigger.ValueType  # 0
+    RUN_TRIGGER_SCHEDULE: _RunTrigger.ValueType  # 1
+    RUN_TRIGGER_MANUAL: _RunTrigger.ValueType  # 2
+    RUN_TRIGGER_PRE_DEPLOY: _RunTrigger.ValueType  # 3
+
+class RunTrigger(_RunTrigger, metaclass=_RunTriggerEnumTypeWrapper): ...
+
+RUN_TRIGGER_UNSPECIFIED: RunTrigger.ValueType  # 0
+RUN_TRIGGER_SCHEDULE: RunTrigger.ValueType  # 1
+RUN_TRIGGER_MANUAL: RunTrigger.ValueType  # 2
+RUN_TRIGGER_PRE_DEPLOY: RunTrigger.ValueType  # 3
+Global___RunTrigger: _TypeAlias = RunTrigger  # noqa: Y015
+
+class _RunState:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _RunStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RunState.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    RUN_STATE_UNSPECIFIED: _RunState.ValueType  # 0
+    RUN_STATE_PENDING: _RunState.ValueType  # 1
+    RUN_STATE_RUNNING: _RunState.ValueType  # 2
+    RUN_STATE_SUCCEEDED: _RunState.ValueType  # 3
+    RUN_STATE_FAILED: _RunState.ValueType  # 4
+    RUN_STATE_TIMED_OUT: _RunState.ValueType  # 5
+    RUN_STATE_STOPPED: _RunState.ValueType  # 6
+    RUN_STATE_SKIPPED: _RunState.ValueType  # 7
+
+class RunState(_RunState, metaclass=_RunStateEnumTypeWrapper): ...
+
+RUN_STATE_UNSPECIFIED: RunState.ValueType  # 0
+RUN_STATE_PENDING: RunState.ValueType  # 1
+RUN_STATE_RUNNING: RunState.ValueType  # 2
+RUN_STATE_SUCCEEDED: RunState.ValueType  # 3
+RUN_STATE_FAILED: RunState.ValueType  # 4
+RUN_STATE_TIMED_OUT: RunState.ValueType  # 5
+RUN_STATE_STOPPED: RunState.ValueType  # 6
+RUN_STATE_SKIPPED: RunState.ValueType  # 7
+Global___RunState: _TypeAlias = RunState  # noqa: Y015
 
 @_typing.final
 class Resources(_message.Message):
@@ -3246,11 +3312,11 @@ class WorkloadSpec(_message.Message):
         """The workload's service ports, aliases and routes. Changing them does not replace any tasks."""
 
     @_builtins.property
-    def schedule(self) -> _run_records_pb2.RunSchedule:
+    def schedule(self) -> Global___RunSchedule:
         """The times at which the workload runs. Absent if the workload runs continuously. Since 0.9."""
 
     @_builtins.property
-    def pre_deploy(self) -> _containers.RepeatedCompositeFieldContainer[_run_records_pb2.PreDeployStep]:
+    def pre_deploy(self) -> _containers.RepeatedCompositeFieldContainer[Global___PreDeployStep]:
         """The steps that must succeed before a new template gets replicas. Since 0.9."""
 
     def __init__(
@@ -3290,8 +3356,8 @@ class WorkloadSpec(_message.Message):
         gives_gpus: _builtins.bool = ...,
         after: _abc.Iterable[Global___StartAfter] | None = ...,
         service: Global___ServiceSpec | None = ...,
-        schedule: _run_records_pb2.RunSchedule | None = ...,
-        pre_deploy: _abc.Iterable[_run_records_pb2.PreDeployStep] | None = ...,
+        schedule: Global___RunSchedule | None = ...,
+        pre_deploy: _abc.Iterable[Global___PreDeployStep] | None = ...,
         image_digest: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "limits", b"limits", "liveness_probe", b"liveness_probe", "placement", b"placement", "readiness_probe", b"readiness_probe", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "schedule", b"schedule", "security_context", b"security_context", "service", b"service"]  # noqa: Y015
@@ -5623,7 +5689,7 @@ class StoredRecord(_message.Message):
     @_builtins.property
     def rollout(self) -> Global___RolloutRecord: ...
     @_builtins.property
-    def runs(self) -> _run_records_pb2.RunHistory: ...
+    def runs(self) -> Global___RunHistory: ...
     @_builtins.property
     def namespace(self) -> Global___NamespaceRecord: ...
     @_builtins.property
@@ -5695,7 +5761,7 @@ class StoredRecord(_message.Message):
         backup_status: Global___BackupStatus | None = ...,
         revision: Global___RevisionRecord | None = ...,
         rollout: Global___RolloutRecord | None = ...,
-        runs: _run_records_pb2.RunHistory | None = ...,
+        runs: Global___RunHistory | None = ...,
         namespace: Global___NamespaceRecord | None = ...,
         notification_destination: Global___NotificationDestination | None = ...,
         notification_status: Global___NotificationStatus | None = ...,
@@ -5854,3 +5920,240 @@ class ClaimsMark(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ClaimsMark: _TypeAlias = ClaimsMark  # noqa: Y015
+
+@_typing.final
+class RunSchedule(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CRON_FIELD_NUMBER: _builtins.int
+    TIME_ZONE_FIELD_NUMBER: _builtins.int
+    OVERLAP_FIELD_NUMBER: _builtins.int
+    TIMEOUT_S_FIELD_NUMBER: _builtins.int
+    cron: _builtins.str
+    time_zone: _builtins.str
+    overlap: Global___OverlapPolicy.ValueType
+    timeout_s: _builtins.float
+    def __init__(
+        self,
+        *,
+        cron: _builtins.str = ...,
+        time_zone: _builtins.str = ...,
+        overlap: Global___OverlapPolicy.ValueType = ...,
+        timeout_s: _builtins.float | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_timeout_s", b"_timeout_s", "timeout_s", b"timeout_s"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_timeout_s", b"_timeout_s", "cron", b"cron", "overlap", b"overlap", "time_zone", b"time_zone", "timeout_s", b"timeout_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__timeout_s: _TypeAlias = _typing.Literal["timeout_s"]  # noqa: Y015
+    _WhichOneofArgType__timeout_s: _TypeAlias = _typing.Literal["_timeout_s", b"_timeout_s"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__timeout_s) -> _WhichOneofReturnType__timeout_s | None: ...
+
+Global___RunSchedule: _TypeAlias = RunSchedule  # noqa: Y015
+
+@_typing.final
+class PreDeployStep(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class EnvEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    COMMAND_FIELD_NUMBER: _builtins.int
+    ARGS_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    IMAGE_DIGEST_FIELD_NUMBER: _builtins.int
+    ENV_FIELD_NUMBER: _builtins.int
+    WORKING_DIR_FIELD_NUMBER: _builtins.int
+    RUN_AS_USER_FIELD_NUMBER: _builtins.int
+    RUN_AS_USER_NAME_FIELD_NUMBER: _builtins.int
+    RUN_AS_GROUP_FIELD_NUMBER: _builtins.int
+    RUN_AS_GROUP_NAME_FIELD_NUMBER: _builtins.int
+    TIMEOUT_S_FIELD_NUMBER: _builtins.int
+    image: _builtins.str
+    image_digest: _builtins.str
+    working_dir: _builtins.str
+    run_as_user: _builtins.int
+    run_as_user_name: _builtins.str
+    run_as_group: _builtins.int
+    run_as_group_name: _builtins.str
+    timeout_s: _builtins.float
+    @_builtins.property
+    def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def args(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def env(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        command: _abc.Iterable[_builtins.str] | None = ...,
+        args: _abc.Iterable[_builtins.str] | None = ...,
+        image: _builtins.str = ...,
+        image_digest: _builtins.str = ...,
+        env: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        working_dir: _builtins.str = ...,
+        run_as_user: _builtins.int | None = ...,
+        run_as_user_name: _builtins.str = ...,
+        run_as_group: _builtins.int | None = ...,
+        run_as_group_name: _builtins.str = ...,
+        timeout_s: _builtins.float | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group", "_run_as_user", b"_run_as_user", "_timeout_s", b"_timeout_s", "run_as_group", b"run_as_group", "run_as_user", b"run_as_user", "timeout_s", b"timeout_s"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group", "_run_as_user", b"_run_as_user", "_timeout_s", b"_timeout_s", "args", b"args", "command", b"command", "env", b"env", "image", b"image", "image_digest", b"image_digest", "run_as_group", b"run_as_group", "run_as_group_name", b"run_as_group_name", "run_as_user", b"run_as_user", "run_as_user_name", b"run_as_user_name", "timeout_s", b"timeout_s", "working_dir", b"working_dir"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__run_as_group: _TypeAlias = _typing.Literal["run_as_group"]  # noqa: Y015
+    _WhichOneofArgType__run_as_group: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group"]  # noqa: Y015
+    _WhichOneofReturnType__run_as_user: _TypeAlias = _typing.Literal["run_as_user"]  # noqa: Y015
+    _WhichOneofArgType__run_as_user: _TypeAlias = _typing.Literal["_run_as_user", b"_run_as_user"]  # noqa: Y015
+    _WhichOneofReturnType__timeout_s: _TypeAlias = _typing.Literal["timeout_s"]  # noqa: Y015
+    _WhichOneofArgType__timeout_s: _TypeAlias = _typing.Literal["_timeout_s", b"_timeout_s"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__run_as_group) -> _WhichOneofReturnType__run_as_group | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__run_as_user) -> _WhichOneofReturnType__run_as_user | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__timeout_s) -> _WhichOneofReturnType__timeout_s | None: ...
+
+Global___PreDeployStep: _TypeAlias = PreDeployStep  # noqa: Y015
+
+@_typing.final
+class Run(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NUMBER_FIELD_NUMBER: _builtins.int
+    TRIGGER_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    DUE_MS_FIELD_NUMBER: _builtins.int
+    SKIPPED_FROM_MS_FIELD_NUMBER: _builtins.int
+    ARGS_FIELD_NUMBER: _builtins.int
+    WHILE_STOPPED_FIELD_NUMBER: _builtins.int
+    ROLLOUT_FIELD_NUMBER: _builtins.int
+    STEP_FIELD_NUMBER: _builtins.int
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    STARTED_AT_MS_FIELD_NUMBER: _builtins.int
+    FINISHED_AT_MS_FIELD_NUMBER: _builtins.int
+    EXIT_CODE_FIELD_NUMBER: _builtins.int
+    TIMEOUT_S_FIELD_NUMBER: _builtins.int
+    ELAPSED_MS_FIELD_NUMBER: _builtins.int
+    CHECKPOINT_MS_FIELD_NUMBER: _builtins.int
+    CHECKPOINT_TERM_FIELD_NUMBER: _builtins.int
+    number: _builtins.int
+    trigger: Global___RunTrigger.ValueType
+    state: Global___RunState.ValueType
+    message: _builtins.str
+    created_at_ms: _builtins.int
+    due_ms: _builtins.int
+    skipped_from_ms: _builtins.int
+    while_stopped: _builtins.bool
+    rollout: _builtins.int
+    step: _builtins.int
+    task_id: _builtins.str
+    node_id: _builtins.str
+    started_at_ms: _builtins.int
+    finished_at_ms: _builtins.int
+    exit_code: _builtins.int
+    timeout_s: _builtins.float
+    elapsed_ms: _builtins.int
+    checkpoint_ms: _builtins.int
+    checkpoint_term: _builtins.int
+    @_builtins.property
+    def args(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        number: _builtins.int = ...,
+        trigger: Global___RunTrigger.ValueType = ...,
+        state: Global___RunState.ValueType = ...,
+        message: _builtins.str = ...,
+        created_at_ms: _builtins.int = ...,
+        due_ms: _builtins.int = ...,
+        skipped_from_ms: _builtins.int = ...,
+        args: _abc.Iterable[_builtins.str] | None = ...,
+        while_stopped: _builtins.bool = ...,
+        rollout: _builtins.int = ...,
+        step: _builtins.int = ...,
+        task_id: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        started_at_ms: _builtins.int = ...,
+        finished_at_ms: _builtins.int = ...,
+        exit_code: _builtins.int | None = ...,
+        timeout_s: _builtins.float = ...,
+        elapsed_ms: _builtins.int = ...,
+        checkpoint_ms: _builtins.int = ...,
+        checkpoint_term: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "exit_code", b"exit_code"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "args", b"args", "checkpoint_ms", b"checkpoint_ms", "checkpoint_term", b"checkpoint_term", "created_at_ms", b"created_at_ms", "due_ms", b"due_ms", "elapsed_ms", b"elapsed_ms", "exit_code", b"exit_code", "finished_at_ms", b"finished_at_ms", "message", b"message", "node_id", b"node_id", "number", b"number", "rollout", b"rollout", "skipped_from_ms", b"skipped_from_ms", "started_at_ms", b"started_at_ms", "state", b"state", "step", b"step", "task_id", b"task_id", "timeout_s", b"timeout_s", "trigger", b"trigger", "while_stopped", b"while_stopped"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__exit_code: _TypeAlias = _typing.Literal["exit_code"]  # noqa: Y015
+    _WhichOneofArgType__exit_code: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__exit_code) -> _WhichOneofReturnType__exit_code | None: ...
+
+Global___Run: _TypeAlias = Run  # noqa: Y015
+
+@_typing.final
+class RunHistory(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    WORKLOAD_FIELD_NUMBER: _builtins.int
+    WORKLOAD_UID_FIELD_NUMBER: _builtins.int
+    RUNS_FIELD_NUMBER: _builtins.int
+    SCHEDULE_FIELD_NUMBER: _builtins.int
+    SCHEDULE_ERROR_FIELD_NUMBER: _builtins.int
+    HANDLED_UNTIL_MS_FIELD_NUMBER: _builtins.int
+    NEXT_DUE_MS_FIELD_NUMBER: _builtins.int
+    PREPARED_GENERATIONS_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    workload: _builtins.str
+    workload_uid: _builtins.str
+    schedule: _builtins.str
+    schedule_error: _builtins.str
+    handled_until_ms: _builtins.int
+    next_due_ms: _builtins.int
+    @_builtins.property
+    def runs(self) -> _containers.RepeatedCompositeFieldContainer[Global___Run]: ...
+    @_builtins.property
+    def prepared_generations(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        workload: _builtins.str = ...,
+        workload_uid: _builtins.str = ...,
+        runs: _abc.Iterable[Global___Run] | None = ...,
+        schedule: _builtins.str = ...,
+        schedule_error: _builtins.str = ...,
+        handled_until_ms: _builtins.int = ...,
+        next_due_ms: _builtins.int = ...,
+        prepared_generations: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["handled_until_ms", b"handled_until_ms", "namespace", b"namespace", "next_due_ms", b"next_due_ms", "prepared_generations", b"prepared_generations", "runs", b"runs", "schedule", b"schedule", "schedule_error", b"schedule_error", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RunHistory: _TypeAlias = RunHistory  # noqa: Y015

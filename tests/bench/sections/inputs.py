@@ -13,7 +13,7 @@ from typing import Any
 
 from cloudless.adapters.yaml_documents import TEXT_BYTES_MAX, load_documents
 from cloudless.core.manifest import parse_manifests
-from cloudless.core.manifest.credential_redaction import redact_variable
+from cloudless.core.manifest.redaction.credential_redaction import redact_variable
 from cloudless.core.redaction import redact
 from cloudless.errors import CloudlessError
 from cloudless.rpc.json_request import load_object

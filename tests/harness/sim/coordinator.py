@@ -15,9 +15,9 @@ from typing import Any, cast
 
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.agents.sessions import Sessions, SessionSettings
+from cloudless.coordinator.api.automation.runs import RunHandlers
 from cloudless.coordinator.api.nodes import NodeHandlers
 from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
-from cloudless.coordinator.api.runs import RunHandlers
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.api.storage.volumes import VolumeHandlers

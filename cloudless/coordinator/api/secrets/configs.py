@@ -12,7 +12,7 @@ from cloudless.coordinator.api.secrets.secret_version_store import VersionedValu
 from cloudless.coordinator.api.state_access import StateAccess, serialize_request
 from cloudless.coordinator.identity.caller import is_viewer
 from cloudless.core.keys import Kind
-from cloudless.core.manifest.credential_redaction import redact_file
+from cloudless.core.manifest.redaction.credential_redaction import redact_file
 from cloudless.core.secrets import LIMITS, StoredSecret, list_secrets, map_users
 from cloudless.errors import NotFound
 from cloudless.rpc.v1 import secret_pb2 as pb

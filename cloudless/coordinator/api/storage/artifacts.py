@@ -209,6 +209,6 @@ def to_artifact(view: View, stored: StoredArtifact, uses: Uses) -> pb.Artifact:
 def _may_download(view: View, node_id: str, namespace: str, digest: str) -> bool:
     if may_fetch(view, node_id, namespace, digest):
         return True
-    from cloudless.core.volume_backups.commands import is_needed_for_commands
+    from cloudless.core.artifacts.backup_access import is_needed_for_commands
 
     return is_needed_for_commands(view, node_id, namespace, digest)

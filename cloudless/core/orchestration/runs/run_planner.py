@@ -113,7 +113,7 @@ class RunPlanner:
         done = current.step if current is not None and current.state is RunState.SUCCEEDED else 0
         if done >= len(record.spec.pre_deploy) or status.is_prepared(self._view, record):
             retained = set(self._history.prepared_generations).intersection(record.history)
-            prepared = tuple(sorted({*retained, record.task_generation}))
+            prepared = tuple(sorted(retained | {record.task_generation}))
             self._history = replace(self._history, prepared_generations=prepared)
         elif status.needs_pre_deploy(self._view, record) and (done or (current is None and may_start)):
             step = Run(

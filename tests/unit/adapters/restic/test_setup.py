@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.adapters.host.program_download import Release
+from cloudless.adapters.host.programs.download import Release
 from cloudless.adapters.restic.binary_lookup import TESTED_VERSION, find_restic
 from cloudless.adapters.restic.environment import build_environment
 from cloudless.core.volume_backups.repository_access import RepositoryAccess

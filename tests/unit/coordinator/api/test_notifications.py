@@ -8,7 +8,7 @@ import pytest
 from cloudless.adapters.notifications.process import deliver
 from cloudless.adapters.notifications.worker import hide_url
 from cloudless.adapters.pki.encryption import ClusterKey
-from cloudless.coordinator.api.notifications import NotificationHandlers
+from cloudless.coordinator.api.automation.notifications import NotificationHandlers
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.coordinator.identity.secret_encryption import plan_secret_reencryption
 from cloudless.coordinator.identity.state_checksum_masking import format_digest

@@ -5,8 +5,8 @@ import pytest
 from cloudless.core.identity.privileges import find_privileges
 from cloudless.core.manifest import diff_fields, parse_manifest
 from cloudless.core.manifest.defaults import complete_spec
+from cloudless.core.manifest.redaction.spec_redaction import redact_record, restore_redacted_values
 from cloudless.core.manifest.serialization import write_spec
-from cloudless.core.manifest.spec_redaction import redact_record, restore_redacted_values
 from cloudless.core.manifest.version_gates import find_gated_fields
 from cloudless.core.model import ContainerSettings, Device, Dns, WorkloadRecord, WorkloadSpec
 from cloudless.core.scheduling.required_features import needed_features

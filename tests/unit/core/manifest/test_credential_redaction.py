@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.core.manifest.credential_redaction import redact_command, redact_file, redact_variable
+from cloudless.core.manifest.redaction.credential_redaction import redact_command, redact_file, redact_variable
 from cloudless.core.redaction import REDACTED
 from tests.cpu_time import assert_linear
 

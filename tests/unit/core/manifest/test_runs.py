@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.core.manifest.spec_redaction import redact_spec, restore_redacted_values
+from cloudless.core.manifest.redaction.spec_redaction import redact_spec, restore_redacted_values
 from cloudless.core.manifest.version_gates import find_gated_fields
 from cloudless.core.model import RestartCondition
 from tests.unit.core.manifest.samples import read

@@ -39,7 +39,9 @@ class RestoreStage(DataStage):
         stage.cluster.put(keys.backup_target(TARGET.name), TARGET)
         for number in range(3):
             stage.cluster.add_node(f"n{number}", capacity=CAPACITY, agent_id=f"a{number}")
-        stage.cluster.add_workload(replace(build_workload(replicas=replicas, volumes=volumes, **spec), labels=dict(labels)))
+        stage.cluster.add_workload(
+            replace(build_workload(replicas=replicas, volumes=volumes, **spec), labels=dict(labels))
+        )
         stage.go_on()
         for number, volume in enumerate(list_volumes_with_data(stage.view)):
             stage.add_directory(volume.node_id, volume.id, volume.name, volume.created_at_ms)

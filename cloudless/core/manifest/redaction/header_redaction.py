@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from cloudless.core.manifest.credential_redaction import redact_variable
+from cloudless.core.manifest.redaction.credential_redaction import redact_variable
 from cloudless.core.model import Route, WorkloadSpec
 from cloudless.core.redaction import REDACTED
 from cloudless.core.text.field_reader import to_camel

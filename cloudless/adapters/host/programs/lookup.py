@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
 
-from cloudless.adapters.host.program_download import Release, fetch
+from cloudless.adapters.host.programs.download import Release, fetch
 from cloudless.errors import HostNotReady
 from cloudless.etcd import cache
 from cloudless.etcd.download import DownloadFailed

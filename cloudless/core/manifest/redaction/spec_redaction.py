@@ -12,8 +12,12 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import TypeVar
 
-from cloudless.core.manifest.credential_redaction import redact_command, redact_variable
-from cloudless.core.manifest.header_redaction import UNMATCHED_PLACEHOLDER_MESSAGE, redact_headers, restore_headers
+from cloudless.core.manifest.redaction.credential_redaction import redact_command, redact_variable
+from cloudless.core.manifest.redaction.header_redaction import (
+    UNMATCHED_PLACEHOLDER_MESSAGE,
+    redact_headers,
+    restore_headers,
+)
 from cloudless.core.model import (
     PreDeployStep,
     Probe,

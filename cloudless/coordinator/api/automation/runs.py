@@ -9,7 +9,7 @@ from cloudless.coordinator.api.state_access import WriteDecision, serialize_requ
 from cloudless.coordinator.api.workloads import find_workload
 from cloudless.coordinator.identity.caller import is_viewer, require_allowed
 from cloudless.core.identity.privileges import authorize_run_arguments
-from cloudless.core.manifest.credential_redaction import redact_command
+from cloudless.core.manifest.redaction.credential_redaction import redact_command
 from cloudless.core.model import TaskState
 from cloudless.core.model.run import Run
 from cloudless.core.orchestration.runs.manual_runs import plan_manual_run

@@ -1,0 +1,1 @@
+"""Find and download pinned releases of external programs."""

@@ -1,0 +1,1 @@
+"""The handlers for job runs and notifications."""

@@ -1,0 +1,1 @@
+"""Redact the credentials in manifests."""

@@ -1,0 +1,1 @@
+"""The records of volumes, artifacts and backups."""
