@@ -58,6 +58,10 @@ async def measure(bench: Bench) -> list[Figure]:
         raise Lacking(f"needs restic: {error}") from error
     bench.tool_versions["restic"] = (await asyncio.to_thread(_run, restic, "version")).split()[1]
     figures = [figure for size_gb in ROUNDS_BY_SIZE_GB for figure in await _measure_size(bench, restic, size_gb)]
+    return add_memory_growth(figures)
+
+
+def add_memory_growth(figures: list[Figure]) -> list[Figure]:
     small, large = (figure.values for figure in figures if figure.unit == "MB")
     text = "peak memory of the agent with the large volume, relative to the small volume"
     return [*figures, ratio("memory_growth", text, large, small, at_most(1.05))]
@@ -76,6 +80,10 @@ async def _measure_size(bench: Bench, restic: Path, size_gb: int) -> list[Figure
                 bench.say(f"{size_mb} MB: " + ", ".join(f"{name} {value:.1f} s" for name, value in times.items()))
                 rounds.append(times)
         peak_mb = _read_peak_mb(agent.pid)
+    return build_figures(size_gb, size_mb, rounds, peak_mb)
+
+
+def build_figures(size_gb: int, size_mb: int, rounds: list[dict[str, float]], peak_mb: float) -> list[Figure]:
     values = {name: tuple(times[name] for times in rounds) for name in rounds[0]}
     label = f"{size_mb / 1000:g} GB"
     figures = [Figure(f"{name}_{size_gb}", f"{text}, {label}", "s", values[name]) for name, text in _TIMES.items()]

@@ -20,7 +20,7 @@ from tests.bench.load import Step, run_load, take_turns
 from tests.bench.machine import machine_facts
 from tests.bench.plots import PLOTS, draw
 from tests.bench.results import merge
-from tests.bench.sections import deploy
+from tests.bench.sections import backup, deploy
 from tests.bench.table import bar_text, number
 
 STORED = ROOT / "docs/results/bench.json"
@@ -49,6 +49,13 @@ def build_deploy_figures() -> list[Figure]:
 
 def build_budget_figures() -> list[Figure]:
     return list(memory_budget.build_figures({"coordinator": 109, "agent": 56}, {"coordinator": 100, "agent": 50}))
+
+
+def build_backup_figures() -> list[Figure]:
+    rounds = [dict.fromkeys(backup._TIMES, 1.0)]
+    return backup.add_memory_growth(
+        [figure for size_gb in backup.ROUNDS_BY_SIZE_GB for figure in backup.build_figures(size_gb, 1000, rounds, 80)]
+    )
 
 
 def read_section(page: str, title: str) -> str:
@@ -164,6 +171,7 @@ def test_what_the_page_has_a_place_for_is_measured() -> None:
     stored = json.loads(STORED.read_text(encoding="utf-8"))
     stored = merge(stored, build_result(*build_deploy_figures(), key="deploy"))
     stored = merge(stored, build_result(*build_budget_figures(), key="memory:budget"))
+    stored = merge(stored, build_result(*build_backup_figures(), key="backup"))
     for layout in LAYOUTS:
         placed = [name for table in layout.tables for name in table.names()]
         assert set(placed) <= layout.figures(stored).keys()
