@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import asyncio
+from collections.abc import AsyncIterator, Callable
 
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
+from cloudless.coordinator.volume_backups.agent_calls import SILENCE_TIMEOUT_S
 from cloudless.coordinator.volume_backups.repositories import Repositories
 from cloudless.core.model import VolumeRecord, VolumeRestore
 from cloudless.core.orchestration.restores.backup_selection import select_by_id
 from cloudless.core.state import View
 from cloudless.errors import Unavailable
-from cloudless.rpc.v1.agent_backup_pb2 import RestoreSnapshotRequest
+from cloudless.rpc.v1.agent_backup_pb2 import RestoreSnapshotRequest, RestoreSnapshotResponse
 from cloudless.rpc.v1.agent_backup_pb2_grpc import AgentBackupServiceStub
 from cloudless.rpc.v1.objects_pb2 import HeldVolume
 
@@ -43,11 +45,18 @@ class RestoreDownloads:
         ):
             is_new_volume = record.name != restore.source.volume
             request = RestoreSnapshotRequest(source=source, volume=directory, allow_dump_file=is_new_volume)
-            async for response in AgentBackupServiceStub(channel).RestoreSnapshot(request):  # type: ignore[no-untyped-call]
-                if response.HasField("result"):
-                    return
+            stub = AgentBackupServiceStub(channel)  # type: ignore[no-untyped-call]
+            responses = aiter(stub.RestoreSnapshot(request))
+            while not (response := await _read_next(responses, restore.node_id)).HasField("result"):
                 if response.progress.phase == "loading":
                     on_progress(snapshot.size_bytes, "running the restore command")
                 else:
                     on_progress(response.progress.done_bytes, "")
-        raise Unavailable(f"node {restore.node_id} did not confirm that it restored volume {record.name}")
+
+
+async def _read_next(responses: AsyncIterator[RestoreSnapshotResponse], node_id: str) -> RestoreSnapshotResponse:
+    try:
+        async with asyncio.timeout(SILENCE_TIMEOUT_S):
+            return await anext(responses)
+    except (TimeoutError, StopAsyncIteration) as error:
+        raise Unavailable(f"node {node_id} stopped reporting the progress of the restore") from error
