@@ -15,7 +15,7 @@ from tests.integration.cluster import LocalCluster, manifest_of
 from tests.integration.trusted import Trusted
 from tests.restic_binary import needs_restic
 
-pytestmark = [pytest.mark.integration, pytest.mark.root, needs_restic]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.slow, needs_restic]
 
 COORDINATOR, AGENT = "coordinator-1", "agent-1"
 AS_ROOT = {"securityContext": {"runAsNonRoot": False}}
