@@ -42,7 +42,8 @@ def wait_for_run(
             raise Conflict(f"the {noun} of volume {volume} did not finish, because its repository was deleted")
         operation = matches[0].verification if verify else matches[0].backup
         if operation.completed < run.request_number:
-            action = f"{operation.phase} on node {operation.node_id}" if operation.phase else f"the {noun} is queued"
+            location = f" on node {operation.node_id}" if operation.node_id else ""
+            action = operation.phase + location if operation.phase else f"the {noun} is queued"
             return False, matches[0], report_transfer(action, operation.done_bytes, operation.total_bytes)
         if operation.error:
             error_type = BackupVerificationFailed if verify else BackupError
