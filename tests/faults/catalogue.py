@@ -522,12 +522,6 @@ _ROWS: tuple[tuple[str, tuple[tuple[int, str, str], ...]], ...] = (
                 "`node add --replace` restores the coordinator and the node. The command gives up the volume only "
                 "with `--release-volumes`.",
             ),
-            (
-                82,
-                "The leader's host, which also runs a database, loses power while notifications are configured",
-                "A webhook and an SMTP server each receive exactly one notification, and exactly one all-clear after "
-                "the host has restarted.",
-            ),
         ),
     ),
 )

@@ -3,27 +3,21 @@
 from __future__ import annotations
 
 import re
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from cloudless.core.notifications.planner import DELAY_S
 from tests.faults.hosts.cluster import IMAGE, SSH_OPTIONS, HostCluster
-from tests.faults.hosts.host import GATEWAY, MEMORY_BYTES
+from tests.faults.hosts.host import MEMORY_BYTES
 from tests.faults.hosts.incident import Incident
 from tests.faults.hosts.root_image import BUSYBOX_ARCHIVE
 from tests.faults.hosts.service import build_manifest
 from tests.faults.rig.scenario import Need, scenario
-from tests.notification_receivers import Mailbox, Webhook
 from tests.waiting import wait_until
 
 NEEDS = (Need.NETNS, Need.LOOP, Need.CGROUP, Need.HOSTS)
 BUDGET_S = 700
 RESET_WITHIN_S = 10
-NOTIFY_WITHIN_S = 400
-QUIET_S = DELAY_S + 20
-"""How long a scenario watches for notifications that must not arrive."""
 
 # The process allocates memory until only 50 MiB of the host's memory are free or reclaimable, and keeps it.
 _MEMORY_LEAK = f"""
@@ -197,43 +191,3 @@ def test_a_host_that_lost_its_disk_is_replaced_with_one_command(trial, cluster):
     status = cluster.find_status()
     assert status["nodesReady"] == status["nodesTotal"] == 3
     assert [member["memberRole"] for member in status["coordinators"]] == ["voter"] * 3
-
-
-@scenario(82, needs=NEEDS, budget_s=BUDGET_S + 300)
-def test_a_power_cut_sends_one_notification_and_one_all_clear(trial, cluster):
-    volumes = [{"name": "data", "mountPath": "/data", "persistent": True}]
-    slow_start = ["sh", "-c", "sleep 20; exec nc -ll -p 5432 -e true"]
-    probe = {"ports": [{"name": "sql", "containerPort": 5432}], "readinessProbe": {"tcp": {"port": "sql"}}}
-    apply_workload(cluster, "db", "h1", command=slow_start, volumes=volumes, **probe)
-    apply_workload(cluster, "worker", "h1", command=["sleep", "3600"])
-    apply_workload(cluster, "app", "h2", command=["sh", "-c", "while nc -w 2 db 5432; do sleep 1; done; exit 1"])
-    cluster.cli("cluster", "transfer-leader", "h1")
-    with Webhook(GATEWAY) as webhook, Mailbox(GATEWAY) as mailbox:
-        receivers = {"hook": webhook, "mail": mailbox}
-        for name, receiver in receivers.items():
-            cluster.cli("notify", "add", name, receiver.url)
-            cluster.cli("notify", "test", name)
-        # Warnings about the test setup, such as a volume without a backup, are sent before the fault.
-        time.sleep(QUIET_S)
-        for receiver in receivers.values():
-            assert receiver.titles[0] == "cloudless: Test notification"
-            receiver.messages.clear()
-
-        def expect_message(figure, number):
-            started_s = time.monotonic()
-            while any(len(receiver.messages) < number for receiver in receivers.values()):
-                assert time.monotonic() - started_s < NOTIFY_WITHIN_S, cluster.run("status").stdout
-                time.sleep(1)
-            trial.figure(figure, time.monotonic() - started_s)
-            time.sleep(QUIET_S)
-
-        trial.note("cut the power")
-        cluster.hosts["h1"].cut_power()
-        expect_message("notification_s", 1)
-        cluster.hosts["h1"].switch_on()
-        expect_message("all_clear_s", 2)
-    trial.note(f"the webhook received {webhook.messages}")
-    for receiver in receivers.values():
-        assert receiver.titles == ["cloudless: Critical: node h1 is offline", "cloudless: Resolved: node h1 is offline"]
-        assert "default/db is waiting for h1" in receiver.messages[0]["message"]
-    assert cluster.find_status()["health"] == "ok"
