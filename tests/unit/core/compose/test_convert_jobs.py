@@ -131,3 +131,10 @@ def test_an_invalid_service_is_reported_without_its_jobs(convert):
 
 def test_a_scheduled_service_needs_no_restart_policy(convert):
     assert convert("services: {job: {image: a, x-cloudless: {schedule: {cron: '@daily'}}}}").conversion.warnings == ()
+
+
+def test_the_jobs_of_a_deployed_service_are_taken_from_an_external_ofelia_only_on_request(convert):
+    deployed = {"app": DeployedService()}
+    assert SCHEDULE_LABEL in convert(project(cron=None), deployed=deployed)["app"]["containerLabels"]
+    assert convert(project(app={"x-cloudless-keep": False}, cron=None), deployed=deployed)["app-clean-up"]["schedule"]
+    assert convert(project(cron=None), deployed=deployed | {"app-clean-up": DeployedService()})["app-clean-up"]

@@ -56,6 +56,8 @@ def read_jobs(services: list[ComposeSetting], facts: DeploymentFacts) -> tuple[l
         _require_replaceable(schedulers, facts)
         jobs = [_read_job(service, key, labels, time_zone) for service, key, labels in groups]
         _require_unique_names(jobs, services)
+        if not schedulers and not any(switches):
+            _require_no_external_scheduler(jobs, facts)
     except UserError as error:
         for _, _, labels in groups:
             next(iter(labels.values())).mark_different(
@@ -94,6 +96,15 @@ def _require_replaceable(schedulers: list[ComposeSetting], facts: DeploymentFact
             "ofelia" in word or word.startswith("--config") for word in (*files, *(definition.get("command") or ()))
         ):
             raise UserError(f"service {scheduler.key} has ofelia labels or a configuration file of its own")
+
+
+def _require_no_external_scheduler(jobs: list[OfeliaJob], facts: DeploymentFacts) -> None:
+    """Do not take over the jobs of a deployed service, which an ofelia in another project may already run."""
+    if any(job.owner in facts.deployed for job in jobs) and not any(job.name in facts.deployed for job in jobs):
+        raise UserError(
+            f"an ofelia outside the project may already run them; to let cloudless run them, add `{KEEP_KEY}: false` "
+            f"to service {jobs[0].owner}"
+        )
 
 
 def _read_job(service: ComposeSetting, key: str, labels: Options, time_zone: str) -> OfeliaJob:
