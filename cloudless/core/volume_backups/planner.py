@@ -1,7 +1,7 @@
 """Plan the leader's work on volume backups from the cluster state and the jobs that are running.
 
 A repository has at most one job. A backup is verified and old backups are pruned before the next backup starts, so a
-frequent schedule cannot starve these operations.
+frequent schedule cannot starve these operations. If they must wait for a free slot, a due backup starts instead.
 """
 
 from __future__ import annotations
@@ -98,14 +98,14 @@ def _is_volume_changing(view: View, repository: BackupRepository) -> bool:
 
 
 def plan_jobs(view: View, running: Sequence[Job], now_ms: int) -> list[Job]:
-    """Return the jobs to start. Requests come first, followed by the operations that have waited longest."""
+    """Return the jobs to start. Requests come first, then verification and pruning, then scheduled backups."""
     active = placement.map_active_policies(placement.list_assignments(view, now_ms))
     due = [
         (repository, operation)
         for repository in catalog.list_repositories(view)
-        if (operation := _find_due_operation(view, repository, active.get(repository_key(repository)), now_ms))
+        for operation in _list_due_operations(view, repository, active.get(repository_key(repository)), now_ms)
     ]
-    due.sort(key=lambda entry: (not is_requested(get_status(*entry)), get_status(*entry).finished_at_ms))
+    due.sort(key=lambda entry: _rank_operation(*entry))
     jobs = list(running)
     for repository, operation in due:
         volume = catalog.find_source_volume(view, repository) if operation is Operation.BACKUP else None
@@ -115,6 +115,11 @@ def plan_jobs(view: View, running: Sequence[Job], now_ms: int) -> list[Job]:
             if _has_capacity(job, jobs) and not is_obsolete(view, job):
                 jobs.append(job)
     return jobs[len(running) :]
+
+
+def _rank_operation(repository: BackupRepository, operation: Operation) -> tuple[bool, bool, int]:
+    status = get_status(repository, operation)
+    return not is_requested(status), operation is Operation.BACKUP, status.finished_at_ms
 
 
 def _has_capacity(job: Job, running: Sequence[Job]) -> bool:
@@ -138,6 +143,19 @@ def _add_companions(view: View, job: Job, active: Mapping[str, BackupPolicy]) ->
     return replace(job, repositories=(first, *companions))
 
 
+def _list_due_operations(
+    view: View, repository: BackupRepository, policy: BackupPolicy | None, now_ms: int
+) -> Iterator[Operation]:
+    """Yield the next operation, and then a due backup that may start if that operation has no free slot."""
+    if (operation := _find_due_operation(view, repository, policy, now_ms)) is None:
+        return
+    yield operation
+    if operation is Operation.BACKUP or repository.needs_repair or repository.deleting or catalog.is_paused(view):
+        return
+    if is_requested(repository.backup) or _is_backup_due(view, repository, policy, now_ms):
+        yield Operation.BACKUP
+
+
 def _find_due_operation(
     view: View, repository: BackupRepository, policy: BackupPolicy | None, now_ms: int
 ) -> Operation | None:
@@ -146,7 +164,7 @@ def _find_due_operation(
         return Operation.VERIFICATION
     if catalog.is_paused(view):
         return None
-    is_available = not catalog.is_lost(view, repository) and not placement.list_offline_nodes(view, repository)
+    is_available = _is_available(view, repository)
     prunes = is_available and _is_pruning_due(view, repository, policy, now_ms)
     if repository.deleting or (prunes and repository.needs_repair):
         return Operation.PRUNING if prunes else None
@@ -156,10 +174,18 @@ def _find_due_operation(
         return Operation.VERIFICATION
     if prunes:
         return Operation.PRUNING
+    return Operation.BACKUP if _is_backup_due(view, repository, policy, now_ms) else None
+
+
+def _is_available(view: View, repository: BackupRepository) -> bool:
+    return not catalog.is_lost(view, repository) and not placement.list_offline_nodes(view, repository)
+
+
+def _is_backup_due(view: View, repository: BackupRepository, policy: BackupPolicy | None, now_ms: int) -> bool:
     volume = catalog.find_source_volume(view, repository)
-    if policy is None or volume is None or not is_available or not is_data_available(view, volume):
-        return None
-    return Operation.BACKUP if schedule.compute_next_backup_ms(view, repository, policy, now_ms) <= now_ms else None
+    if policy is None or volume is None or not _is_available(view, repository) or not is_data_available(view, volume):
+        return False
+    return schedule.compute_next_backup_ms(view, repository, policy, now_ms) <= now_ms
 
 
 def _is_verification_due(view: View, repository: BackupRepository, policy: BackupPolicy | None, now_ms: int) -> bool:
