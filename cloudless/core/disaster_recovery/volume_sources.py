@@ -35,7 +35,9 @@ def list_source_repositories(view: View, volume: VolumeRecord) -> list[BackupRep
 
 
 def select_backup(view: View, volume: VolumeRecord) -> Backup:
-    """Return the volume's newest backup. Raises Conflict if the volume cannot be restored automatically.
+    """Return the volume's newest good backup. Raises Conflict if the volume cannot be restored automatically.
+
+    A backup that failed its verification is selected only if all backups of the volume did.
 
     A volume that was not backed up since it was restored gets the same backup again. Other backups of earlier volumes
     with the same name contain data that a user has replaced, so only a user may select them.
@@ -45,7 +47,11 @@ def select_backup(view: View, volume: VolumeRecord) -> Backup:
         for repository in list_source_repositories(view, volume)
         for snapshot in catalog.list_restorable(view, repository)
     )
-    backup = max(backups, key=lambda backup: backup.snapshot.captured_at_ms, default=find_restored_backup(view, volume))
+    backup = max(
+        backups,
+        key=lambda backup: (not backup.snapshot.check_failed, backup.snapshot.captured_at_ms),
+        default=find_restored_backup(view, volume),
+    )
     name = qualified(volume.namespace, volume.name)
     if backup is None:
         hint = f"run `cloudless volume release {name}` to start with an empty volume"
@@ -99,6 +105,10 @@ def list_backup_warnings(view: View, volumes: Sequence[VolumeRecord]) -> Iterato
             yield f"the backup of volume {name} failed its last verification"
         if any(other.damage and other.captured_at_ms > snapshot.captured_at_ms for other in repository.snapshots):
             yield f"a newer backup of volume {name} is damaged or missing from the target"
+        related = catalog.list_repositories(view, repository.namespace, repository.volume)
+        others = (other for record in related if record.volume_id == repository.volume_id for other in record.snapshots)
+        if any(other.check_failed and other.captured_at_ms > snapshot.captured_at_ms for other in others):
+            yield f"a newer backup of volume {name} was skipped, because it failed its verification"
     runs = {name: {snapshot.run_id for snapshot in backup.repository.snapshots} for name, backup in backups.items()}
     for first, second in combinations(backups, 2):
         if backups[first].snapshot.run_id != backups[second].snapshot.run_id and runs[first] & runs[second]:

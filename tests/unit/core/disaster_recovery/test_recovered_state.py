@@ -135,3 +135,17 @@ def test_a_dump_needs_a_restore_command():
     add_backups(stage, build_snapshot(1, method="dump"))
     with pytest.raises(Conflict, match="no restore command"):
         select_backup(stage.cluster.machine, stage.volume())
+
+
+def request_restore(stage):
+    stage.cluster.commit([plan_volume_recovery(stage.cluster.machine, "default", "web.data.0", "order", 9)])
+    return stage.volume().restore.source.snapshot_id
+
+
+@pytest.mark.parametrize(("all_failed", "selected", "text"), [(False, "s1", "was skipped"), (True, "s2", "its last")])
+def test_a_backup_that_failed_its_verification_is_the_last_choice(all_failed, selected, text):
+    stage = recover(DataStage.holding())
+    add_backups(stage, build_snapshot(1, check_failed=all_failed), build_snapshot(2, check_failed=True))
+    assert request_restore(stage) == selected
+    (warning,) = list_backup_warnings(stage.cluster.machine, [stage.volume()])
+    assert text in warning
