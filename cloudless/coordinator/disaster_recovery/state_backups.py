@@ -77,7 +77,7 @@ class StateBackups:
                 uploads.finished = uploads.started
             if uploads.error is not None:  # The details can name other namespaces, so only the problem shows them.
                 raise BackupError(
-                    f"the cluster state and images could not be stored in target {target_name}",
+                    f"the cluster state could not be stored in target {target_name}",
                     hint="an admin can see the reason with `cloudless status`",
                 ) from uploads.error
 
@@ -97,18 +97,21 @@ class StateBackups:
             await self._clock.sleep(UNRECORDED_DELAY_S)
 
     async def _upload(self, target: BackupTargetRecord, committer: Committer) -> CloudlessError | None:
-        failure = None
+        """Record any failure in the target's status, but return it only if the state was not stored."""
+        failure, is_stored = None, False
         try:
             async with staging_directory(self._spool / f".target-{target.name}") as work_dir:
-                await self._uploader.upload(target, work_dir)
+                failure = await self._uploader.upload(target, work_dir)
+                is_stored = True
         except CloudlessError as error:
-            logger.warning("cannot back up the cluster state to target {}: {}", target.name, error)
             failure = error
+        if failure is not None:
+            logger.warning("cannot back up the cluster state and images to target {}: {}", target.name, failure)
         status, now_ms = schedule.get_status(self._replica.machine, target), self._clock.wall_ms()
         if isinstance(failure, CorruptBackup) and not status.maintenance_error:
             status = replace(status, maintenance_due_ms=now_ms)
         await self._record(schedule.record_backup(status, now_ms, str(failure or "")[:ERROR_LENGTH_MAX]), committer)
-        return failure
+        return None if is_stored else failure
 
     async def _maintain(self, target: BackupTargetRecord, committer: Committer) -> None:
         view, message = self._replica.machine, ""

@@ -1,7 +1,7 @@
 """Upload the cluster state and the artifacts that it refers to, and read everything back.
 
 The artifacts are uploaded first, so an interrupted upload never leaves a state without its images. An artifact that
-cannot be uploaded fails the backup, but does not keep the state out of the target.
+cannot be uploaded is reported, but does not keep the state out of the target.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ class StateUploader:
     repositories: Repositories
     read_artifact: ReadArtifact
 
-    async def upload(self, target: BackupTargetRecord, work_dir: Path) -> None:
-        """Store everything except the volumes that is needed to recover the cluster. Raises CloudlessError."""
+    async def upload(self, target: BackupTargetRecord, work_dir: Path) -> CloudlessError | None:
+        """Return the first error of an artifact, if any. Raises CloudlessError if the state was not stored."""
         repository = self.repositories.open_path(target, layout.STATE_REPOSITORY)
         await repository.initialize()
         state_dir = work_dir / layout.STATE_DIR
@@ -55,8 +55,7 @@ class StateUploader:
         tags = layout.format_state_tags(target.name, retained, free_ports=free_ports)
         snapshot = await repository.back_up(state_dir, tags, parts.manifest.created_at_ms)
         await download_state(repository, snapshot, work_dir)
-        if errors:
-            raise errors[0]
+        return errors[0] if errors else None
 
     async def _upload_artifacts(
         self, repository: Repository, entries: Sequence[RetainedVersion], work_dir: Path

@@ -89,3 +89,12 @@ async def test_a_damaged_upload_starts_a_check_and_another_upload(monkeypatch):
             uploader.error = None
             await CLOCK.sleep(60)
         assert (uploader.count, list_problems(cluster)) == (2, ["state-backup-check-failed/offsite"])
+
+
+@virtually
+async def test_an_artifact_error_is_a_problem_but_does_not_fail_the_caller():
+    async with leading() as cluster:
+        backups, uploader = await set_up(cluster)
+        uploader.upload = AsyncMock(return_value=BackupError("no reachable node has a copy"))
+        await backups.save("offsite", cluster.committer)
+        assert list_problems(cluster) == ["state-backup-failing/offsite"]
