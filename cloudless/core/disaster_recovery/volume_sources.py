@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import combinations
 from typing import NamedTuple
 
@@ -34,10 +34,11 @@ def list_source_repositories(view: View, volume: VolumeRecord) -> list[BackupRep
     return [record for record in repositories if record.volume_id == volume.id and not catalog.is_lost(view, record)]
 
 
-def select_backup(view: View, volume: VolumeRecord) -> Backup:
+def select_backup(view: View, volume: VolumeRecord, excluded_ids: Collection[str] = ()) -> Backup:
     """Return the volume's newest good backup. Raises Conflict if the volume cannot be restored automatically.
 
-    A backup that failed its verification is selected only if all backups of the volume did.
+    A backup that failed its verification is selected only if all backups of the volume did. The repositories in
+    `excluded_ids` are ignored.
 
     A volume that was not backed up since it was restored gets the same backup again. Other backups of earlier volumes
     with the same name contain data that a user has replaced, so only a user may select them.
@@ -45,6 +46,7 @@ def select_backup(view: View, volume: VolumeRecord) -> Backup:
     backups = (
         Backup(repository, snapshot)
         for repository in list_source_repositories(view, volume)
+        if repository.id not in excluded_ids
         for snapshot in catalog.list_restorable(view, repository)
     )
     backup = max(
@@ -77,12 +79,14 @@ def find_restored_backup(view: View, volume: VolumeRecord) -> Backup | None:
     return next((Backup(repository, snapshot) for snapshot in snapshots if snapshot.id == source.snapshot_id), None)
 
 
-def plan_volume_recovery(view: View, namespace: str, name: str, order_id: str, now_ms: int) -> Change | None:
+def plan_volume_recovery(
+    view: View, namespace: str, name: str, order_id: str, now_ms: int, excluded_ids: Collection[str] = ()
+) -> Change | None:
     """Return the restore request for a lost volume, or None if the volume does not need one. Raises Conflict."""
     stored = find_volume(view, namespace, name)
     if stored is None or not needs_restore(stored.record):
         return None
-    repository, snapshot = select_backup(view, stored.record)
+    repository, snapshot = select_backup(view, stored.record, excluded_ids)
     source = RestoreSource(
         repository_id=repository.id,
         snapshot_id=snapshot.id,

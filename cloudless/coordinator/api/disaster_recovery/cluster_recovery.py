@@ -125,16 +125,36 @@ class ClusterRecovery:
 
     async def _request_restore(self, volume: VolumeRecord) -> None:
         """List the volume's repositories first, because they can have backups that are newer than the state."""
-        for record in volume_sources.list_source_repositories(self._access.view, volume):
-            listed: Sequence[Snapshot] = ()
-            with suppress(RepositoryMissing):
-                async with self._repositories.open(record) as repository:
-                    listed = await repository.list_snapshots()
-            await self._write(partial(self._plan_listing, record, listed))
+        view = self._access.view
+        errors: dict[str, BackupError] = {}
+        for record in volume_sources.list_source_repositories(view, volume):
+            try:
+                await self._refresh_snapshots(record)
+            except BackupError as error:
+                if record.target == self._cluster.restored_from:
+                    raise
+                errors[record.id] = error
+                self._warnings.append(
+                    f"the backups of volume {qualified(volume.namespace, volume.name)} in target {record.target} "
+                    f"were ignored and may be newer: {error.message}"
+                )
+        repositories = volume_sources.list_source_repositories(view, volume)
+        candidates = [record.id for record in repositories if catalog.list_restorable(view, record)]
+        if errors and all(candidate in errors for candidate in candidates):
+            raise next(iter(errors.values()))  # "no backup" would advise the user to start with an empty volume
         order_id, now_ms = self._access.ids.new(), self._access.clock.wall_ms()
         await self._write(
-            lambda view: volume_sources.plan_volume_recovery(view, volume.namespace, volume.name, order_id, now_ms)
+            lambda view: volume_sources.plan_volume_recovery(
+                view, volume.namespace, volume.name, order_id, now_ms, excluded_ids=errors
+            )
         )
+
+    async def _refresh_snapshots(self, record: BackupRepository) -> None:
+        listed: Sequence[Snapshot] = ()
+        with suppress(RepositoryMissing):
+            async with self._repositories.open(record) as repository:
+                listed = await repository.list_snapshots()
+        await self._write(partial(self._plan_listing, record, listed))
 
     def _plan_listing(self, record: BackupRepository, listed: Sequence[Snapshot], view: View) -> Change | None:
         if (current := catalog.find_repository(view, record.namespace, record.id)) is None:
