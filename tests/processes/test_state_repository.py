@@ -90,3 +90,13 @@ def test_an_artifact_is_kept_as_long_as_a_retained_state_refers_to_it(target, mo
     target.maintain()
     assert target.list_times() == [2000, 3000]
     assert set(layout.index_artifacts(asyncio.run(artifacts.list_snapshots()))) == {"b", "c"}
+
+
+def test_an_append_only_target_is_checked_but_not_changed(target):
+    packs = target.add_state(1000)
+    asyncio.run(maintain_target(target.open, target.root, 9000, prune=False))
+    packs.pop().unlink()
+    files = set(target.root.glob("cluster/*/**/*"))
+    with pytest.raises(CorruptBackup, match="was not repaired"):
+        asyncio.run(maintain_target(target.open, target.root, 9000, prune=False))
+    assert set(target.root.glob("cluster/*/**/*")) == files

@@ -121,6 +121,10 @@ class Repository:
         """Delete the data that no snapshot uses. Raises CorruptBackup while a snapshot refers to lost data."""
         await self._remove("prune")
 
+    async def is_intact(self) -> bool:
+        """Read the whole repository without repairing it, and return whether it is free of damage."""
+        return not (await self._check()).get("num_errors")
+
     async def repair(self) -> frozenset[str]:
         """Read the whole repository, discard damaged data, and return the IDs of the snapshots that have lost data.
 

@@ -1,7 +1,7 @@
 """Check the cluster states and artifacts in a target for damage, and remove those that have expired.
 
 An artifact version is kept as long as a retained state refers to it. Damaged snapshots are removed, so that the next
-backup uploads their data again.
+backup uploads their data again. An append-only target without pruning credentials is only checked.
 """
 
 from __future__ import annotations
@@ -24,10 +24,12 @@ async def maintain_target(open_path: Callable[[str], Repository], work_dir: Path
     states = layout.select_states(await repository.list_snapshots())
     namespaces = sorted({name for state in states for name in layout.list_tag_values(state, "namespace")})
     artifacts = {name: open_path(layout.format_artifact_repository(name)) for name in namespaces}
+    if not prune:
+        for path in (layout.STATE_REPOSITORY, *map(layout.format_artifact_repository, namespaces)):
+            await _require_intact(open_path(path), path)
+        return
     if damaged := sum([await _discard_damaged(checked) for checked in (repository, *artifacts.values())]):
         raise CorruptBackup(f"damaged snapshots were found and removed ({damaged}); the current data is uploaded again")
-    if not prune:
-        return
     expired = list_expired_states(states, now_ms)
     needed: dict[str, set[str]] = {}
     for state in (state for state in states if state.id not in expired):
@@ -37,6 +39,15 @@ async def maintain_target(open_path: Callable[[str], Repository], work_dir: Path
     for namespace, artifact_repository in artifacts.items():
         await _prune_artifacts(artifact_repository, needed.get(namespace, ()))
     await repository.forget(expired, prune=True)  # last, because only the states name the namespaces
+
+
+async def _require_intact(repository: Repository, path: str) -> None:
+    with suppress(RepositoryMissing):
+        if not await repository.is_intact():
+            raise CorruptBackup(
+                f"repository {path} is damaged and was not repaired, because the target is append-only",
+                hint="add pruning credentials with `cloudless backup target add`, or repair the repository with restic",
+            )
 
 
 async def _discard_damaged(repository: Repository) -> int:
