@@ -21,6 +21,7 @@ from cloudless.core.model import (
     TaskObserved,
     VolumeRecord,
 )
+from cloudless.core.model.run import Run, RunHistory, RunState
 from cloudless.core.volumes.recovery_state import LOST_NODE_PREFIX, is_lost_node
 from cloudless.core.volumes.restore_state import has_unfinished_restore
 
@@ -71,9 +72,17 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
             operations = (record.backup, record.verification, record.pruning)
             backup, verification, pruning = (replace(op, phase="", completed=op.requested) for op in operations)
             return replace(record, backup=backup, verification=verification, pruning=pruning)
+        case RunHistory():
+            return replace(record, runs=tuple(map(_stop_pending_run, record.runs)))
         case ArtifactRecord():
             return replace(record, versions=tuple(replace(version, holders=()) for version in record.versions))
     return None if key.kind in DISCARDED_KINDS else record
+
+
+def _stop_pending_run(run: Run) -> Run:
+    if run.state is not RunState.PENDING:
+        return run
+    return replace(run, state=RunState.STOPPED, message="the original cluster may have started it before the recovery")
 
 
 def _mark_lost(node_id: str) -> str:

@@ -1,7 +1,8 @@
 """Turn each due time of a schedule into either a pending run or a recorded skip.
 
 `handled_until_ms` advances in the same write, so a due time is handled once even if the leader changes or its clock
-moves backward. If several due times have passed, only the latest one gets a run.
+moves backward. If several due times have passed, only the latest one gets a run. A recovered cluster skips all due
+times until it is resumed, because the original cluster may have run them.
 """
 
 from __future__ import annotations
@@ -22,17 +23,14 @@ CATCH_UP_AFTER_MS = 30_000
 """A run that is this late follows an outage, so the result of the previous run may not have been reported yet."""
 CLOCK_ERROR_MS = 600_000
 """If a handled due time is this far in the future, a clock is or was wrong."""
-MISSED = "missed during an outage, a pause or a clock change"
+MISSED = "missed during an outage or a clock change"
+PAUSED = "due before the recovered cluster was resumed; the original cluster may have run it"
 
 
 def plan_due_runs(view: View, workload: Workload, now_ms: int) -> Change | None:
     """Return the change that brings the history up to the wall-clock time `now_ms`, or None if it is up to date."""
     record, schedule = workload.record, workload.record.spec.schedule
-    if (
-        record.deleted_at_ms
-        or is_automation_paused(view)
-        or keys.runs(record.namespace, record.name) in view.quarantined
-    ):
+    if record.deleted_at_ms or keys.runs(record.namespace, record.name) in view.quarantined:
         return None
     stored = read_history(view, record)
     if schedule is None or not record.spec.replicas:
@@ -67,7 +65,9 @@ def _advance(view: View, record: WorkloadRecord, schedule: RunSchedule, history:
         caught_up = _skip_missed(history, cron, due_ms, now_ms)
         is_catch_up = caught_up is not history or now_ms - due_ms > CATCH_UP_AFTER_MS
         may_wait = is_catch_up or schedule.overlap is not OverlapPolicy.SKIP
-        if reason := _find_skip_reason(view, record, history, may_wait=may_wait):
+        if is_automation_paused(view):
+            history = _record_skip(history, cron.next_due_ms(history.handled_until_ms), due_ms, PAUSED, now_ms)
+        elif reason := _find_skip_reason(view, record, history, may_wait=may_wait):
             history = _record_skip(caught_up, due_ms, due_ms, reason, now_ms)
         else:
             history = append_run(caught_up, Run(due_ms=due_ms, created_at_ms=now_ms))

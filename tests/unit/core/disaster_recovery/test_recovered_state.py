@@ -15,6 +15,7 @@ from cloudless.errors import Conflict
 from tests.harness.builders import build_workload
 from tests.unit.core.orchestration import test_drives
 from tests.unit.core.orchestration.rollouts import CAPACITY
+from tests.unit.core.orchestration.runs import RunStage
 from tests.unit.core.orchestration.test_image_volumes import deploy_with_data
 from tests.unit.core.orchestration.test_volumes import DataStage, text_of
 
@@ -149,3 +150,18 @@ def test_a_backup_that_failed_its_verification_is_the_last_choice(all_failed, se
     assert request_restore(stage) == selected
     (warning,) = list_backup_warnings(stage.cluster.machine, [stage.volume()])
     assert text in warning
+
+
+def test_runs_that_the_original_cluster_may_have_started_do_not_start():
+    stage = RunStage(schedule=model.RunSchedule(cron="@hourly", overlap=model.OverlapPolicy.QUEUE))
+    for node_id in ("n0", "n1"):
+        stage.cluster.set_node_spec(node_id, cordoned=True)
+    stage.advance(3600)
+    stage.request()
+    assert stage.states == ["pending", "pending"]
+    recover(stage, recovering=False).advance(2 * 3600)
+    set_flags(stage, automation_paused=False)
+    stage.advance(60)
+    assert (stage.states, stage.tasks()) == (["stopped", "stopped", "skipped"], [])
+    stage.advance(3600)
+    assert stage.states[3:] == ["running"]
