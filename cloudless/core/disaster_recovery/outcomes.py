@@ -9,7 +9,9 @@ from datetime import UTC, datetime
 from cloudless.core.artifacts.replica_placement import describe_unavailable_artifacts, list_reachable
 from cloudless.core.disaster_recovery.state_backups import list_retained_versions
 from cloudless.core.model import VolumeRecord, WorkloadRecord
+from cloudless.core.model.run import RunState
 from cloudless.core.orchestration.revisions import find_rollout
+from cloudless.core.orchestration.runs.status import read_history
 from cloudless.core.orchestration.status_summary import WorkloadState, explain_workload, summarize_workload
 from cloudless.core.orchestration.workload_planner import plan_workload
 from cloudless.core.state.cluster_view import View
@@ -118,3 +120,24 @@ def list_host_path_warnings(view: View) -> Iterator[str]:
         volumes = workload.record.spec.volumes
         if paths := [volume.host_path for volume in volumes if volume.host_path and not volume.on_drive]:
             yield f"workload {qualified(*ref)} mounts host paths, which backups do not cover: {', '.join(paths)}"
+
+
+def list_pre_deploy_warnings(view: View) -> Iterator[str]:
+    """Warn about restored data that may lack a migration, because successful pre-deploy steps do not run again."""
+    restores = [(volume, volume.restore) for volume in list_volumes_with_data(view) if volume.restore is not None]
+    for (namespace, name), workload in sorted(view.workloads.items()):
+        steps = (
+            run for run in read_history(view, workload.record).runs if run.step and run.state is RunState.SUCCEEDED
+        )
+        # Steps that were created after the stored state have run on the restored data.
+        saved_at_ms = view.cluster.restored_state_at_ms if view.cluster is not None else 0
+        finished_ms = max((run.finished_at_ms for run in steps if run.created_at_ms <= saved_at_ms), default=0)
+        if older := [
+            volume.name
+            for volume, restore in restores
+            if volume.namespace == namespace and restore.source.captured_at_ms < finished_ms
+        ]:
+            yield (
+                f"a pre-deploy step of workload {qualified(namespace, name)} succeeded at {format_time(finished_ms)}, "
+                f"after the backup of volume {', '.join(older)}; if the step migrates that data, run its command again"
+            )

@@ -57,6 +57,7 @@ class ClusterRecovery:
             *outcomes.list_workload_outcomes(view, self._access.clock.wall_ms()),
         )
         self._warnings += volume_sources.list_backup_warnings(view, catalog.list_volumes_with_data(view))
+        self._warnings += outcomes.list_pre_deploy_warnings(view)
         self._warnings += outcomes.list_host_path_warnings(view)
         return pb.RecoveryReport(
             state_saved_at_ms=self._cluster.restored_state_at_ms,

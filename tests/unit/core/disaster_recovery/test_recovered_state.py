@@ -165,3 +165,23 @@ def test_runs_that_the_original_cluster_may_have_started_do_not_start():
     assert (stage.states, stage.tasks()) == (["stopped", "stopped", "skipped"], [])
     stage.advance(3600)
     assert stage.states[3:] == ["running"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "count"),
+    [
+        ({}, 1),
+        ({"finished_at_ms": 4}, 0),
+        ({"step": 0}, 0),
+        ({"created_at_ms": 8}, 0),
+        ({"state": model.RunState.FAILED}, 0),
+    ],
+)
+def test_a_backup_from_before_a_migration_causes_a_warning(fields, count):
+    stage = recover(DataStage.holding(), restored_state_at_ms=7)
+    run = model.Run(**{"step": 1, "state": model.RunState.SUCCEEDED, "finished_at_ms": 6} | fields)
+    history = model.RunHistory(namespace="default", workload="web", workload_uid=stage.record.uid, runs=(run,))
+    stage.cluster.put(keys.runs("default", "web"), history)
+    add_backups(stage, build_snapshot(5))
+    request_restore(stage)
+    assert len(list(outcomes.list_pre_deploy_warnings(stage.cluster.machine))) == count
