@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 
 from cloudless.core.artifacts.replica_placement import describe_unavailable_artifacts, list_reachable
 from cloudless.core.disaster_recovery.state_backups import list_retained_versions
+from cloudless.core.disaster_recovery.volume_sources import list_recovery_volumes
 from cloudless.core.model import VolumeRecord, WorkloadRecord
 from cloudless.core.model.run import RunState
 from cloudless.core.orchestration.revisions import find_rollout
@@ -41,7 +42,7 @@ def format_time(time_ms: int) -> str:
 
 def describe_active_restores(view: View) -> str:
     """Return the progress of the volume restores, or "" if all have ended or have no suitable node."""
-    restores = filter(None, map(find_restore, list_volumes_with_data(view)))
+    restores = filter(None, map(find_restore, list_recovery_volumes(view)))
     active = [restore for restore in restores if restore.node_id or not restore.message]
     if not active:
         return ""
@@ -90,10 +91,11 @@ def list_artifact_outcomes(view: View, errors: Errors) -> Iterator[Outcome]:
 
 
 def list_volume_outcomes(view: View, errors: Errors) -> Iterator[Outcome]:
-    for volume in list_volumes_with_data(view):
+    for volume in list_recovery_volumes(view):
         if volume.restore is not None or is_lost_node(volume.node_id):
             message = errors.get((volume.namespace, volume.name)) or _describe_volume(volume)
-            yield Outcome("volume", volume.namespace, volume.name, not is_lost_node(volume.node_id), message)
+            has_data = bool(volume.node_id) and not is_lost_node(volume.node_id)
+            yield Outcome("volume", volume.namespace, volume.name, has_data, message)
 
 
 def _describe_volume(volume: VolumeRecord) -> str:

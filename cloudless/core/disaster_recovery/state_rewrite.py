@@ -23,7 +23,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.model.run import Run, RunHistory, RunState
 from cloudless.core.volumes.recovery_state import LOST_NODE_PREFIX, is_lost_node
-from cloudless.core.volumes.restore_state import has_unfinished_restore
+from cloudless.core.volumes.restore_state import find_restore, has_unfinished_restore, mark_failed
 
 DISCARDED_KINDS = frozenset(
     {Kind.NODE_INFO, Kind.NODE_STATUS, Kind.JOIN, Kind.REPLACEMENT, Kind.AUTOPILOT_STATUS, Kind.TOKEN}
@@ -65,9 +65,8 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
             return replace(record, node_id=_mark_lost(record.node_id), given_up=True, prefetch=None)
         case TaskObserved():
             return replace(record, node_id=_mark_lost(record.node_id), host="", ports={}, ready=False)
-        case VolumeRecord() if record.node_id:
-            restore = record.restore if not has_unfinished_restore(record) else None
-            return replace(record, node_id=_mark_lost(record.node_id), move=None, restore=restore)
+        case VolumeRecord():
+            return _detach_volume(record)
         case BackupRepository():
             operations = (record.backup, record.verification, record.pruning)
             backup, verification, pruning = (replace(op, phase="", completed=op.requested) for op in operations)
@@ -77,6 +76,17 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
         case ArtifactRecord():
             return replace(record, versions=tuple(replace(version, holders=()) for version in record.versions))
     return None if key.kind in DISCARDED_KINDS else record
+
+
+def _detach_volume(record: VolumeRecord) -> VolumeRecord:
+    if record.node_id:
+        restore = record.restore if not has_unfinished_restore(record) else None
+        return replace(record, node_id=_mark_lost(record.node_id), move=None, restore=restore)
+    if (restore := find_restore(record)) is None:
+        return record
+    # The failed request prevents an empty volume. The recovery repeats it after checking the target's credentials.
+    restore = replace(restore, node_id=_mark_lost(restore.node_id), agent_id="", restored_bytes=0)
+    return mark_failed(replace(record, restore=restore), "the original cluster was lost during the restore")
 
 
 def _stop_pending_run(run: Run) -> Run:

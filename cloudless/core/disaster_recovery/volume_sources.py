@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import combinations
 from typing import NamedTuple
 
+from cloudless.core.keys import Kind
 from cloudless.core.model import BackupRepository, RestoreSource, VolumeRecord, VolumeSnapshot
 from cloudless.core.orchestration.restores.requests import plan_restore
 from cloudless.core.plan import Change
@@ -14,7 +15,7 @@ from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import catalog
 from cloudless.core.volume_backups.snapshot_tags import DUMP_METHOD
 from cloudless.core.volumes.recovery_state import is_lost_node
-from cloudless.core.volumes.restore_state import find_restore
+from cloudless.core.volumes.restore_state import find_restore, has_unfinished_restore
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import Conflict
 
@@ -24,12 +25,22 @@ class Backup(NamedTuple):
     snapshot: VolumeSnapshot
 
 
+def list_recovery_volumes(view: View) -> list[VolumeRecord]:
+    """Return the volumes that have data or are waiting for a restore to provide it."""
+    records = (entry.record for _, entry in sorted(view.entries_of(Kind.VOLUME).items()))
+    volumes = (record for record in records if isinstance(record, VolumeRecord))
+    return [volume for volume in volumes if volume.node_id or has_unfinished_restore(volume)]
+
+
 def needs_restore(volume: VolumeRecord) -> bool:
-    return is_lost_node(volume.node_id) and find_restore(volume) is None
+    node_id = volume.node_id or (volume.restore.node_id if volume.restore is not None else "")
+    return is_lost_node(node_id) and find_restore(volume) is None
 
 
 def list_source_repositories(view: View, volume: VolumeRecord) -> list[BackupRepository]:
     """Return the volume's own repositories that have outlived the hosts."""
+    if not volume.node_id:  # a user has abandoned that data and selected another backup
+        return []
     repositories = catalog.list_repositories(view, volume.namespace, volume.name)
     return [record for record in repositories if record.volume_id == volume.id and not catalog.is_lost(view, record)]
 

@@ -114,7 +114,7 @@ class ClusterRecovery:
 
     async def _restore_volumes(self) -> outcomes.Errors:
         view, errors = self._access.view, {}
-        for volume in filter(volume_sources.needs_restore, catalog.list_volumes_with_data(view)):
+        for volume in filter(volume_sources.needs_restore, volume_sources.list_recovery_volumes(view)):
             self._report(f"finding the newest backup of volume {qualified(volume.namespace, volume.name)}")
             try:
                 await self._request_restore(volume)

@@ -185,3 +185,17 @@ def test_a_backup_from_before_a_migration_causes_a_warning(fields, count):
     add_backups(stage, build_snapshot(5))
     request_restore(stage)
     assert len(list(outcomes.list_pre_deploy_warnings(stage.cluster.machine))) == count
+
+
+@pytest.mark.parametrize("destination", ["n0", ""])
+def test_the_restore_of_a_volume_without_data_is_repeated_and_reported(destination):
+    stage = DataStage.holding()
+    add_backups(stage, build_snapshot(1), build_snapshot(2))
+    source = model.RestoreSource(repository_id="r1", snapshot_id="s1", volume="web.data.0")
+    restore = model.VolumeRestore(order="o", id="x", source=source, node_id=destination)
+    stage.cluster.put(keys.volume("default", "web.data.0"), replace(stage.volume(), node_id="", restore=restore))
+    view = recover(stage, recovering=False).cluster.machine
+    assert count_new_tasks(stage) == 0
+    assert [outcome.recovered for outcome in outcomes.list_volume_outcomes(view, {})] == [False]
+    assert (request_restore(stage), stage.volume().restore.node_id) == ("s1", "")
+    assert "1 remaining" in outcomes.describe_active_restores(view)
