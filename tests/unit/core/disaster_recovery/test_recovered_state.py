@@ -158,13 +158,14 @@ def test_runs_that_the_original_cluster_may_have_started_do_not_start():
         stage.cluster.set_node_spec(node_id, cordoned=True)
     stage.advance(3600)
     stage.request()
-    assert stage.states == ["pending", "pending"]
+    assert stage.states == ["PENDING", "PENDING"]
     recover(stage, recovering=False).advance(2 * 3600)
     set_flags(stage, automation_paused=False)
     stage.advance(60)
-    assert (stage.states, stage.tasks()) == (["stopped", "stopped", "skipped"], [])
+    assert (stage.states, stage.tasks()) == (["STOPPED", "STOPPED", "SKIPPED"], [])
+    assert not stage.problems
     stage.advance(3600)
-    assert stage.states[3:] == ["running"]
+    assert stage.states[3:] == ["RUNNING"]
 
 
 @pytest.mark.parametrize(

@@ -70,13 +70,9 @@ def test_runs_take_turns_on_an_exclusive_volume():
     assert (stage.run_task.desired.run, stage.run_task.desired.volume_ids) == (2, first.volume_ids)
 
 
-def test_a_pause_makes_up_one_run_and_a_suspension_makes_up_none():
+def test_an_outage_makes_up_one_run_and_a_suspension_makes_up_none():
     stage = RunStage(schedule=HOURLY)
-    stage.set_paused(True)
     stage.advance(500 * HOUR_S)
-    assert not stage.runs
-    stage.set_paused(False)
-    stage.advance()
     assert stage.states == ["SKIPPED", "RUNNING"]
     stage.update(replicas=0)
     stage.advance(5 * HOUR_S)
