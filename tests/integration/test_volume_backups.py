@@ -29,7 +29,7 @@ def test_backup_is_verified_on_another_node_and_plain_restic_restores_it(ledger)
     assert (volume.last_backup_at_ms, volume.last_verified_at_ms) == (snapshot.captured_at_ms, snapshot.verified_at_ms)
     ledger.wait_for_write()
 
-    key = cluster.call(rpc_catalog.GET_RECOVERY_KEY, pb.GetRecoveryKeyRequest()).recovery_key
+    key = cluster.call(rpc_catalog.REVEAL_RECOVERY_KEY, pb.RevealRecoveryKeyRequest()).recovery_key
     (path,) = cluster.processes[snapshot.verified_on].data_dir.glob(f"**/{ledger.repository.id}")
     command = ["restic", "--no-cache", "--repo", path, "dump", "latest", "/volume/rows"]
     assert subprocess.check_output(command, env={**os.environ, "RESTIC_PASSWORD": key}).startswith(b"row\n")

@@ -139,7 +139,7 @@ IMPORT_VOLUME: Method[volume_pb2.ImportVolumeRequest, volume_pb2.ImportVolumeRes
 SET_BACKUP_TARGET: Method[volume_backup_pb2.SetBackupTargetRequest, volume_backup_pb2.SetBackupTargetResponse] = Method("VolumeBackupService/SetBackupTarget", "volume_backup", attempt_s=180.0)
 LIST_BACKUP_TARGETS: Method[volume_backup_pb2.ListBackupTargetsRequest, volume_backup_pb2.ListBackupTargetsResponse] = Method("VolumeBackupService/ListBackupTargets", "volume_backup")
 DELETE_BACKUP_TARGET: Method[volume_backup_pb2.DeleteBackupTargetRequest, volume_backup_pb2.DeleteBackupTargetResponse] = Method("VolumeBackupService/DeleteBackupTarget", "volume_backup")
-GET_RECOVERY_KEY: Method[volume_backup_pb2.GetRecoveryKeyRequest, volume_backup_pb2.GetRecoveryKeyResponse] = Method("VolumeBackupService/GetRecoveryKey", "volume_backup")
+REVEAL_RECOVERY_KEY: Method[volume_backup_pb2.RevealRecoveryKeyRequest, volume_backup_pb2.RevealRecoveryKeyResponse] = Method("VolumeBackupService/RevealRecoveryKey", "volume_backup")
 CONFIRM_RECOVERY_KEY: Method[volume_backup_pb2.ConfirmRecoveryKeyRequest, volume_backup_pb2.ConfirmRecoveryKeyResponse] = Method("VolumeBackupService/ConfirmRecoveryKey", "volume_backup")
 ENABLE_VOLUME_BACKUPS: Method[volume_backup_pb2.EnableVolumeBackupsRequest, volume_backup_pb2.EnableVolumeBackupsResponse] = Method("VolumeBackupService/EnableVolumeBackups", "volume_backup")
 DISABLE_VOLUME_BACKUPS: Method[volume_backup_pb2.DisableVolumeBackupsRequest, volume_backup_pb2.DisableVolumeBackupsResponse] = Method("VolumeBackupService/DisableVolumeBackups", "volume_backup")

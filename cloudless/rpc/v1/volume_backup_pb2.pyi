@@ -115,7 +115,7 @@ class SetBackupTargetResponse(_message.Message):
     RECOVERY_KEY_PENDING_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     recovery_key_pending: _builtins.bool
-    """Whether the recovery key still has to be fetched with GetRecoveryKey."""
+    """Whether the recovery key still has to be fetched with RevealRecoveryKey."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -271,7 +271,7 @@ class DeleteBackupTargetResponse(_message.Message):
 Global___DeleteBackupTargetResponse: _TypeAlias = DeleteBackupTargetResponse  # noqa: Y015
 
 @_typing.final
-class GetRecoveryKeyRequest(_message.Message):
+class RevealRecoveryKeyRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     def __init__(
@@ -283,10 +283,10 @@ class GetRecoveryKeyRequest(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___GetRecoveryKeyRequest: _TypeAlias = GetRecoveryKeyRequest  # noqa: Y015
+Global___RevealRecoveryKeyRequest: _TypeAlias = RevealRecoveryKeyRequest  # noqa: Y015
 
 @_typing.final
-class GetRecoveryKeyResponse(_message.Message):
+class RevealRecoveryKeyResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     HEADER_FIELD_NUMBER: _builtins.int
@@ -307,7 +307,7 @@ class GetRecoveryKeyResponse(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___GetRecoveryKeyResponse: _TypeAlias = GetRecoveryKeyResponse  # noqa: Y015
+Global___RevealRecoveryKeyResponse: _TypeAlias = RevealRecoveryKeyResponse  # noqa: Y015
 
 @_typing.final
 class ConfirmRecoveryKeyRequest(_message.Message):
@@ -567,7 +567,7 @@ class EnableVolumeBackupsResponse(_message.Message):
     RECOVERY_KEY_PENDING_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     recovery_key_pending: _builtins.bool
-    """Whether an admin still has to fetch the recovery key with GetRecoveryKey."""
+    """Whether an admin still has to fetch the recovery key with RevealRecoveryKey."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -696,7 +696,7 @@ class RunVolumeBackupResponse(_message.Message):
     has succeeded if `error` is then empty.
     """
     recovery_key_pending: _builtins.bool
-    """Whether an admin still has to fetch the recovery key with GetRecoveryKey."""
+    """Whether an admin still has to fetch the recovery key with RevealRecoveryKey."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     def __init__(

@@ -49,10 +49,10 @@ class VolumeBackupServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteBackupTargetRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteBackupTargetResponse.FromString,
                 _registered_method=True)
-        self.GetRecoveryKey = channel.unary_unary(
-                '/cloudless.rpc.v1.VolumeBackupService/GetRecoveryKey',
-                request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.GetRecoveryKeyRequest.SerializeToString,
-                response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.GetRecoveryKeyResponse.FromString,
+        self.RevealRecoveryKey = channel.unary_unary(
+                '/cloudless.rpc.v1.VolumeBackupService/RevealRecoveryKey',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.RevealRecoveryKeyRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.RevealRecoveryKeyResponse.FromString,
                 _registered_method=True)
         self.ConfirmRecoveryKey = channel.unary_unary(
                 '/cloudless.rpc.v1.VolumeBackupService/ConfirmRecoveryKey',
@@ -110,7 +110,7 @@ class VolumeBackupServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
-    def GetRecoveryKey(self, request, context):
+    def RevealRecoveryKey(self, request, context):
         """Return the recovery key, unless an admin has confirmed its receipt.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -176,10 +176,10 @@ def add_VolumeBackupServiceServicer_to_server(servicer, server):
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteBackupTargetRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteBackupTargetResponse.SerializeToString,
             ),
-            'GetRecoveryKey': grpc.unary_unary_rpc_method_handler(
-                    servicer.GetRecoveryKey,
-                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.GetRecoveryKeyRequest.FromString,
-                    response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.GetRecoveryKeyResponse.SerializeToString,
+            'RevealRecoveryKey': grpc.unary_unary_rpc_method_handler(
+                    servicer.RevealRecoveryKey,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.RevealRecoveryKeyRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.RevealRecoveryKeyResponse.SerializeToString,
             ),
             'ConfirmRecoveryKey': grpc.unary_unary_rpc_method_handler(
                     servicer.ConfirmRecoveryKey,
@@ -304,7 +304,7 @@ class VolumeBackupService:
             _registered_method=True)
 
     @staticmethod
-    def GetRecoveryKey(request,
+    def RevealRecoveryKey(request,
             target,
             options=(),
             channel_credentials=None,
@@ -317,9 +317,9 @@ class VolumeBackupService:
         return grpc.experimental.unary_unary(
             request,
             target,
-            '/cloudless.rpc.v1.VolumeBackupService/GetRecoveryKey',
-            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.GetRecoveryKeyRequest.SerializeToString,
-            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.GetRecoveryKeyResponse.FromString,
+            '/cloudless.rpc.v1.VolumeBackupService/RevealRecoveryKey',
+            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.RevealRecoveryKeyRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.RevealRecoveryKeyResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -48,7 +48,7 @@ def restoring(phase="DOWNLOADING", **fields):
 
 def test_a_target_gets_its_credentials_from_the_environment(coordinator, run):
     answer(coordinator, rpc.SET_BACKUP_TARGET, recovery_key_pending=True)
-    answer(coordinator, rpc.GET_RECOVERY_KEY, recovery_key="KEY")
+    answer(coordinator, rpc.REVEAL_RECOVERY_KEY, recovery_key="KEY")
     pruning = {f"PRUNE_{name}": "pruner" for name in S3}
     result = run("backup target add offsite s3://bucket -o json", **S3, **pruning, AWS_REGION="north")
     (request,) = sent(coordinator, rpc.SET_BACKUP_TARGET)
@@ -59,9 +59,9 @@ def test_a_target_gets_its_credentials_from_the_environment(coordinator, run):
 
 def test_the_recovery_key_is_confirmed_only_after_its_delivery(coordinator, run, tmp_path):
     answer(coordinator, rpc.ENABLE_VOLUME_BACKUPS, recovery_key_pending=True)
-    coordinator.answer(rpc.GET_RECOVERY_KEY, Denied("not an admin"))
+    coordinator.answer(rpc.REVEAL_RECOVERY_KEY, Denied("not an admin"))
     assert "cloudless backup key" in run("backup enable --all").stderr
-    answer(coordinator, rpc.GET_RECOVERY_KEY, recovery_key="KEY")
+    answer(coordinator, rpc.REVEAL_RECOVERY_KEY, recovery_key="KEY")
     assert "cloudless backup key" in run("backup enable --all -o name").stderr
     (tmp_path / "taken").write_text("another key")
     assert run("backup enable --all --save-key taken").exit_code != 0

@@ -33,7 +33,7 @@ def delete_target(client: Client, name: str, *, force: bool = False) -> None:
 
 def fetch_recovery_key(client: Client) -> str:
     """Return the recovery key, or "" if there is no key or its receipt was confirmed. Requires the admin role."""
-    return client.call(rpc.GET_RECOVERY_KEY, pb.GetRecoveryKeyRequest()).recovery_key
+    return client.call(rpc.REVEAL_RECOVERY_KEY, pb.RevealRecoveryKeyRequest()).recovery_key
 
 
 def confirm_recovery_key(client: Client, recovery_key: str) -> None:

@@ -30,10 +30,12 @@ class RecoveryKeyHandlers:
         self._access = context.access
         self._issuer = context.issuer
 
-    async def GetRecoveryKey(self, request: pb.GetRecoveryKeyRequest, context: Any) -> pb.GetRecoveryKeyResponse:
+    async def RevealRecoveryKey(
+        self, request: pb.RevealRecoveryKeyRequest, context: Any
+    ) -> pb.RevealRecoveryKeyResponse:
         view = await self._access.read_view(common_pb2.ReadOptions(), context)
         key = decrypt_recovery_key(view, self._issuer) if is_key_pending(view) else ""
-        return pb.GetRecoveryKeyResponse(header=self._access.header(), recovery_key=key)
+        return pb.RevealRecoveryKeyResponse(header=self._access.header(), recovery_key=key)
 
     async def ConfirmRecoveryKey(
         self, request: pb.ConfirmRecoveryKeyRequest, context: Any

@@ -29,12 +29,12 @@ def act_as(role, *namespaces):
 async def test_recovery_key_is_readable_until_confirmed_and_never_stored(tmp_path):
     async with backup_rig(tmp_path) as rig:
         assert (await rig.add_target(options={"request_id": "add"})).recovery_key_pending
-        (key,) = {(await rig.call("GetRecoveryKey")).recovery_key for _ in range(2)}
+        (key,) = {(await rig.call("RevealRecoveryKey")).recovery_key for _ in range(2)}
         with pytest.raises(errors.InvalidSpec):
             await rig.call("ConfirmRecoveryKey", recovery_key="wrong")
         for _ in range(2):
             await rig.call("ConfirmRecoveryKey", recovery_key=key, options={"request_id": "confirm"})
-        assert not (await rig.call("GetRecoveryKey")).recovery_key
+        assert not (await rig.call("RevealRecoveryKey")).recovery_key
         assert not (await rig.enable()).recovery_key_pending
         stored = str([entry.value for entry in (await rig.service.cluster.memory.read_page("/")).kvs])
         assert "s3://bucket/prefix" in stored
@@ -46,7 +46,7 @@ async def test_recovery_key_is_readable_until_confirmed_and_never_stored(tmp_pat
 async def test_key_rotation_encrypts_the_recovery_key_and_credentials_again(tmp_path):
     async with backup_rig(tmp_path) as rig:
         await rig.add_target()
-        recovery_key, new_key = (await rig.call("GetRecoveryKey")).recovery_key, ClusterKey.new()
+        recovery_key, new_key = (await rig.call("RevealRecoveryKey")).recovery_key, ClusterKey.new()
         for put in plan_secret_reencryption(rig.view, rig.service.issuer, new_key).puts:
             await rig.put(put.key, put.record)
         issuer = SimpleNamespace(get_key={new_key.name: new_key}.get)

@@ -241,7 +241,7 @@ async def test_append_only_target_is_pruned_only_with_the_pruning_credentials(tm
         assert len(rig.stored_snapshots) == 1
         sent = str([*rig.agents.backups, *rig.agents.verifications])
         assert WRITER["s3_secret_access_key"] not in sent
-        assert (await rig.call("GetRecoveryKey")).recovery_key not in sent
+        assert (await rig.call("RevealRecoveryKey")).recovery_key not in sent
 
 
 @virtually
