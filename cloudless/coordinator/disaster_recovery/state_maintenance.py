@@ -25,8 +25,8 @@ async def maintain_target(open_path: Callable[[str], Repository], work_dir: Path
     namespaces = sorted({name for state in states for name in layout.list_tag_values(state, "namespace")})
     artifacts = {name: open_path(layout.format_artifact_repository(name)) for name in namespaces}
     if not prune:
-        for path in (layout.STATE_REPOSITORY, *map(layout.format_artifact_repository, namespaces)):
-            await _require_intact(open_path(path), path)
+        for name in (layout.STATE_REPOSITORY, *map(layout.format_artifact_repository, namespaces)):
+            await _require_intact(open_path(name), name)
         return
     if damaged := sum([await _discard_damaged(checked) for checked in (repository, *artifacts.values())]):
         raise CorruptBackup(f"damaged snapshots were found and removed ({damaged}); the current data is uploaded again")
