@@ -436,8 +436,9 @@ def names_of(holdings: KeyMaterial) -> list[str]:
 
 def test_a_snapshot_is_copied_to_the_other_coordinators(cluster: LocalCluster) -> None:
     name = told(cluster, "cluster", "snapshot", "save")["backup"]["name"]
-    copies = [backup for backup in told(cluster, "cluster", "snapshot", "list") if backup["name"] == name]
-    assert [copy["location"].partition(":")[0] for copy in copies] == list(COORDINATORS)
+    (listed,) = [backup for backup in told(cluster, "cluster", "snapshot", "list") if backup["name"] == name]
+    locations = sorted([listed["location"], *listed["otherLocations"]])
+    assert [location.partition(":")[0] for location in locations] == list(COORDINATORS)
 
 
 def test_who_was_away_while_the_key_was_replaced_fetches_it_on_its_return(cluster: LocalCluster) -> None:

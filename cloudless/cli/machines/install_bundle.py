@@ -113,11 +113,12 @@ if [ -e etcd.tar.gz ] && ! "$dir/bin/cloudless" etcd show >log 2>&1; then
 fi
 if [ -e restic.gz ]; then
   restic={RESTIC_DIR}/restic
-  mkdir -p "${{restic%/*}}"
-  gzip -dc restic.gz >"$restic.new"
-  chmod 755 "$restic.new"
-  # A host that cannot run this binary downloads restic when it is first needed.
-  if "$restic.new" version >log 2>&1; then mv "$restic.new" "$restic"; else rm "$restic.new"; fi
+  store_restic() {{
+    mkdir -p "${{restic%/*}}" && gzip -dc restic.gz >"$restic.new" && chmod 755 "$restic.new" &&
+      "$restic.new" version && mv "$restic.new" "$restic"
+  }}
+  # A host that cannot store or run this binary downloads restic when it is first needed.
+  store_restic >log 2>&1 || rm -f "$restic.new" 2>/dev/null || true
 fi
 printf '%s\n' "$build" >"$dir/build"
 """.lstrip()
@@ -155,8 +156,8 @@ def make_bundle(environ: Mapping[str, str], etcd: Path | None, restic: Path | No
         packed = io.BytesIO()
         with tarfile.open(fileobj=packed, mode="w", format=tarfile.GNU_FORMAT) as archive:
             archive.add(directory, arcname=".", filter=_as_root)
-        contents = [*pins, "restic"] if restic is not None else pins
-        build = hashlib.sha256(own_wheel.read_bytes() + "".join(contents).encode()).hexdigest()
+        # The build ID ignores restic, because a different ID restarts the services.
+        build = hashlib.sha256(own_wheel.read_bytes() + "".join(pins).encode()).hexdigest()
         return Bundle(packed.getvalue(), f"{build}{WITH_ETCD}" if etcd is not None else build)
 
 

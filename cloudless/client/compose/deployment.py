@@ -16,7 +16,6 @@ from cloudless.client.compose.identity.project_name_conflicts import (
     verify_record,
 )
 from cloudless.client.compose.identity.source_location import detect_origin
-from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.manifest_apply import apply_manifests
 from cloudless.client.compose.network_facts import fetch_network_facts
 from cloudless.client.compose.observation import to_observed_project
@@ -39,6 +38,7 @@ from cloudless.client.compose.project_resources import (
     report_lost_images,
     report_shadowed_images,
     store_values,
+    warn_about_unavailable_images,
 )
 from cloudless.client.compose.service_lifecycle import describe_offline_nodes
 from cloudless.client.compose.stopwatch import Stopwatch
@@ -273,6 +273,7 @@ class Deployment:
         folders = [folder for name, folder in self.conversion.prerequisites.folders.items() if name not in later]
         with self.stopwatch.measure("push"):
             report_shadowed_images(self.conversion, self.inventory, images)
+            warn_about_unavailable_images(self.conversion, self.inventory, images)
             push_folders(self.client, self.namespace, folders, self.inventory)
         create_bound_directories(self.conversion)
         existing = {key: value for key, value in values.items() if key not in new}
@@ -303,10 +304,9 @@ class Deployment:
         return images
 
     def _needs_build(self, build: Build) -> bool:
-        if self.selection.build is False and self.inventory.is_image_lost(build.image):
-            return docker_cli.find_image(build.image) is None  # The local image is pushed again.
-        is_requested = self.selection.build if self.selection.build is not None else build.always
-        return is_requested or not self.inventory.can_supply_image(build.image)
+        if self.selection.build is False:
+            return not self.inventory.has_image(build.image)
+        return self.selection.build or build.always or not self.inventory.can_supply_image(build.image)
 
     def _convert_with_images(self, unbuilt: Sequence[str]) -> None:
         self._facts = conversion_inputs.add_image_ports(self._facts, self.project, self.deployed, unbuilt)

@@ -51,6 +51,7 @@ def read_inventory(client: Client, namespace: str) -> Inventory:
     return Inventory(
         images=frozenset(image.name for image in images),
         lost_images=frozenset(image.name for image in images if not image.node_ids),
+        image_ids={image.name: image.image_id for image in images if image.image_id},
         folders=frozenset(artifact.name for artifact in pushed if artifact.kind is ArtifactKind.FOLDER),
         secrets=frozenset(secret.name for secret in list_stored(client, namespace, Kind.SECRET)),
         configs=frozenset(config.name for config in list_stored(client, namespace, Kind.CONFIG)),
@@ -158,9 +159,31 @@ def list_local_images(conversion: Conversion) -> list[str]:
 
 
 def list_images_to_push(conversion: Conversion, inventory: Inventory, built: Collection[str]) -> list[str]:
-    """Return the images to push without a build: local-only images, and local images that the cluster has lost."""
+    """Return the images to push without a build: local-only images, and local copies of lost images.
+
+    The nodes of a lost image may only be unreachable, so a different local version must not replace the image.
+    """
     lost = (image for image in _list_unpulled(conversion) if image not in built and inventory.is_image_lost(image))
-    return list(dict.fromkeys((*list_local_images(conversion), *filter(docker_cli.find_image, lost))))
+    identical = (image for image in lost if _has_local_copy(image, inventory))
+    return list(dict.fromkeys((*list_local_images(conversion), *identical)))
+
+
+def _has_local_copy(image: str, inventory: Inventory) -> bool:
+    details = docker_cli.find_image(image)
+    return details is not None and inventory.is_pushed_version(image, details["Id"])
+
+
+def warn_about_unavailable_images(conversion: Conversion, inventory: Inventory, supplied: Collection[str]) -> None:
+    """Warn about each lost image that was neither built nor pushed again."""
+    buildable = {build.image for build in conversion.prerequisites.builds.values()}
+    for image in _list_unpulled(conversion):
+        if image not in supplied and inventory.is_image_lost(image):
+            alternative = "omit --no-build" if image in buildable else "set `pull_policy: always` to use the registry"
+            warn(
+                f"neither this machine nor a reachable node has the pushed version of image {image}, so new tasks "
+                f"wait for it; reconnect a node that has it, run `cloudless image push {image} -n "
+                f"{conversion.namespace}` where it exists, or {alternative}"
+            )
 
 
 def report_lost_images(builds: Iterable[Build], inventory: Inventory) -> None:
@@ -174,13 +197,9 @@ def report_shadowed_images(conversion: Conversion, inventory: Inventory, supplie
     """
     current = {*supplied, *(build.image for build in conversion.prerequisites.builds.values())}
     for image in _list_unpulled(conversion):
-        if image not in current and inventory.has_image(image):
+        if image not in current and inventory.can_supply_image(image):
             hint = "set `pull_policy: always` to use the image from the registry"
-            if inventory.is_image_lost(image):
-                command = f"cloudless image push {image} -n {conversion.namespace}"
-                warn(f"no reachable node has the pushed image {image}; run `{command}` where it exists, or {hint}")
-            else:
-                report(f"note: the service uses the copy of image {image} that was pushed to the cluster; {hint}")
+            report(f"note: the service uses the copy of image {image} that was pushed to the cluster; {hint}")
 
 
 def push_images(pusher: ImagePusher, images: Iterable[str]) -> None:

@@ -7,9 +7,14 @@ from collections.abc import Iterator
 from cloudless.core.diagnosis.facts import ClusterFacts
 from cloudless.core.diagnosis.finding import Finding
 from cloudless.core.diagnosis.finding_catalog import create_finding
+from cloudless.core.versions import has_reached
+
+_BACKUPS_LEVEL = "0.9"
 
 
 def check_volume_copies(cluster: ClusterFacts) -> Iterator[Finding]:
+    if not has_reached(cluster.feature_level, _BACKUPS_LEVEL):
+        return  # Volume backups are not available yet.
     evidence = [
         f"{volume.name} on node {volume.node_id} has "
         + ("its newest backup on the same node" if volume.has_backup else "no backup")

@@ -216,3 +216,11 @@ def test_the_hint_for_a_missing_key_names_an_option_there_is() -> None:
         derive_backup_key(generate_encryption(b"a key of sixteen!")[0], None)
     flags = set(re.findall(r"--[a-z-]+", caught.value.hint))
     assert flags == {"--key-file"} & {name for option in verify.params for name in option.opts}
+
+
+def test_a_backup_with_copies_is_listed_once(coordinator: FakeCoordinator) -> None:
+    copies = [pb.StoredBackup(name=NAME, location=f"c{n}:/b", verified=n == 2) for n in (1, 2, 3)]
+    coordinator.answer(LIST_BACKUPS, pb.ListBackupsResponse(backups=copies))
+    (listed,) = json.loads(run(coordinator, "list", "-o", "json").stdout)
+    assert (listed["location"], listed["otherLocations"]) == ("c2:/b", ["c1:/b", "c3:/b"])
+    assert re.search(r"yes +c2:/b +c1:/b,c3:/b", run(coordinator, "list").stdout)

@@ -132,6 +132,11 @@ def reported(kind: str, severity: str = "error", nodes: tuple[str, ...] = ("n1",
     return Facts(cluster=replace(_whole(), problems=(problem,)))
 
 
+def with_unprotected_volume(level: str) -> Facts:
+    facts = all_are(version=f"{level}.0", feature_level=level)
+    return Facts(cluster=replace(facts.cluster, volumes=(VolumeFacts(name="db", node_id="n1"),)))
+
+
 PLANTED: dict[str, Callable[[], Facts]] = {
     "node-failing": lambda: reported("runtime-down"),
     "node-warning": lambda: reported("disk-pressure", "warning"),
@@ -199,7 +204,7 @@ PLANTED: dict[str, Callable[[], Facts]] = {
     "older-defaults": lambda: cluster(coordinator(3, older_defaults=2)),
     "set-aside": lambda: cluster(coordinator(3, set_aside=(("workload default/x", "KeyError: 'y'"),))),
     "tasks-unwell": lambda: reported("workload-waiting"),
-    "volumes-unprotected": lambda: Facts(cluster=replace(_whole(), volumes=(VolumeFacts(name="db", node_id="n1"),))),
+    "volumes-unprotected": lambda: with_unprotected_volume("0.9"),
     "backups-unwell": lambda: reported("backup-missing"),
     "no-ready-node": lambda: all_are(nodes_ready=0),
     "nodes-offline": lambda: reported("node-offline"),
@@ -402,3 +407,7 @@ def test_sizes_read_well(amount: int, words: str) -> None:
 )
 def test_durations_read_well(seconds: float, words: str) -> None:
     assert duration(seconds) == words
+
+
+def test_unprotected_volumes_are_not_reported_before_backups_are_available() -> None:
+    assert "volumes-unprotected" not in [finding.code for finding in diagnose(with_unprotected_volume("0.8"))]

@@ -69,7 +69,10 @@ def _unpack(archive: Path, program: Path) -> None:
     program.parent.mkdir(exist_ok=True)
     program.parent.chmod(0o755)
     if archive.suffix == ".bz2":
-        import bz2  # some Python builds lack this module
+        try:
+            import bz2
+        except ImportError as error:
+            raise DownloadFailed(f"cannot unpack {program.name} because this Python lacks the bz2 module") from error
 
         with bz2.open(archive) as binary:
             _install(binary, program)

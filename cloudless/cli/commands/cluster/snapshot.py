@@ -90,21 +90,24 @@ def _save_to_target() -> None:
 def list_backups() -> None:
     """List the backups in the configured backup target.
 
-    If the target is a local directory, all coordinators are queried, and each copy of a backup is listed.
+    If the target is a local directory, all coordinators are queried. Each backup is listed once, with the locations
+    of its copies.
     """
     from cloudless.cli.output.formats import show_list
     from cloudless.client.operations.cluster.backups import list_all_backups
 
     options = current()
     backups, errors = list_all_backups(options)
-    if options.output == "name":
-        backups = list({backup.name: backup for backup in backups}.values())
-    show_list(options, _build_listing(), backups)
+    copies: dict[str, list[StoredBackup]] = {}
+    for backup in sorted(backups, key=lambda backup: (backup.name, not backup.verified)):
+        copies.setdefault(backup.name, []).append(backup)
+    other_locations = {name: [copy.location for copy in group[1:]] for name, group in copies.items()}
+    show_list(options, _build_listing(other_locations), [group[0] for group in copies.values()])
     for name, reason in errors.items():
         click.echo(f"cannot list the backups on {name}: {reason}", err=True)
 
 
-def _build_listing() -> Any:
+def _build_listing(other_locations: dict[str, list[str]]) -> Any:
     from cloudless.cli.options.durations import format_age
     from cloudless.cli.output.formats import Column, Listing
     from cloudless.cli.output.object_views import now_ms
@@ -113,7 +116,7 @@ def _build_listing() -> Any:
     listing: Listing[StoredBackup] = Listing(
         kind="backup",
         name=lambda backup: backup.name,
-        plain=to_plain,
+        plain=lambda backup: {**to_plain(backup), "otherLocations": other_locations[backup.name]},
         columns=[
             Column("NAME", lambda backup: backup.name),
             Column("AGE", lambda backup: format_age(backup.created_at_ms, now_ms())),
@@ -121,6 +124,7 @@ def _build_listing() -> Any:
             Column("REVISION", lambda backup: str(backup.revision)),
             Column("VERIFIED", lambda backup: "yes" if backup.verified else "no"),
             Column("LOCATION", lambda backup: backup.location),
+            Column("COPIES", lambda backup: ",".join(other_locations[backup.name]) or "-"),
         ],
     )
     return listing

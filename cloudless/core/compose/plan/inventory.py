@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion, Prerequisites, SecretOrConfig
@@ -16,11 +16,13 @@ from cloudless.errors import Problem
 class Inventory:
     """The names of the images, folders, secrets and configs that exist in a namespace.
 
-    `lost_images` lists the `images` whose newest version is not stored on any reachable node.
+    `lost_images` lists the `images` whose newest version is not stored on any reachable node. `image_ids` maps
+    each image to the Docker ID of its newest version, if the ID is known.
     """
 
     images: frozenset[str] = frozenset()
     lost_images: frozenset[str] = frozenset()
+    image_ids: Mapping[str, str] = field(default_factory=dict)
     folders: frozenset[str] = frozenset()
     secrets: frozenset[str] = frozenset()
     configs: frozenset[str] = frozenset()
@@ -30,6 +32,9 @@ class Inventory:
 
     def is_image_lost(self, image: str) -> bool:
         return normalize_image(image) in self.lost_images
+
+    def is_pushed_version(self, image: str, image_id: str) -> bool:
+        return self.image_ids.get(normalize_image(image)) == image_id
 
     def can_supply_image(self, image: str) -> bool:
         return self.has_image(image) and not self.is_image_lost(image)
@@ -71,8 +76,8 @@ def strip_missing_references(conversion: Conversion, inventory: Inventory) -> di
             spec["secrets"] = [
                 secret for secret in spec["secrets"] if isinstance(secret, str) or secret["name"] not in secrets
             ]
-        for field, key, missing in (("files", "config", configs), ("ingress", "basicAuth", secrets)):
-            for item in spec.get(field, ()):
+        for section, key, missing in (("files", "config", configs), ("ingress", "basicAuth", secrets)):
+            for item in spec.get(section, ()):
                 if isinstance(item, dict) and item.get(key) in missing:
                     del item[key]
         for volume in spec.get("volumes", ()):

@@ -3,6 +3,7 @@
 import bz2
 import hashlib
 import platform
+import sys
 from dataclasses import replace
 
 import pytest
@@ -14,7 +15,7 @@ from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.errors import TargetFailed, ToolMissing
 
 
-def test_an_outdated_restic_is_replaced_by_a_download_with_the_right_checksum(tmp_path):
+def test_an_outdated_restic_is_replaced_by_a_download_with_the_right_checksum(tmp_path, monkeypatch):
     (tmp_path / "restic").write_text("#!/bin/sh\necho restic 0.14.0 compiled with go1.19\n")
     (tmp_path / "restic").chmod(0o755)
     archive = tmp_path / "restic.bz2"
@@ -24,6 +25,10 @@ def test_an_outdated_restic_is_replaced_by_a_download_with_the_right_checksum(tm
     environ = {"PATH": str(tmp_path), "XDG_CACHE_HOME": str(tmp_path)}
     with pytest.raises(ToolMissing, match=r"has version 0\.14\.0.*checksum.*CLOUDLESS_RESTIC_BIN"):
         find_restic(environ, releases=[replace(release, checksum="sha256:00")])
+    with monkeypatch.context() as patch:
+        patch.setitem(sys.modules, "bz2", None)
+        with pytest.raises(ToolMissing, match="lacks the bz2 module"):
+            find_restic(environ, releases=[release])
     downloaded = find_restic(environ, releases=[release])
     assert downloaded == find_restic(environ, releases=[]) == tmp_path / f"cloudless/restic/{TESTED_VERSION}/restic"
 

@@ -52,3 +52,15 @@ def test_up_warns_if_it_cannot_supply_the_image(coordinator, steps, monkeypatch)
     monkeypatch.setattr(docker_cli, "find_image", lambda image: None)
     write({"web": {"image": "x"}})
     assert "run `cloudless image push x -n shop`" in run(coordinator, "compose", "up").stderr
+
+
+@pytest.mark.parametrize("local", [None, {"Id": "stale"}])
+@pytest.mark.parametrize("service", [{"build": "."}, {}])
+def test_no_build_keeps_the_pushed_version(coordinator, steps, monkeypatch, service, local):
+    monkeypatch.setattr(docker_cli, "find_image", lambda image: local)
+    write({"web": {"image": "x", **service}})
+    assert "has the pushed version of image x" in run(coordinator, "compose", "up", "--no-build").stderr
+    assert steps == []
+    assert any(
+        isinstance(sent, workload_pb2.ApplyWorkloadRequest) and not sent.dry_run for sent in coordinator.requests
+    )

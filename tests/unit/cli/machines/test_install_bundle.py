@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.cli.machines import install_bundle
 from cloudless.cli.machines.host_inspection import INSPECT_SCRIPT, parse_host
 from cloudless.cli.machines.install_bundle import INSTALL_SCRIPT, PROGRAMS_DIR, RESTIC_DIR
 from tests.waiting import DEADLINE_S
@@ -124,3 +125,18 @@ def test_a_rebuild_that_was_killed_is_undone_by_the_next_attempt(host):
         (host.programs / name).rename(host.programs / ".previous" / name)
     assert host.install("build-2", rebuild="yes", PIP_FAILS="yes") != 0
     assert host.inspect() == ("build-1", False)
+
+
+def test_the_installation_completes_if_restic_cannot_be_stored(host):
+    (host.root / "cache").write_text("not a directory")
+    (host.root / "sent/restic.gz").write_bytes(gzip.compress(b"#!/bin/sh\n"))
+    assert host.install("build-2") == 0
+    assert (host.programs / "build").read_text() == "build-2\n"
+
+
+def test_restic_does_not_change_the_build_id(tmp_path, monkeypatch):
+    file = tmp_path / "file"
+    file.write_text("content")
+    monkeypatch.setattr(install_bundle, "write_own_wheel", lambda directory: file)
+    monkeypatch.setattr(install_bundle, "find_libraries", dict)
+    assert install_bundle.make_bundle({}, None, file).build == install_bundle.make_bundle({}, None, None).build

@@ -22,11 +22,21 @@ from cloudless.coordinator.identity.request_attributes import find_facts
 from cloudless.core import keys
 from cloudless.core.compose.self_contained.conversion import convert_submitted
 from cloudless.core.identity.authorization import Allowed, Caller, authorize
-from cloudless.core.model import ArtifactKind, ArtifactRecord, ArtifactVersion, ClusterRecord, Role
+from cloudless.core.model import (
+    ArtifactHolder,
+    ArtifactKind,
+    ArtifactRecord,
+    ArtifactVersion,
+    ClusterRecord,
+    NodeStatus,
+    Reachability,
+    Role,
+)
 from cloudless.errors import InvalidSpec, TooLarge
 from cloudless.rpc.v1.compose_pb2 import PlanComposeRequest
 from cloudless.rpc.v1.secret_pb2 import SetConfigRequest, SetSecretRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
+from tests.harness.builders import build_node
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context, serving
 from tests.waiting import DEADLINE_S
 
@@ -185,9 +195,10 @@ async def test_builds_and_uploads_are_listed(coordinator):
     [("", True), (", build: .", False), (", build: ., pull_policy: build", True), (", pull_policy: always", False)],
 )
 async def test_a_pushed_image_is_a_requirement_if_up_can_push_it_again(coordinator, fields, may_change):
-    record = ArtifactRecord(
-        namespace="shop", kind=ArtifactKind.IMAGE, name="app:1", versions=(ArtifactVersion(digest="v1"),)
-    )
+    await coordinator.service.cluster.put(keys.node_info("n1"), build_node("n1", agent_id="disk"))
+    await coordinator.service.cluster.put(keys.node_status("n1"), NodeStatus(reachability=Reachability.REACHABLE))
+    version = ArtifactVersion(digest="v1", holders=(ArtifactHolder(node_id="n1", agent_id="disk"),))
+    record = ArtifactRecord(namespace="shop", kind=ArtifactKind.IMAGE, name="app:1", versions=(version,))
     await coordinator.service.cluster.put(keys.artifact("shop", ArtifactKind.IMAGE.value, "app:1"), record)
     text = f"services: {{web: {{image: 'app:1'{fields}}}}}"
     await coordinator.service.cluster.replica.linearize(timeout_s=5)
