@@ -115,4 +115,4 @@ def test_a_drill_recovers_the_cluster_without_changing_the_original_or_the_targe
         assert (list_files(tmp_path / "copy"), original.task_pids(AGENT)) == (files, pids)
 
         must(run_cli(drill, "cluster", "resume", "-y"))
-        assert "automation-paused" not in {problem.kind for problem in drill.status().problems}
+        assert "were not paused" in must(run_cli(drill, "cluster", "resume", "-y"))
