@@ -33,7 +33,7 @@ from cloudless.adapters.etcd_process.membership_marker import Marker, MarkerStat
 from cloudless.adapters.etcd_process.raft_progress import LogProgress
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.core import keys
-from cloudless.core.model import NodeInfo, VolumeRecord
+from cloudless.core.model import BackupRepository, NodeInfo, VolumeRecord
 from cloudless.core.volumes.restore_state import find_restore, mark_failed
 from cloudless.core.volumes.volume_lookup import find_move
 from cloudless.errors import BackupError
@@ -100,6 +100,7 @@ async def build_member(
         await _delete_leased_keys(store)
         await mark_stale(store)
         await abort_volume_moves(store)
+        await cancel_repository_deletions(store)
         if edit is not None:
             await edit(store)
     write_ready(datadir, rebuilt)
@@ -204,6 +205,20 @@ async def abort_volume_moves(store: Store) -> None:
                 elif isinstance(record, VolumeRecord) and find_restore(record) is not None:
                     ended = mark_failed(record, "the cluster state was restored from a backup")
                     await store.txn(Txn(then=(Put(kv.key, encode_record(ended)),)), timeout_s=10.0)
+        last = page.kvs[-1].key
+
+
+async def cancel_repository_deletions(store: Store) -> None:
+    """Cancel the pending deletions of backup repositories, which may have received new backups since then."""
+    last = ""
+    while (page := await store.read_page(keys.VOLUME_BACKUPS, start_after=last, limit=_PAGE_SIZE)).kvs:
+        for kv in page.kvs:
+            parsed = keys.parse(kv.key)
+            with suppress(Malformed):
+                record = decode_record(parsed, kv.value) if parsed is not None else None
+                if isinstance(record, BackupRepository) and record.deleting:
+                    retained = encode_record(replace(record, deleting=False))
+                    await store.txn(Txn(then=(Put(kv.key, retained),)), timeout_s=10.0)
         last = page.kvs[-1].key
 
 

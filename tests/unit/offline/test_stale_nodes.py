@@ -1,8 +1,8 @@
 """Node records from a backup are marked as stale, so a volume that an agent created later is not recreated."""
 
 from cloudless.core import keys
-from cloudless.core.model import NodeStatus, Reachability, VolumeMove, VolumeRecord
-from cloudless.offline.member_rebuild import abort_volume_moves, mark_stale
+from cloudless.core.model import BackupRepository, NodeStatus, Reachability, VolumeMove, VolumeRecord
+from cloudless.offline.member_rebuild import abort_volume_moves, cancel_repository_deletions, mark_stale
 from cloudless.ports import Put, Txn
 from cloudless.rpc.codec import decode_record, encode_record
 from tests.harness.builders import build_node
@@ -35,3 +35,12 @@ async def test_no_volume_is_moved_by_an_order_of_a_backup():
     found = {kv.key: decode_record(keys.parse(kv.key), kv.value) for kv in (await store.read_page(keys.VOLUMES)).kvs}
     assert "restored" in found[keys.volume("default", "moving")].move.fault
     assert found[keys.volume("default", "still")].move is None
+
+
+async def test_a_restored_state_does_not_delete_a_backup_repository_again():
+    store, key = MemoryStore(lambda: 0.0), keys.backup_repository("shop", "r1")
+    fields = {"namespace": "shop", "id": "r1", "target": "offsite"}
+    await store.txn(Txn(then=(Put(key, encode_record(BackupRepository(**fields, deleting=True))),)), timeout_s=1.0)
+    await cancel_repository_deletions(store)
+    (stored,) = (await store.read_page(keys.VOLUME_BACKUPS)).kvs
+    assert decode_record(keys.parse(key), stored.value) == BackupRepository(**fields)
