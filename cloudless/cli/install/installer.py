@@ -22,6 +22,7 @@ import click
 
 from cloudless.adapters.etcd_process.membership_marker import Marker, MarkerState
 from cloudless.adapters.host.durable_files import atomic_writer, remove_durably, write_durably
+from cloudless.adapters.pki.cluster_key_store import Vault
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.cli.install import readiness
 from cloudless.cli.install.enrollment import enroll_host, require_same_cluster
@@ -232,6 +233,8 @@ class Installer:
         if IdentityDir(settings.identity_dir).load() is None:
             if isinstance(settings, CoordinatorSettings) and settings.bootstrap_file is not None:
                 return
+            if isinstance(settings, CoordinatorSettings) and not token and _has_restored_keys(settings):
+                return
             token = token or read_token(settings.join_token, settings.join_token_file) or create_token()
             if not token:
                 raise InvalidSpec(
@@ -357,6 +360,11 @@ def _is_bootstrapping(settings: CoordinatorSettings | AgentSettings) -> bool:
     if not isinstance(settings, CoordinatorSettings) or settings.join_addresses or settings.bootstrap_expect:
         return False
     return settings.bootstrap or _read_marker(settings).state is MarkerState.ABSENT
+
+
+def _has_restored_keys(settings: CoordinatorSettings) -> bool:
+    """Return whether a coordinator was restored from a backup, so that it can sign its own certificate."""
+    return _read_marker(settings).state is MarkerState.BOOTSTRAPPED and Vault(settings.identity_dir).load() is not None
 
 
 def _has_left(settings: CoordinatorSettings | AgentSettings) -> bool:
