@@ -37,6 +37,10 @@ NOT_RUN = {
     r"maintenance run": "makes each member temporarily unavailable: test_full_store",
     r"volume (adopt|release|move)": "needs a volume with data: tests/unit/coordinator/api/test_volumes.py",
     r"volume (un)?delete": "needs a volume with data: test_undelete",
+    r"cloudless backup |volume export": "needs a volume with data and a cluster with TLS: test_volume_backups",
+    r"cluster resume": "prompts the user, and needs a recovered cluster: test_total_loss",
+    r"notify (add|test|delete)": "names outside services, which tests must not contact",
+    r"workload runs? ": "needs the user's job: test_runs",
     r"task logs .*--previous": "needs a task that was restarted: test_logs",
     r"--no-rollout": "needs the user's files: tests/unit/coordinator/api/test_secrets.py",
     r"certificate (set|delete)|--acme-roots|logins\.txt": "needs the user's files and a cluster with TLS: test_tls",
@@ -84,7 +88,9 @@ def resolve_placeholder(cluster: LocalCluster, word: str, manifest: str, survivo
         return max(cluster.tasks("web"), key=lambda task: task.desired.created_at_ms).desired.id
     if re.fullmatch(r"(HOST|10\.0\.0\.1)(:8080)?", word):
         return cluster.processes[survivor].address()
-    return {"NAME": "web", "NODE_ID": "agent-1", "web.yaml": manifest, "example:batch": manifest}.get(word, word)
+    if word in ("web.yaml", "report.yaml", "example:batch"):
+        return manifest
+    return {"NAME": "web", "NODE_ID": "agent-1"}.get(word, word)
 
 
 @with_timers(FAST_ELECTIONS)  # The commands run with their default timeout, which includes the election.
