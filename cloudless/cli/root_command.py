@@ -73,6 +73,10 @@ _COMMANDS = {
         "cloudless.cli.commands.volume:volume",
         "Manage persistent volumes: list, get, move, adopt, release, delete.",
     ),
+    "backup": (
+        "cloudless.cli.commands.backup.root:backup",
+        "Back up and restore volumes: target, enable, run, list, restore.",
+    ),
     "namespace": (
         "cloudless.cli.commands.namespace:namespace",
         "List namespaces and change their settings.",
@@ -104,6 +108,10 @@ _COMMANDS = {
         "Manage credentials for private registries: login, list, logout.",
     ),
     "events": ("cloudless.cli.commands.events:events", "List or follow cluster events."),
+    "notify": (
+        "cloudless.cli.commands.notify:notify",
+        "Send problems to email, chat or a webhook: add, list, test, delete.",
+    ),
     "console": ("cloudless.cli.commands.console:console", "Open the web console in a browser."),
     "token": ("cloudless.cli.commands.token:token", "Manage join tokens for coordinators, agents and users."),
     "credential": (
@@ -138,7 +146,7 @@ _ALIASES = {
     "certificates": "certificate", "cert": "certificate", "certs": "certificate",
     "namespaces": "namespace", "ns": "namespace", "secrets": "secret", "volumes": "volume",
     "registries": "registry", "configs": "config", "images": "image", "folders": "folder",
-    "credentials": "credential",
+    "credentials": "credential", "backups": "backup", "notifications": "notify", "notification": "notify",
 }  # fmt: skip
 
 

@@ -14,8 +14,8 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Awaitable, Callable, Coroutine
-from functools import partial
-from typing import Any
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any
 
 from cloudless import __version__
 from cloudless.adapters.clock_and_ids import RandomIds, SystemClock
@@ -27,6 +27,7 @@ from cloudless.coordinator.agents.resource_usage import UsageCollector
 from cloudless.coordinator.agents.secrets import DecryptSecret
 from cloudless.coordinator.agents.sessions import Sessions, SessionSettings
 from cloudless.coordinator.agents.volume_purge_events import PurgeEvents
+from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.autopilot import AutopilotHandlers
 from cloudless.coordinator.api.backups import BackupHandlers
 from cloudless.coordinator.api.cluster import ClusterHandlers
@@ -79,7 +80,9 @@ from cloudless.coordinator.controllers.failure_backoff import FailureBackoff
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
 from cloudless.coordinator.controllers.node_liveness import LivenessController
 from cloudless.coordinator.controllers.node_reliability import ReliabilityController
+from cloudless.coordinator.controllers.run_schedules import RunScheduleController
 from cloudless.coordinator.controllers.service_addresses import AddressController
+from cloudless.coordinator.controllers.volume_backups import VolumeBackupController
 from cloudless.coordinator.controllers.volume_mover import VolumeMover
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
 from cloudless.coordinator.election.failover_trace import FailoverTrace
@@ -102,6 +105,8 @@ from cloudless.coordinator.membership.members import Members
 from cloudless.coordinator.membership.raft_progress_log import ProgressRecorder
 from cloudless.coordinator.membership.registration import register
 from cloudless.coordinator.membership.self_removal import Departure
+from cloudless.coordinator.notifications.dependencies import NotifierDependencies
+from cloudless.coordinator.notifications.notifier import run_notifier
 from cloudless.coordinator.peers.heartbeat_connections import Peers
 from cloudless.coordinator.peers.heartbeat_stream import grpc_dial
 from cloudless.coordinator.peers.one_shot_rpc import query_bootstrap_status
@@ -129,6 +134,11 @@ from cloudless.observability.metrics_registry import ProcessMetrics
 from cloudless.observability.uncaught_errors import fail_on_unexpected_cancel
 from cloudless.rpc.v1 import maintenance_pb2 as pb
 from cloudless.settings import CoordinatorSettings
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.api.storage.node_storage import NodeStorage
+    from cloudless.coordinator.disaster_recovery.state_backups import StateBackups
+    from cloudless.coordinator.volume_backups.repositories import Repositories
 
 CRITICAL_TASKS = frozenset({"replica", "committer", "leadership", "member-supervision"})
 """Background tasks that cannot be restarted while the coordinator is running."""
@@ -175,6 +185,7 @@ class Components:
             binary=formation.binary,
             version=__version__,
             key_names=self.issuer.key_names,
+            dialer=own.dialler,
         )
         self.backoff = FailureBackoff(self.clock)
         self.workload_scheduler = WorkloadScheduler(
@@ -189,11 +200,32 @@ class Components:
         self.artifact_transfers = ArtifactTransfers(self.replica.machine, own.dialler, self._fetch_etcd_cluster_id)
         self.services = self._build_services()
 
+    @property
+    def node_storage(self) -> NodeStorage:
+        return self._lazy_handlers.load("storage.node_storage.NodeStorage")
+
     def get_handler(self, service: str, method: str) -> Callable[..., Any]:
         """Return the handler of an RPC. `service` is the `component` option of the RPC's service."""
         if handler := self._lazy_handlers.find(service, method):
             return handler
         return next(getattr(handlers, method) for handlers in self.services[service] if hasattr(handlers, method))
+
+    @cached_property
+    def backup_repositories(self) -> Repositories:
+        """The repositories in the backup targets. The code is imported on first use."""
+        from cloudless.coordinator.volume_backups.repositories import Repositories
+
+        return Repositories(self.replica.machine, self.issuer, self.node_storage)
+
+    @cached_property
+    def state_backups(self) -> StateBackups:
+        """The backups of the cluster state in the backup targets. The code is imported on first use."""
+        from cloudless.coordinator.disaster_recovery.state_backups import StateBackups
+        from cloudless.coordinator.disaster_recovery.state_uploader import StateUploader
+
+        view, read_artifact = self.replica.machine, self.artifact_transfers.read
+        uploader = StateUploader(view, self.backups, self.backup_repositories, read_artifact)
+        return StateBackups(self.replica, uploader, self.clock, self.settings.data_dir)
 
     # --- background tasks and controllers ---
 
@@ -225,6 +257,7 @@ class Components:
             "feature-level": partial(watch_feature_level, self.replica, __version__),
             "progress-notes": partial(self.progress_log.run, clock),
             # cluster problems
+            "notifications": partial(run_notifier, self._notifier_dependencies),
             "problems": self.problems.run,
             "backup-presence": self.backup_presence.run,
             # agents
@@ -321,10 +354,36 @@ class Components:
             AddressController(replica, clock, recorder.record),
             BackupController(own_id, self.backups, replica, events, clock, ids, self.problems.is_last_backup_missing),
             RouteCertificateController(ledger, self.backoff, self.map_progress.wait_applied),
+            VolumeBackupController(replica, self._build_backup_reconciler),
+            VolumeBackupController(replica, self._build_volume_restorer),
+            VolumeBackupController(replica, lambda: self.state_backups),
+            RunScheduleController(replica, clock),
             ComposeProjectController(replica, clock),
             VolumeMover(replica, self.transfers, clock),
             ArtifactKeeper(replica, self.artifact_transfers, clock),
         )
+
+    def _build_volume_restorer(self) -> Controller:
+        from cloudless.coordinator.api.volume_backups.restore_downloads import RestoreDownloads
+        from cloudless.coordinator.controllers.volume_restorer import VolumeRestorer
+
+        downloads = RestoreDownloads(self.replica.machine, self.backup_repositories, self.credentials.dialler)
+        return VolumeRestorer(self.replica, downloads, self.clock)
+
+    def _build_backup_reconciler(self) -> Controller:
+        from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
+        from cloudless.coordinator.volume_backups.job_context import BackupDependencies
+        from cloudless.coordinator.volume_backups.reconciler import VolumeBackupReconciler
+
+        dependencies = BackupDependencies(
+            replica=self.replica,
+            repositories=self.backup_repositories,
+            agents=BackupAgents(partial(connect_to_node_agent, self.replica.machine, dialler=self.credentials.dialler)),
+            clock=self.clock,
+            ids=self.ids,
+            save_state=self.state_backups.save,
+        )
+        return VolumeBackupReconciler(dependencies)
 
     async def leave(self) -> None:
         """Prepare this coordinator for a graceful shutdown. Agent sessions, the coordinator leadership and the etcd
@@ -430,10 +489,17 @@ class Components:
 
     def _build_problem_detection(self) -> None:
         self.backup_presence: BackupPresence = BackupPresence(
-            self.settings.node_id, self.replica, self.clock, is_leader=lambda: bool(self.leadership.leading_term)
+            self.settings.node_id,
+            self.replica,
+            self.clock,
+            self.settings.data_dir,
+            is_leader=lambda: bool(self.leadership.leading_term),
         )
         observe = partial(observe_cluster, self.replica, self.members, self.peers, self.quota)
         self.problems = ProblemMonitor(self.replica, self.clock, observe)
+        self._notifier_dependencies = NotifierDependencies(
+            self.settings.node_id, self.replica, self.committer, self.issuer, self.problems, observe, self.clock
+        )
 
     def _build_sessions(self) -> None:
         self.heartbeats = HeartbeatTable(self.clock)
@@ -509,6 +575,8 @@ class Components:
                 members=self.members,
                 read_manifests=self._read_manifests,
                 planner=planner,
+                artifact_transfers=self.artifact_transfers,
+                get_backup_repositories=lambda: self.backup_repositories,
                 get_handler=self.get_handler,
             )
         )

@@ -56,13 +56,17 @@ class Kind(Enum):
     REQUEST = "request"
     BACKUP_SETTINGS = "backup-settings"
     BACKUP_STATUS = "backup-status"
+    STATE_BACKUP = "state-backup"
     AUTHORITY = "authority"
     IDENTITY = "identity"
     TOKEN = "token"
     KEY_ROTATION = "key-rotation"
     REVISION = "revision"
     ROLLOUT = "rollout"
+    RUNS = "runs"
     NAMESPACE = "namespace"
+    NOTIFICATION_DESTINATION = "notification-destination"
+    NOTIFICATION_STATUS = "notification-status"
     SECRET = "secret"
     CONFIG = "config"
     REGISTRY_LOGIN = "registry-login"
@@ -70,6 +74,10 @@ class Kind(Enum):
     OWN_CERTIFICATE = "own-certificate"
     CERTIFICATE_ISSUER = "certificate-issuer"
     VOLUME = "volume"
+    RECOVERY_KEY = "recovery-key"
+    BACKUP_TARGET = "backup-target"
+    BACKUP_POLICY = "backup-policy"
+    BACKUP_REPOSITORY = "backup-repository"
     ARTIFACT = "artifact"
     CLAIMS = "claims"
     NETWORK = "network"
@@ -81,9 +89,15 @@ class Kind(Enum):
     __hash__ = object.__hash__
 
 
+NOTIFICATION_KINDS = (Kind.NOTIFICATION_DESTINATION, Kind.NOTIFICATION_STATUS)
 CERTIFICATE_KINDS = (Kind.CERTIFICATE_ISSUER, Kind.ISSUED_CERTIFICATE, Kind.OWN_CERTIFICATE)
+BACKUP_SECRET_KINDS = (Kind.RECOVERY_KEY, Kind.BACKUP_TARGET)
+VOLUME_BACKUP_KINDS = (*BACKUP_SECRET_KINDS, Kind.BACKUP_POLICY, Kind.BACKUP_REPOSITORY)
 CONFIDENTIAL_KINDS = frozenset(
     {Kind.AUTHORITY, Kind.TOKEN, Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN, Kind.RELEASE, *CERTIFICATE_KINDS}
+    | set(NOTIFICATION_KINDS)
+    | set(VOLUME_BACKUP_KINDS)
+    | {Kind.STATE_BACKUP}
 )
 """The record kinds that watches never deliver.
 
@@ -112,12 +126,16 @@ ELECTION = PREFIX + "election/"
 SUSPICIONS = PREFIX + "suspicions/"
 NODES = PREFIX + "nodes/"
 NAMESPACES = PREFIX + "namespaces/"
+NOTIFICATION_DESTINATIONS = PREFIX + "notifications/destinations/"
 WORKLOADS = PREFIX + "workloads/"
 REVISIONS = PREFIX + "revisions/"
 ROLLOUTS = PREFIX + "rollouts/"
+RUNS = PREFIX + "runs/"
 PROJECTS = PREFIX + "projects/"
 RELEASES = PREFIX + "releases/"
 VOLUMES = PREFIX + "volumes/"
+VOLUME_BACKUPS = PREFIX + "volume-backups/"
+RECOVERY_KEY = VOLUME_BACKUPS + "recovery-key"
 ARTIFACTS = PREFIX + "artifacts/"
 TASKS = PREFIX + "tasks/"
 EVENTS = PREFIX + "events/"
@@ -168,6 +186,14 @@ def namespace(name: str) -> str:
     return NAMESPACES + name
 
 
+def notification_destination(name: str) -> str:
+    return NOTIFICATION_DESTINATIONS + name
+
+
+def notification_status(name: str) -> str:
+    return f"{PREFIX}notifications/status/{name}"
+
+
 def workload(namespace: str, name: str) -> str:
     return f"{WORKLOADS}{namespace}/{name}/spec"
 
@@ -185,6 +211,11 @@ def rollout(namespace: str, name: str) -> str:
     return f"{ROLLOUTS}{namespace}/{name}"
 
 
+def runs(namespace: str, name: str) -> str:
+    """Return the key of a workload's run history."""
+    return f"{RUNS}{namespace}/{name}"
+
+
 def project(namespace: str) -> str:
     """Return the etcd key of the Compose project in a namespace."""
     return PROJECTS + namespace
@@ -196,6 +227,19 @@ def release(namespace: str, number: int) -> str:
 
 def volume(namespace: str, name: str) -> str:
     return f"{VOLUMES}{namespace}/{name}"
+
+
+def backup_target(name: str) -> str:
+    return f"{VOLUME_BACKUPS}targets/{name}"
+
+
+def backup_policy(namespace: str, volume_name: str) -> str:
+    """Return the etcd key of a backup policy. An empty component selects all namespaces or all volumes."""
+    return f"{VOLUME_BACKUPS}policies/{namespace}/{volume_name}"
+
+
+def backup_repository(namespace: str, repository_id: str) -> str:
+    return f"{VOLUME_BACKUPS}repositories/{namespace}/{repository_id}"
 
 
 def artifact(namespace: str, kind: str, name: str) -> str:
@@ -283,6 +327,10 @@ def backup_settings() -> str:
     return PREFIX + "backups/settings"
 
 
+def state_backup(target: str) -> str:
+    return f"{PREFIX}backups/targets/{target}"
+
+
 def backup_status() -> str:
     return PREFIX + "backups/status"
 
@@ -326,6 +374,8 @@ def parse(key: str) -> Key | None:
             return Key(Kind.CLUSTER, ())
         case ["backups", "settings"]:
             return Key(Kind.BACKUP_SETTINGS, ())
+        case ["backups", "targets", name]:
+            return Key(Kind.STATE_BACKUP, (name,))
         case ["backups", "status"]:
             return Key(Kind.BACKUP_STATUS, ())
         case ["autopilot", "spec"]:
@@ -340,6 +390,10 @@ def parse(key: str) -> Key | None:
             return Key(Kind.NETWORK, ())
         case ["network", "addresses", namespace, name]:
             return Key(Kind.SERVICE_ADDRESS, (namespace, name))
+        case ["notifications", "destinations", name]:
+            return Key(Kind.NOTIFICATION_DESTINATION, (name,))
+        case ["notifications", "status", name]:
+            return Key(Kind.NOTIFICATION_STATUS, (name,))
         case ["suspicions", term, coordinator_id] if _is_number(term):
             return Key(Kind.SUSPICION, (term, coordinator_id))
         case ["workloads", namespace, name, "spec"]:
@@ -348,6 +402,8 @@ def parse(key: str) -> Key | None:
             return Key(Kind.REVISION, (namespace, name, generation))
         case ["rollouts", namespace, name]:
             return Key(Kind.ROLLOUT, (namespace, name))
+        case ["runs", namespace, name]:
+            return Key(Kind.RUNS, (namespace, name))
         case ["releases", namespace, number] if _is_number(number):
             return Key(Kind.RELEASE, (namespace, number))
         case ["secrets", namespace, name]:
@@ -358,6 +414,14 @@ def parse(key: str) -> Key | None:
             return Key(Kind.REGISTRY_LOGIN, (namespace, registry))
         case ["volumes", namespace, name]:
             return Key(Kind.VOLUME, (namespace, name))
+        case ["volume-backups", "recovery-key"]:
+            return Key(Kind.RECOVERY_KEY, ())
+        case ["volume-backups", "targets", name]:
+            return Key(Kind.BACKUP_TARGET, (name,))
+        case ["volume-backups", "policies", namespace, name]:
+            return Key(Kind.BACKUP_POLICY, (namespace, name))
+        case ["volume-backups", "repositories", namespace, repository_id]:
+            return Key(Kind.BACKUP_REPOSITORY, (namespace, repository_id))
         case ["artifacts", namespace, kind, name]:
             return Key(Kind.ARTIFACT, (namespace, kind, name))
         case ["certificates", "issued", host]:

@@ -22,7 +22,7 @@ from __future__ import annotations
 import json
 import secrets
 import shutil
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
@@ -33,7 +33,8 @@ from cloudless.adapters.etcd_process.membership_marker import Marker, MarkerStat
 from cloudless.adapters.etcd_process.raft_progress import LogProgress
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.core import keys
-from cloudless.core.model import NodeInfo, VolumeRecord
+from cloudless.core.model import BackupRepository, NodeInfo, VolumeRecord
+from cloudless.core.volumes.restore_state import find_restore, mark_failed
 from cloudless.core.volumes.volume_lookup import find_move
 from cloudless.errors import BackupError
 from cloudless.etcd.binary_lookup import EtcdBinary
@@ -46,6 +47,8 @@ _FORMAT = 1
 _LEASED_PREFIXES = (keys.COORDINATORS, keys.ELECTION, keys.SUSPICIONS)
 _DELETE_BATCH_SIZE = 100
 _PAGE_SIZE = 500
+
+EditState = Callable[[Store], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,7 +84,14 @@ def reset_rebuild_dir(datadir: DataDir) -> Path:
     return directory
 
 
-async def build_member(datadir: DataDir, snapshot: Path, rebuilt: RebuildPlan, binary: EtcdBinary, tool: Path) -> None:
+async def build_member(
+    datadir: DataDir,
+    snapshot: Path,
+    rebuilt: RebuildPlan,
+    binary: EtcdBinary,
+    tool: Path,
+    edit: EditState | None = None,
+) -> None:
     """Build a new etcd member from a snapshot, and mark the member as ready to install. `finish` then installs it."""
     etcd_dir = rebuild_dir(datadir) / "etcd"
     member = NewMember(name=rebuilt.node_id, peer_url=rebuilt.peer_url, token=rebuilt.token)
@@ -90,6 +100,9 @@ async def build_member(datadir: DataDir, snapshot: Path, rebuilt: RebuildPlan, b
         await _delete_leased_keys(store)
         await mark_stale(store)
         await abort_volume_moves(store)
+        await cancel_repository_deletions(store)
+        if edit is not None:
+            await edit(store)
     write_ready(datadir, rebuilt)
 
 
@@ -174,7 +187,7 @@ async def mark_stale(store: Store) -> None:
 
 
 async def abort_volume_moves(store: Store) -> None:
-    """Abort all pending volume moves. After a restore, a partial copy may be older than its volume."""
+    """Abort all pending volume moves and restores. They may have ended after the cluster state was backed up."""
     last = ""
     while (page := await store.read_page(keys.VOLUMES, start_after=last, limit=_PAGE_SIZE)).kvs:
         for kv in page.kvs:
@@ -189,6 +202,23 @@ async def abort_volume_moves(store: Store) -> None:
                         ),
                     )
                     await store.txn(Txn(then=(Put(kv.key, encode_record(ended)),)), timeout_s=10.0)
+                elif isinstance(record, VolumeRecord) and find_restore(record) is not None:
+                    ended = mark_failed(record, "the cluster state was restored from a backup")
+                    await store.txn(Txn(then=(Put(kv.key, encode_record(ended)),)), timeout_s=10.0)
+        last = page.kvs[-1].key
+
+
+async def cancel_repository_deletions(store: Store) -> None:
+    """Cancel the pending deletions of backup repositories, which may have received new backups since then."""
+    last = ""
+    while (page := await store.read_page(keys.VOLUME_BACKUPS, start_after=last, limit=_PAGE_SIZE)).kvs:
+        for kv in page.kvs:
+            parsed = keys.parse(kv.key)
+            with suppress(Malformed):
+                record = decode_record(parsed, kv.value) if parsed is not None else None
+                if isinstance(record, BackupRepository) and record.deleting:
+                    retained = encode_record(replace(record, deleting=False))
+                    await store.txn(Txn(then=(Put(kv.key, retained),)), timeout_s=10.0)
         last = page.kvs[-1].key
 
 

@@ -34,8 +34,11 @@ from cloudless.core.model import (
     AuthorityRecord,
     AutopilotRecord,
     AutopilotStatus,
+    BackupPolicy,
+    BackupRepository,
     BackupSettings,
     BackupStatus,
+    BackupTargetRecord,
     CertificateIssuer,
     ClaimsMark,
     ClusterRecord,
@@ -54,19 +57,24 @@ from cloudless.core.model import (
     NodeInfo,
     NodeSpec,
     NodeStatus,
+    NotificationDestination,
+    NotificationStatus,
     OwnCertificate,
     Record,
+    RecoveryKeyRecord,
     RegistryLogin,
     ReleaseRecord,
     ReplacementRecord,
     RequestRecord,
     RevisionRecord,
     RolloutRecord,
+    RunHistory,
     SchedulerRecord,
     SecretRecord,
     ServiceAddress,
     ServiceSpec,
     SidecarOf,
+    StateBackupStatus,
     Suspicion,
     TaskDesired,
     TaskObserved,
@@ -367,6 +375,7 @@ _VARIANTS: dict[str, tuple[type[Any], Any]] = {
     "request": (RequestRecord, pb.RequestRecord),
     "backup_settings": (BackupSettings, pb.BackupSettings),
     "backup_status": (BackupStatus, pb.BackupStatus),
+    "state_backup": (StateBackupStatus, pb.StateBackupStatus),
     "authority": (AuthorityRecord, pb.AuthorityRecord),
     "token": (TokenRecord, pb.TokenRecord),
     "identity": (IdentityRecord, pb.IdentityRecord),
@@ -381,7 +390,10 @@ _VARIANTS: dict[str, tuple[type[Any], Any]] = {
     "replacement": (ReplacementRecord, pb.ReplacementRecord),
     "revision": (RevisionRecord, pb.RevisionRecord),
     "rollout": (RolloutRecord, pb.RolloutRecord),
+    "runs": (RunHistory, pb.RunHistory),
     "namespace": (NamespaceRecord, pb.NamespaceRecord),
+    "notification_destination": (NotificationDestination, pb.NotificationDestination),
+    "notification_status": (NotificationStatus, pb.NotificationStatus),
     "secret": (SecretRecord, pb.SecretRecord),
     "config": (ConfigRecord, pb.ConfigRecord),
     "issued_certificate": (IssuedCertificate, pb.IssuedCertificate),
@@ -389,6 +401,10 @@ _VARIANTS: dict[str, tuple[type[Any], Any]] = {
     "certificate_issuer": (CertificateIssuer, pb.CertificateIssuer),
     "registry_login": (RegistryLogin, pb.RegistryLogin),
     "volume": (VolumeRecord, pb.VolumeRecord),
+    "recovery_key": (RecoveryKeyRecord, pb.RecoveryKeyRecord),
+    "backup_target": (BackupTargetRecord, pb.BackupTargetRecord),
+    "backup_policy": (BackupPolicy, pb.BackupPolicy),
+    "backup_repository": (BackupRepository, pb.BackupRepository),
     "artifact": (ArtifactRecord, pb.ArtifactRecord),
     "project": (ComposeProjectRecord, pb.ComposeProjectRecord),
     "release": (ReleaseRecord, pb.ReleaseRecord),
@@ -411,6 +427,7 @@ _VARIANT_BY_KIND: dict[Kind, str] = {
     Kind.REQUEST: "request",
     Kind.BACKUP_SETTINGS: "backup_settings",
     Kind.BACKUP_STATUS: "backup_status",
+    Kind.STATE_BACKUP: "state_backup",
     Kind.AUTHORITY: "authority",
     Kind.TOKEN: "token",
     Kind.IDENTITY: "identity",
@@ -422,7 +439,10 @@ _VARIANT_BY_KIND: dict[Kind, str] = {
     Kind.REPLACEMENT: "replacement",
     Kind.REVISION: "revision",
     Kind.ROLLOUT: "rollout",
+    Kind.RUNS: "runs",
     Kind.NAMESPACE: "namespace",
+    Kind.NOTIFICATION_DESTINATION: "notification_destination",
+    Kind.NOTIFICATION_STATUS: "notification_status",
     Kind.ISSUED_CERTIFICATE: "issued_certificate",
     Kind.OWN_CERTIFICATE: "own_certificate",
     Kind.CERTIFICATE_ISSUER: "certificate_issuer",
@@ -430,6 +450,10 @@ _VARIANT_BY_KIND: dict[Kind, str] = {
     Kind.CONFIG: "config",
     Kind.REGISTRY_LOGIN: "registry_login",
     Kind.VOLUME: "volume",
+    Kind.RECOVERY_KEY: "recovery_key",
+    Kind.BACKUP_TARGET: "backup_target",
+    Kind.BACKUP_POLICY: "backup_policy",
+    Kind.BACKUP_REPOSITORY: "backup_repository",
     Kind.ARTIFACT: "artifact",
     Kind.PROJECT: "project",
     Kind.RELEASE: "release",
@@ -509,19 +533,27 @@ def _check_names(key: Key, record: Record) -> None:
             names = (record.namespace, record.name)
         case ArtifactRecord():
             names = (record.namespace, record.kind.value, record.name.replace("/", "+"))
+        case StateBackupStatus():
+            names = (record.target,)
+        case BackupTargetRecord():
+            names = (record.name,)
+        case BackupPolicy():
+            names = (record.namespace, record.volume)
+        case BackupRepository():
+            names = (record.namespace, record.id)
         case RegistryLogin():
             names = (record.namespace, record.registry)
         case IssuedCertificate():
             names = (record.host,)
         case RevisionRecord():
             names = (record.namespace, record.workload, str(record.generation))
-        case RolloutRecord():
+        case RolloutRecord() | RunHistory():
             names = (record.namespace, record.workload)
         case ComposeProjectRecord():
             names = (record.namespace,)
         case ReleaseRecord():
             names = (record.namespace, str(record.number))
-        case NamespaceRecord():
+        case NamespaceRecord() | NotificationDestination():
             names = (record.name,)
         case IdentityRecord():
             names = (kind_of_record(record).value, record.name)

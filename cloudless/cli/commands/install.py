@@ -65,6 +65,7 @@ def _with_common_options(command: Any) -> Any:
     is_flag=True,
     help="Listen on the ports 7380 to 7383, so that workloads can publish 8080, 3000, 8081 and 9090.",
 )
+@click.option("--restore-request", is_flag=True, hidden=True, help="Read a request of `node add --restore` from stdin.")
 @rejects_cluster("use --join to specify the coordinators of an existing cluster.")
 @text_only
 def install_coordinator(
@@ -76,6 +77,7 @@ def install_coordinator(
     check: bool,
     with_agent: bool,
     free_ports: bool,
+    restore_request: bool,
 ) -> None:
     """Install and start a coordinator as a service on this host.
 
@@ -108,7 +110,12 @@ def install_coordinator(
                 InstallOptions(role=AGENT, join=choices.join or ("127.0.0.1",), name=name, settings=agent_settings)
             )
         return click.echo(_CHECK_PASSED.format(role=COORDINATOR))
-    result = installer.install(choices, _read_token(token))
+    if restore_request:
+        from cloudless.cli.install.restored_coordinator import install_restored_coordinator
+
+        result = install_restored_coordinator(installer, choices, sys.stdin.readline())
+    else:
+        result = installer.install(choices, _read_token(token))
     _print_installed(COORDINATOR, result)
     if with_agent:
         assert isinstance(result.settings, CoordinatorSettings)
@@ -159,12 +166,13 @@ def install_agent(
 def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> None:
     """Drain this node, then stop and remove the agent service.
 
-    The agent's settings, identity and volumes are kept. The private keys of routes and the containers of exited tasks
-    are deleted. Secrets are also deleted unless tasks are still running.
+    The agent's settings, identity, volumes and backups are kept. The private keys of routes and the containers of
+    exited tasks are deleted. Secrets are also deleted unless tasks are still running.
     """
     from cloudless.cli.commands.node import drain, remove
     from cloudless.cli.install.service_paths import AGENT, Layout
     from cloudless.cli.install.uninstall import InstalledService
+    from cloudless.core.volume_backups.storage_nodes import DIRECTORY_NAME
     from cloudless.settings import AgentSettings
 
     _require_root()
@@ -177,6 +185,8 @@ def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> Non
         service.uninstall()
         _clean_up_host(settings)
         click.echo(f"agent/{settings.node_id} is uninstalled; its data remains in {settings.data_dir}")
+        if any((backups := settings.data_dir / DIRECTORY_NAME).glob("volumes/*/*/config")):
+            click.echo(f"warning: {backups} contains volume backups; keep it until you have other backups", err=True)
         if not force:
             _remove_node(ctx, remove, settings.node_id)
 

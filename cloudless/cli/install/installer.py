@@ -22,6 +22,7 @@ import click
 
 from cloudless.adapters.etcd_process.membership_marker import Marker, MarkerState
 from cloudless.adapters.host.durable_files import atomic_writer, remove_durably, write_durably
+from cloudless.adapters.pki.cluster_key_store import Vault
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.cli.install import readiness
 from cloudless.cli.install.enrollment import enroll_host, require_same_cluster
@@ -84,7 +85,7 @@ class Installer:
         `create_token` is called if a token is required and none was given. Errors include a hint on how to fix them.
         """
         role, systemd = options.role, Systemd(self.layout.booted)
-        file = SettingsFile(self.layout.settings_file(role), _SETTINGS_HEADER.format(role=role, unit=unit_name(role)))
+        file = self._open_settings(role)
         self._disable_ignored_settings(role, file)
         desired = _resolve_service_settings(options, file)
         environ = {"PATH": PATH, **desired}
@@ -134,7 +135,7 @@ class Installer:
             if not _has_left(settings):
                 file.change({REJOIN: None})
         if bootstraps and settings.tls and isinstance(settings, CoordinatorSettings):
-            self._sign_in(settings)
+            self.sign_in(settings)
         file.change(dict.fromkeys(FIRST_START_SETTINGS))
         put_on_path(self.layout.programs_dir)
         return InstallResult(settings, has_changes or not is_running)
@@ -160,6 +161,20 @@ class Installer:
             detected[f"{PREFIX}ENROL_AT"] = ",".join((*enrollment_addresses, *coordinator.enrol_addresses))
         options = InstallOptions(role=AGENT, settings=settings, detected=detected)
         return self.install(options, create_token=partial(create_agent_token, coordinator))
+
+    def resolve_coordinator_settings(self, options: InstallOptions) -> CoordinatorSettings:
+        """Return the settings with which `install` would start a coordinator."""
+        desired = _resolve_service_settings(options, self._open_settings(COORDINATOR))
+        return read_coordinator_settings({"PATH": PATH, **desired})
+
+    def write_settings(self, options: InstallOptions) -> None:
+        """Write a service's settings file without installing the service."""
+        file = self._open_settings(options.role)
+        self.layout.settings_dir.mkdir(mode=0o755, parents=True, exist_ok=True)
+        file.change(_resolve_service_settings(options, file))
+
+    def _open_settings(self, role: str) -> SettingsFile:
+        return SettingsFile(self.layout.settings_file(role), _SETTINGS_HEADER.format(role=role, unit=unit_name(role)))
 
     def _disable_ignored_settings(self, role: str, file: SettingsFile) -> None:
         """Comment out the `export` lines of a service whose unit was written before release 0.5.
@@ -217,6 +232,8 @@ class Installer:
         """
         if IdentityDir(settings.identity_dir).load() is None:
             if isinstance(settings, CoordinatorSettings) and settings.bootstrap_file is not None:
+                return
+            if isinstance(settings, CoordinatorSettings) and not token and _has_restored_keys(settings):
                 return
             token = token or read_token(settings.join_token, settings.join_token_file) or create_token()
             if not token:
@@ -277,7 +294,7 @@ class Installer:
                 readiness.Service(systemd, unit_name(role)), check, self.timeout_s, report_status
             )
 
-    def _sign_in(self, settings: CoordinatorSettings) -> None:
+    def sign_in(self, settings: CoordinatorSettings) -> None:
         """Grant administrator access to the user who is bootstrapping the cluster.
 
         A failure only prints a warning, because the user can run `cloudless login` later.
@@ -343,6 +360,11 @@ def _is_bootstrapping(settings: CoordinatorSettings | AgentSettings) -> bool:
     if not isinstance(settings, CoordinatorSettings) or settings.join_addresses or settings.bootstrap_expect:
         return False
     return settings.bootstrap or _read_marker(settings).state is MarkerState.ABSENT
+
+
+def _has_restored_keys(settings: CoordinatorSettings) -> bool:
+    """Return whether a coordinator was restored from a backup, so that it can sign its own certificate."""
+    return _read_marker(settings).state is MarkerState.BOOTSTRAPPED and Vault(settings.identity_dir).load() is not None
 
 
 def _has_left(settings: CoordinatorSettings | AgentSettings) -> bool:

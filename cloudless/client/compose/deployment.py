@@ -31,12 +31,14 @@ from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.compose.project_resources import (
     Values,
     build_images,
-    list_local_images,
+    list_images_to_push,
     push_folders,
     push_images,
     read_inventory,
+    report_lost_images,
     report_shadowed_images,
     store_values,
+    warn_about_unavailable_images,
 )
 from cloudless.client.compose.service_lifecycle import describe_offline_nodes
 from cloudless.client.compose.stopwatch import Stopwatch
@@ -271,6 +273,7 @@ class Deployment:
         folders = [folder for name, folder in self.conversion.prerequisites.folders.items() if name not in later]
         with self.stopwatch.measure("push"):
             report_shadowed_images(self.conversion, self.inventory, images)
+            warn_about_unavailable_images(self.conversion, self.inventory, images)
             push_folders(self.client, self.namespace, folders, self.inventory)
         create_bound_directories(self.conversion)
         existing = {key: value for key, value in values.items() if key not in new}
@@ -288,6 +291,7 @@ class Deployment:
         The uploads start only after all builds have succeeded. Otherwise, a later `up` without `--build` would deploy
         a mix of old and new images.
         """
+        report_lost_images(self.builds, self.inventory)
         with self.hooks.clean_up_before_termination(), ImagePusher(self.client, self.namespace) as pusher:
             with self.stopwatch.measure("build"):
                 built = build_images(self.builds, self.project.variables, self.hooks, (), pusher.start_export)
@@ -295,13 +299,14 @@ class Deployment:
                 self._convert_with_images(unbuilt=())
             with self.stopwatch.measure("push"):
                 pusher.wait_for_exports()
-                images = (*built, *list_local_images(self.conversion))
+                images = (*built, *list_images_to_push(self.conversion, self.inventory, built))
                 push_images(pusher, images)
         return images
 
     def _needs_build(self, build: Build) -> bool:
-        is_requested = self.selection.build if self.selection.build is not None else build.always
-        return is_requested or not self.inventory.has_image(build.image)
+        if self.selection.build is False:
+            return not self.inventory.has_image(build.image)
+        return self.selection.build or build.always or not self.inventory.can_supply_image(build.image)
 
     def _convert_with_images(self, unbuilt: Sequence[str]) -> None:
         self._facts = conversion_inputs.add_image_ports(self._facts, self.project, self.deployed, unbuilt)

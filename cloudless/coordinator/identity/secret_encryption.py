@@ -10,9 +10,12 @@ from cloudless.adapters.pki.encryption import ClusterKey
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.core import keys
 from cloudless.core.model import (
+    BackupTargetRecord,
     CertificateIssuer,
     IssuedCertificate,
+    NotificationDestination,
     OwnCertificate,
+    RecoveryKeyRecord,
     RegistryLogin,
     SecretRecord,
     SecretVersion,
@@ -76,7 +79,7 @@ def plan_secret_reencryption(view: View, issuer: Issuer, key: ClusterKey) -> Cha
     reason = f"re-encrypt {len(puts)} stored secrets and registry passwords with cluster key {key.name}"
     if puts:
         return Change(puts=tuple(puts), preconditions=tuple(preconditions), reason=reason)
-    return _plan_certificate_reencryption(view, issuer, key)
+    return _plan_certificate_reencryption(view, issuer, key) or _plan_destination_reencryption(view, issuer, key)
 
 
 def encrypt_private_key(key: ClusterKey | None, pem: bytes, label: str) -> SecretVersion:
@@ -92,6 +95,28 @@ def decrypt_private_key(issuer: Issuer, stored: SecretVersion, label: str) -> by
     return decrypt_value(issuer, stored, label) if stored.sealed_with else stored.sealed
 
 
+def encrypt_destination_url(key: ClusterKey, destination: NotificationDestination, url: str) -> NotificationDestination:
+    sealed_url = key.encrypt(url.encode(), keys.notification_destination(destination.name))
+    return replace(destination, sealed_url=sealed_url, sealed_with=key.name)
+
+
+def decrypt_destination_url(issuer: Issuer, destination: NotificationDestination) -> str:
+    """Raises the same errors as `decrypt_value`."""
+    label = keys.notification_destination(destination.name)
+    return issuer.get_key(destination.sealed_with).decrypt(destination.sealed_url, label).decode()
+
+
+def _plan_destination_reencryption(view: View, issuer: Issuer, key: ClusterKey) -> Change | None:
+    puts, preconditions = [], []
+    for entry in view.entries_of(keys.Kind.NOTIFICATION_DESTINATION).values():
+        if isinstance(record := entry.record, NotificationDestination) and record.sealed_with != key.name:
+            url = decrypt_destination_url(issuer, record)
+            puts.append(PutRecord(entry.key, encrypt_destination_url(key, record, url)))
+            preconditions.append(Precondition(entry.key, entry.mod_revision))
+    reason = f"re-encrypt the URLs of {len(puts)} notification destinations with cluster key {key.name}"
+    return Change(puts=tuple(puts), preconditions=tuple(preconditions), reason=reason) if puts else None
+
+
 def _plan_certificate_reencryption(view: View, issuer: Issuer, key: ClusterKey) -> Change | None:
     def reseal(stored: SecretVersion, label: str) -> SecretVersion:
         if stored.sealed_with == key.name:
@@ -101,18 +126,21 @@ def _plan_certificate_reencryption(view: View, issuer: Issuer, key: ClusterKey) 
         )
 
     puts, preconditions = [], []
-    for entry in (entry for kind in keys.CERTIFICATE_KINDS for _, entry in sorted(view.entries_of(kind).items())):
+    kinds = (*keys.CERTIFICATE_KINDS, *keys.BACKUP_SECRET_KINDS)
+    for entry in (entry for kind in kinds for _, entry in sorted(view.entries_of(kind).items())):
         record = entry.record
         if isinstance(record, IssuedCertificate) and record.next_key is not None:
             record = replace(record, next_key=reseal(record.next_key, entry.key))
         if isinstance(record, IssuedCertificate | OwnCertificate | CertificateIssuer) and record.key is not None:
             record = replace(record, key=reseal(record.key, entry.key))
+        if isinstance(record, RecoveryKeyRecord | BackupTargetRecord) and record.secret is not None:
+            record = replace(record, secret=reseal(record.secret, entry.key))
         if record != entry.record:
             puts.append(PutRecord(entry.key, record))
             preconditions.append(Precondition(entry.key, entry.mod_revision))
         if len(puts) == REENCRYPT_CERTIFICATES_MAX:
             break
-    reason = f"re-encrypt the private keys of {len(puts)} certificates with cluster key {key.name}"
+    reason = f"re-encrypt {len(puts)} private keys and backup credentials with cluster key {key.name}"
     return Change(puts=tuple(puts), preconditions=tuple(preconditions), reason=reason) if puts else None
 
 

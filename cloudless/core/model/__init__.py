@@ -5,8 +5,6 @@ info, and the leader writes the desired state. One object can therefore be split
 exception: during an automatic rollback, the leader restores an earlier template in the spec, as `rollout undo` does.
 """
 
-from cloudless.core.model.artifact import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
-from cloudless.core.model.backup import BackupSettings, BackupStatus
 from cloudless.core.model.certificate import (
     CertificateChain,
     CertificateIssuer,
@@ -46,6 +44,7 @@ from cloudless.core.model.node import (
     Reachability,
 )
 from cloudless.core.model.node_condition import NodeCondition
+from cloudless.core.model.notification import NotificationDestination, NotificationStatus, NotifiedProblem
 from cloudless.core.model.placement import (
     WEIGHT_MAX,
     NodeOperator,
@@ -68,6 +67,7 @@ from cloudless.core.model.release import (
 from cloudless.core.model.resources import Limits, Resources
 from cloudless.core.model.revision import RevisionRecord, RolloutPhase, RolloutRecord
 from cloudless.core.model.rollout import Rollout, RolloutStrategy
+from cloudless.core.model.run import OverlapPolicy, PreDeployStep, Run, RunHistory, RunSchedule, RunState, RunTrigger
 from cloudless.core.model.scheduler import COST_LABEL, NETWORK_PENALTY_LABEL, SchedulerRecord
 from cloudless.core.model.secret import ConfigFile, ConfigRecord, RegistryLogin, SecretRecord, SecretUse, SecretVersion
 from cloudless.core.model.security import CAPABILITIES, RLIMIT_NAMES, RLIMIT_UNLIMITED, Rlimit, SecurityContext
@@ -85,6 +85,26 @@ from cloudless.core.model.service import (
     ServiceSpec,
 )
 from cloudless.core.model.start_order import StartAfter, StartCondition
+from cloudless.core.model.storage.artifact import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
+from cloudless.core.model.storage.backup import BackupSettings, BackupStatus, StateBackupStatus
+from cloudless.core.model.storage.volume import (
+    HeldVolume,
+    RestorePhase,
+    RestoreSource,
+    TrashedVolume,
+    Volume,
+    VolumeMove,
+    VolumeRecord,
+    VolumeRestore,
+)
+from cloudless.core.model.storage.volume_backup import (
+    BackupOperation,
+    BackupPolicy,
+    BackupRepository,
+    BackupTargetRecord,
+    RecoveryKeyRecord,
+    VolumeSnapshot,
+)
 from cloudless.core.model.taint import Taint, TaintEffect, Toleration, TolerationOperator
 from cloudless.core.model.task import (
     Desired,
@@ -96,7 +116,6 @@ from cloudless.core.model.task import (
     TaskSpec,
     TaskState,
 )
-from cloudless.core.model.volume import HeldVolume, TrashedVolume, Volume, VolumeMove, VolumeRecord
 from cloudless.core.model.workload import (
     ExecutorKind,
     ImagePullPolicy,
@@ -129,13 +148,17 @@ Record = (
     | RequestRecord
     | BackupSettings
     | BackupStatus
+    | StateBackupStatus
     | AuthorityRecord
     | TokenRecord
     | IdentityRecord
     | KeyRotationRecord
     | RevisionRecord
     | RolloutRecord
+    | RunHistory
     | NamespaceRecord
+    | NotificationDestination
+    | NotificationStatus
     | SecretRecord
     | ConfigRecord
     | RegistryLogin
@@ -143,6 +166,10 @@ Record = (
     | OwnCertificate
     | CertificateIssuer
     | VolumeRecord
+    | RecoveryKeyRecord
+    | BackupTargetRecord
+    | BackupPolicy
+    | BackupRepository
     | ArtifactRecord
     | ClaimsMark
     | NetworkRecord
@@ -173,8 +200,12 @@ __all__ = [
     "AutopilotRecord",
     "AutopilotStatus",
     "AutopilotWait",
+    "BackupOperation",
+    "BackupPolicy",
+    "BackupRepository",
     "BackupSettings",
     "BackupStatus",
+    "BackupTargetRecord",
     "CertificateChain",
     "CertificateIssuer",
     "CertificateOrder",
@@ -213,10 +244,15 @@ __all__ = [
     "NodeSpec",
     "NodeStatus",
     "NodeTerm",
+    "NotificationDestination",
+    "NotificationStatus",
+    "NotifiedProblem",
+    "OverlapPolicy",
     "OwnCertificate",
     "Placement",
     "Port",
     "PortProtocol",
+    "PreDeployStep",
     "PrefetchRequest",
     "PrefetchStatus",
     "Probe",
@@ -224,6 +260,7 @@ __all__ = [
     "Reachability",
     "Reconcile",
     "Record",
+    "RecoveryKeyRecord",
     "RegistryLogin",
     "ReleaseKind",
     "ReleaseRecord",
@@ -234,6 +271,8 @@ __all__ = [
     "Resources",
     "RestartCondition",
     "RestartPolicy",
+    "RestorePhase",
+    "RestoreSource",
     "RevisionRecord",
     "Rlimit",
     "Role",
@@ -244,6 +283,11 @@ __all__ = [
     "Route",
     "RouteProtocol",
     "RouteTls",
+    "Run",
+    "RunHistory",
+    "RunSchedule",
+    "RunState",
+    "RunTrigger",
     "SchedulerRecord",
     "SecretRecord",
     "SecretUse",
@@ -258,6 +302,7 @@ __all__ = [
     "SpreadTopology",
     "StartAfter",
     "StartCondition",
+    "StateBackupStatus",
     "Suspicion",
     "Taint",
     "TaintEffect",
@@ -273,6 +318,8 @@ __all__ = [
     "Volume",
     "VolumeMove",
     "VolumeRecord",
+    "VolumeRestore",
+    "VolumeSnapshot",
     "WorkloadMode",
     "WorkloadRecord",
     "WorkloadSpec",

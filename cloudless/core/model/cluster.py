@@ -14,7 +14,10 @@ class ClusterRecord(Evolving):
     `id` is a random identifier for users and agents, and differs from etcd's own cluster ID. `feature_level` is the
     minor version, such as "1.4", whose features may be used (see `core.versions`). It can only increase.
     `common_ports_freed` means that all coordinators must use the uncommon ports (`core.discovery.common_ports`). It is
-    never reset.
+    never reset. `automation_paused` is set in a cluster that was restored from a backup target. Until an admin resets
+    it, the cluster runs no schedules, backups, pruning or notifications, because the original cluster may still exist.
+    `restored_from` is the name of that target, and `restored_state_at_ms` is the time of the backup. No task starts
+    while the cluster is still `recovering` its artifacts and volumes.
     """
 
     id: str
@@ -22,6 +25,10 @@ class ClusterRecord(Evolving):
     created_by: str = ""
     feature_level: str = ""
     common_ports_freed: bool = False
+    automation_paused: bool = False
+    recovering: bool = False
+    restored_from: str = ""
+    restored_state_at_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -41,6 +41,7 @@ _COORDINATORS = (
     ProblemKind("no-leader", CRITICAL, "A majority of the voters respond, but no coordinator is the leader."),
     ProblemKind("few-voters", WARNING, "The cluster has one or two voters and cannot tolerate a failure.", True),
     ProblemKind("etcd-full", CRITICAL, "etcd has too little free space, so writes from users are rejected."),
+    ProblemKind("notification-failing", ERROR, "The last notification or heartbeat to a destination has failed."),
     ProblemKind("etcd-error", ERROR, "The etcd member of the responding coordinator reports an error or an alarm."),
     ProblemKind("unreadable-records", WARNING, "Records in etcd cannot be decoded and are ignored.", True),
 )
@@ -80,9 +81,33 @@ _BACKUPS = (
     ProblemKind("backup-damaged", ERROR, "A stored backup failed verification."),
     ProblemKind("backup-overdue", ERROR, "The last backup is older than three backup intervals."),
     ProblemKind("backup-missing", ERROR,
-        "The last backup no longer exists, because its file was deleted or its coordinator was removed or rebuilt. "
+        "The last backup no longer exists, because its files were deleted or its coordinators were removed or rebuilt. "
         "This is a warning if scheduled backups are disabled."),
-    ProblemKind("backup-unavailable", WARNING, "The last backup is stored only on a coordinator that is down."),
+    ProblemKind("backup-unavailable", WARNING, "The last backup is stored only on coordinators that are down."),
+    ProblemKind("backup-not-copied", WARNING, "The last backup could not be copied to any other coordinator."),
+)
+_VOLUME_BACKUPS = (
+    ProblemKind("volume-backup-failed", ERROR, "The last backup of a volume failed, or there is nowhere to store it."),
+    ProblemKind("volume-backup-overdue", ERROR,
+        "A backup has not started within an hour of its due time, or has not finished within twelve hours."),
+    ProblemKind("volume-backup-unverified", ERROR, "The verification of a volume's backup failed or is overdue."),
+    ProblemKind("volume-backup-damaged", ERROR,
+        "Backups in the target are corrupted or missing. Once another backup has been verified, this is a warning "
+        "until a day has passed."),
+    ProblemKind("volume-backup-pruning-failed", WARNING, "Old backups in the target cannot be checked or removed."),
+    ProblemKind("volume-restore-failed", ERROR,
+        "The restore of a volume has failed or cannot find a node. This is a warning if the volume still has its "
+        "previous data, or if the backup was to become a new volume."),
+    ProblemKind("recovery-key-unsaved", WARNING, "No admin has received the key that decrypts the backups."),
+)
+_RECOVERY = (
+    ProblemKind("state-backup-failing", ERROR,
+        "The cluster state or a pushed image or folder could not be stored in a backup target."),
+    ProblemKind("state-backup-check-failed", ERROR,
+        "The cluster states, images or folders in a backup target were damaged, or could not be checked or pruned."),
+    ProblemKind("recovery-unfinished", ERROR, "`node add --restore` is still running, or was interrupted."),
+    ProblemKind("automation-paused", WARNING,
+        "The cluster was restored from a backup target, and `cluster resume` has not been run yet.", True),
 )
 _WORKLOADS = (
     ProblemKind("workload-waiting", ERROR,
@@ -97,6 +122,13 @@ _WORKLOADS = (
         "has not become ready within five minutes."),
     ProblemKind("workload-image-unavailable", ERROR,
         "An update cannot continue, because a node cannot fetch the new image. The old task is not stopped."),
+    ProblemKind("pre-deploy-failed", ERROR,
+        "A pre-deploy step has failed and the workload was not rolled back, so its new version cannot start."),
+    ProblemKind("run-failed", ERROR,
+        "The last run of a scheduled workload has failed or timed out. The problem ends when a run succeeds."),
+    ProblemKind("schedule-blocked", ERROR,
+        "A schedule starts no runs, because a run has been unable to start for five minutes, the previous run is on a "
+        "failed node, the schedule cannot be evaluated, or a clock is or was wrong."),
     ProblemKind("tasks-unplaced", ERROR,
         "No node fits some tasks, and the affected workloads are too large or too many to analyze individually."),
 )
@@ -107,6 +139,8 @@ GROUPS = (
     ("Nodes", _NODES),
     ("Node conditions", _CONDITIONS),
     ("Backups", _BACKUPS),
+    ("Volume backups", _VOLUME_BACKUPS),
+    ("Recovery from total loss", _RECOVERY),
     ("Workloads", _WORKLOADS),
 )
 KINDS = {kind.name: kind for _, kinds in GROUPS for kind in kinds}

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core.cluster_problem import WARNING, ClusterProblem
+from cloudless.core.keys import Kind
 from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE, SHUTTING_DOWN
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.status_summary import stored_downtimes
@@ -15,6 +16,8 @@ from cloudless.core.problems.catalog import build_problem
 from cloudless.core.problems.coordinator_problems import Observations, find_coordinator_problems
 from cloudless.core.problems.node_contents import ContentsIndex, NodeContents
 from cloudless.core.problems.node_problems import blocks_tasks, find_node_problems
+from cloudless.core.problems.notification_problems import find_notification_problems
+from cloudless.core.problems.recovery_problems import find_recovery_problems
 from cloudless.core.problems.workload_problems import Blockers, WorkloadAnalysis
 from cloudless.core.problems.workload_scan import Ref, scan_workloads
 from cloudless.core.scheduling import FreeCapacity
@@ -58,10 +61,16 @@ def find_suspects(view: View) -> Suspects:
 
 def find_workload_problems(view: View, suspects: Suspects, now_ms: int, *, plan: bool = True) -> WorkloadProblems:
     """Analyze the suspected workloads. If `plan` is false, the scheduler is not asked why tasks have no node."""
+    if view.cluster is not None and view.cluster.recovering:  # All workloads wait, which is a single problem.
+        return WorkloadProblems()
     refs = sort_by_priority(view, sorted(ref for ref, due_ms in suspects.due_ms.items() if due_ms <= now_ms))
     plans = _plan_within_budget(view, refs, now_ms) if plan else {}
     analyses = (WorkloadAnalysis(view, view.workloads[ref], suspects.blockers, plans.get(ref), now_ms) for ref in refs)
-    problems = (problem for analysis in analyses if (problem := analysis.find_problem()))
+    problems = [problem for analysis in analyses if (problem := analysis.find_problem())]
+    if view.entries_of(Kind.RUNS):
+        from cloudless.core.problems.run_problems import find_run_problems
+
+        problems += find_run_problems(view, suspects.blockers, now_ms)
     return WorkloadProblems(
         tuple(sorted(problems, key=lambda problem: problem.subject)),
         sum(len(workload_plan.unplaced) for workload_plan in plans.values()),
@@ -112,11 +121,23 @@ def list_problems(
         *(problem for problem in nodes if problem.id in host_ids),
         *coordinators,
         *(problem for problem in nodes if problem.id not in host_ids),
+        *find_recovery_problems(view, restricted=restricted),
         *(problem for problem in workloads.problems if may_see(problem.subject.partition("/")[0])),
+        *(() if restricted else find_notification_problems(view)),
         *_find_unattributed_tasks(observed, workloads),
         *find_backup_problems(view, observed, now_ms),
+        *_find_volume_backup_problems(view, now_ms, may_see),
     ]
     return sorted(problems, key=lambda problem: problem.severity == WARNING)
+
+
+def _find_volume_backup_problems(view: View, now_ms: int, may_see: Callable[[str], bool]) -> list[ClusterProblem]:
+    if not view.entries_of(Kind.RECOVERY_KEY):  # a cluster without volume backups does not load their code
+        return []
+    from cloudless.core.problems.restore_problems import find_restore_problems
+    from cloudless.core.problems.volume_backup_problems import find_volume_backup_problems
+
+    return [*find_restore_problems(view, may_see), *find_volume_backup_problems(view, now_ms, may_see)]
 
 
 def _link_to_host(problem: ClusterProblem, node_problems: Sequence[ClusterProblem]) -> ClusterProblem:

@@ -302,12 +302,15 @@ _Fold = Callable[[Indexes, StoredEntry], None]
 
 _GENERIC_KINDS = (
     *(Kind.AUTOPILOT, Kind.AUTOPILOT_STATUS, Kind.SCHEDULER, Kind.JOIN, Kind.REPLACEMENT, Kind.KEY_ROTATION),
-    *(Kind.BACKUP_SETTINGS, Kind.BACKUP_STATUS, Kind.REVISION, Kind.ROLLOUT, Kind.NAMESPACE),
+    *(Kind.BACKUP_SETTINGS, Kind.BACKUP_STATUS, Kind.STATE_BACKUP, Kind.REVISION, Kind.ROLLOUT, Kind.NAMESPACE),
+    Kind.RUNS,
+    *(Kind.RECOVERY_KEY, Kind.BACKUP_TARGET, Kind.BACKUP_POLICY, Kind.BACKUP_REPOSITORY),
     *(Kind.ISSUED_CERTIFICATE, Kind.OWN_CERTIFICATE, Kind.CERTIFICATE_ISSUER),
     *(Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN, Kind.VOLUME),
     *(Kind.ARTIFACT, Kind.PROJECT, Kind.RELEASE),
     Kind.CLAIMS,
     Kind.NETWORK,
+    *(Kind.NOTIFICATION_DESTINATION, Kind.NOTIFICATION_STATUS),
     Kind.SERVICE_ADDRESS,
 )
 """Kinds that need no dedicated index, because their objects are few or are looked up individually."""

@@ -193,6 +193,33 @@ ARTIFACT_KIND_IMAGE: ArtifactKind.ValueType  # 1
 ARTIFACT_KIND_FOLDER: ArtifactKind.ValueType  # 2
 Global___ArtifactKind: _TypeAlias = ArtifactKind  # noqa: Y015
 
+class _RestorePhase:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _RestorePhaseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RestorePhase.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    RESTORE_PHASE_UNSPECIFIED: _RestorePhase.ValueType  # 0
+    RESTORE_PHASE_DOWNLOADING: _RestorePhase.ValueType  # 1
+    """Default. An agent restores the backup into a new directory while the volume's tasks keep running."""
+    RESTORE_PHASE_SWITCHING: _RestorePhase.ValueType  # 2
+    """The new directory is complete, and the volume's tasks are being stopped."""
+    RESTORE_PHASE_COMPLETED: _RestorePhase.ValueType  # 3
+    RESTORE_PHASE_FAILED: _RestorePhase.ValueType  # 4
+    """The restore failed or was canceled, and the volume is unchanged."""
+
+class RestorePhase(_RestorePhase, metaclass=_RestorePhaseEnumTypeWrapper): ...
+
+RESTORE_PHASE_UNSPECIFIED: RestorePhase.ValueType  # 0
+RESTORE_PHASE_DOWNLOADING: RestorePhase.ValueType  # 1
+"""Default. An agent restores the backup into a new directory while the volume's tasks keep running."""
+RESTORE_PHASE_SWITCHING: RestorePhase.ValueType  # 2
+"""The new directory is complete, and the volume's tasks are being stopped."""
+RESTORE_PHASE_COMPLETED: RestorePhase.ValueType  # 3
+RESTORE_PHASE_FAILED: RestorePhase.ValueType  # 4
+"""The restore failed or was canceled, and the volume is unchanged."""
+Global___RestorePhase: _TypeAlias = RestorePhase  # noqa: Y015
+
 class _ImagePullPolicy:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -624,6 +651,73 @@ ROUTE_PROTOCOL_GRPC: RouteProtocol.ValueType  # 2
 ROUTE_PROTOCOL_HTTPS: RouteProtocol.ValueType  # 3
 Global___RouteProtocol: _TypeAlias = RouteProtocol  # noqa: Y015
 
+class _OverlapPolicy:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _OverlapPolicyEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_OverlapPolicy.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    OVERLAP_POLICY_UNSPECIFIED: _OverlapPolicy.ValueType  # 0
+    OVERLAP_POLICY_SKIP: _OverlapPolicy.ValueType  # 1
+    OVERLAP_POLICY_QUEUE: _OverlapPolicy.ValueType  # 2
+    OVERLAP_POLICY_REPLACE: _OverlapPolicy.ValueType  # 3
+    OVERLAP_POLICY_ALLOW: _OverlapPolicy.ValueType  # 4
+
+class OverlapPolicy(_OverlapPolicy, metaclass=_OverlapPolicyEnumTypeWrapper): ...
+
+OVERLAP_POLICY_UNSPECIFIED: OverlapPolicy.ValueType  # 0
+OVERLAP_POLICY_SKIP: OverlapPolicy.ValueType  # 1
+OVERLAP_POLICY_QUEUE: OverlapPolicy.ValueType  # 2
+OVERLAP_POLICY_REPLACE: OverlapPolicy.ValueType  # 3
+OVERLAP_POLICY_ALLOW: OverlapPolicy.ValueType  # 4
+Global___OverlapPolicy: _TypeAlias = OverlapPolicy  # noqa: Y015
+
+class _RunTrigger:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _RunTriggerEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RunTrigger.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    RUN_TRIGGER_UNSPECIFIED: _RunTrigger.ValueType  # 0
+    RUN_TRIGGER_SCHEDULE: _RunTrigger.ValueType  # 1
+    RUN_TRIGGER_MANUAL: _RunTrigger.ValueType  # 2
+    RUN_TRIGGER_PRE_DEPLOY: _RunTrigger.ValueType  # 3
+
+class RunTrigger(_RunTrigger, metaclass=_RunTriggerEnumTypeWrapper): ...
+
+RUN_TRIGGER_UNSPECIFIED: RunTrigger.ValueType  # 0
+RUN_TRIGGER_SCHEDULE: RunTrigger.ValueType  # 1
+RUN_TRIGGER_MANUAL: RunTrigger.ValueType  # 2
+RUN_TRIGGER_PRE_DEPLOY: RunTrigger.ValueType  # 3
+Global___RunTrigger: _TypeAlias = RunTrigger  # noqa: Y015
+
+class _RunState:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _RunStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RunState.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    RUN_STATE_UNSPECIFIED: _RunState.ValueType  # 0
+    RUN_STATE_PENDING: _RunState.ValueType  # 1
+    RUN_STATE_RUNNING: _RunState.ValueType  # 2
+    RUN_STATE_SUCCEEDED: _RunState.ValueType  # 3
+    RUN_STATE_FAILED: _RunState.ValueType  # 4
+    RUN_STATE_TIMED_OUT: _RunState.ValueType  # 5
+    RUN_STATE_STOPPED: _RunState.ValueType  # 6
+    RUN_STATE_SKIPPED: _RunState.ValueType  # 7
+
+class RunState(_RunState, metaclass=_RunStateEnumTypeWrapper): ...
+
+RUN_STATE_UNSPECIFIED: RunState.ValueType  # 0
+RUN_STATE_PENDING: RunState.ValueType  # 1
+RUN_STATE_RUNNING: RunState.ValueType  # 2
+RUN_STATE_SUCCEEDED: RunState.ValueType  # 3
+RUN_STATE_FAILED: RunState.ValueType  # 4
+RUN_STATE_TIMED_OUT: RunState.ValueType  # 5
+RUN_STATE_STOPPED: RunState.ValueType  # 6
+RUN_STATE_SKIPPED: RunState.ValueType  # 7
+Global___RunState: _TypeAlias = RunState  # noqa: Y015
+
 @_typing.final
 class Resources(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
@@ -664,6 +758,10 @@ class ClusterRecord(_message.Message):
     CREATED_BY_FIELD_NUMBER: _builtins.int
     FEATURE_LEVEL_FIELD_NUMBER: _builtins.int
     COMMON_PORTS_FREED_FIELD_NUMBER: _builtins.int
+    AUTOMATION_PAUSED_FIELD_NUMBER: _builtins.int
+    RECOVERING_FIELD_NUMBER: _builtins.int
+    RESTORED_FROM_FIELD_NUMBER: _builtins.int
+    RESTORED_STATE_AT_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     created_at_ms: _builtins.int
     created_by: _builtins.str
@@ -673,6 +771,13 @@ class ClusterRecord(_message.Message):
     """
     common_ports_freed: _builtins.bool
     """Whether all coordinators must use the ports 7380 to 7383 instead of 8080, 8081, 9090 and 3000. Since 0.7."""
+    automation_paused: _builtins.bool
+    """Whether schedules, backups, pruning and notifications are paused after a recovery. Since 0.9."""
+    recovering: _builtins.bool
+    """Whether tasks wait until the images and volumes of a restored cluster have been downloaded. Since 0.9."""
+    restored_from: _builtins.str
+    """The backup target that the cluster was restored from, and the time of that backup. Since 0.9."""
+    restored_state_at_ms: _builtins.int
     def __init__(
         self,
         *,
@@ -681,10 +786,14 @@ class ClusterRecord(_message.Message):
         created_by: _builtins.str = ...,
         feature_level: _builtins.str = ...,
         common_ports_freed: _builtins.bool = ...,
+        automation_paused: _builtins.bool = ...,
+        recovering: _builtins.bool = ...,
+        restored_from: _builtins.str = ...,
+        restored_state_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["common_ports_freed", b"common_ports_freed", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "feature_level", b"feature_level", "id", b"id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["automation_paused", b"automation_paused", "common_ports_freed", b"common_ports_freed", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "feature_level", b"feature_level", "id", b"id", "recovering", b"recovering", "restored_from", b"restored_from", "restored_state_at_ms", b"restored_state_at_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1666,6 +1775,7 @@ class VolumeRecord(_message.Message):
     MOVE_FIELD_NUMBER: _builtins.int
     DATABASE_FIELD_NUMBER: _builtins.int
     REPLACED_ID_FIELD_NUMBER: _builtins.int
+    RESTORE_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it."""
@@ -1685,6 +1795,8 @@ class VolumeRecord(_message.Message):
     """Image volumes only: the ID of the directory that was left on another node when this empty volume was created."""
     @_builtins.property
     def move(self) -> Global___VolumeMove: ...
+    @_builtins.property
+    def restore(self) -> Global___VolumeRestore: ...
     def __init__(
         self,
         *,
@@ -1698,14 +1810,441 @@ class VolumeRecord(_message.Message):
         move: Global___VolumeMove | None = ...,
         database: _builtins.str = ...,
         replaced_id: _builtins.str = ...,
+        restore: Global___VolumeRestore | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move", "restore", b"restore"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___VolumeRecord: _TypeAlias = VolumeRecord  # noqa: Y015
+
+@_typing.final
+class RecoveryKeyRecord(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SECRET_FIELD_NUMBER: _builtins.int
+    CONFIRMED_FIELD_NUMBER: _builtins.int
+    confirmed: _builtins.bool
+    @_builtins.property
+    def secret(self) -> Global___SecretVersion: ...
+    def __init__(
+        self,
+        *,
+        secret: Global___SecretVersion | None = ...,
+        confirmed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirmed", b"confirmed", "secret", b"secret"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RecoveryKeyRecord: _TypeAlias = RecoveryKeyRecord  # noqa: Y015
+
+@_typing.final
+class BackupTargetRecord(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    URL_FIELD_NUMBER: _builtins.int
+    SECRET_FIELD_NUMBER: _builtins.int
+    S3_ENDPOINT_FIELD_NUMBER: _builtins.int
+    S3_REGION_FIELD_NUMBER: _builtins.int
+    SSH_KNOWN_HOSTS_FIELD_NUMBER: _builtins.int
+    CA_PEM_FIELD_NUMBER: _builtins.int
+    APPEND_ONLY_FIELD_NUMBER: _builtins.int
+    HAS_PRUNING_CREDENTIALS_FIELD_NUMBER: _builtins.int
+    CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    UPDATED_AT_MS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    url: _builtins.str
+    s3_endpoint: _builtins.str
+    s3_region: _builtins.str
+    ssh_known_hosts: _builtins.str
+    ca_pem: _builtins.str
+    append_only: _builtins.bool
+    has_pruning_credentials: _builtins.bool
+    created_at_ms: _builtins.int
+    updated_at_ms: _builtins.int
+    @_builtins.property
+    def secret(self) -> Global___SecretVersion: ...
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        url: _builtins.str = ...,
+        secret: Global___SecretVersion | None = ...,
+        s3_endpoint: _builtins.str = ...,
+        s3_region: _builtins.str = ...,
+        ssh_known_hosts: _builtins.str = ...,
+        ca_pem: _builtins.str = ...,
+        append_only: _builtins.bool = ...,
+        has_pruning_credentials: _builtins.bool = ...,
+        created_at_ms: _builtins.int = ...,
+        updated_at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only", b"append_only", "ca_pem", b"ca_pem", "created_at_ms", b"created_at_ms", "has_pruning_credentials", b"has_pruning_credentials", "name", b"name", "s3_endpoint", b"s3_endpoint", "s3_region", b"s3_region", "secret", b"secret", "ssh_known_hosts", b"ssh_known_hosts", "updated_at_ms", b"updated_at_ms", "url", b"url"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupTargetRecord: _TypeAlias = BackupTargetRecord  # noqa: Y015
+
+@_typing.final
+class BackupPolicy(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    VOLUME_FIELD_NUMBER: _builtins.int
+    ENABLED_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    SCHEDULE_FIELD_NUMBER: _builtins.int
+    TIME_ZONE_FIELD_NUMBER: _builtins.int
+    KEEP_LAST_FIELD_NUMBER: _builtins.int
+    KEEP_DAILY_FIELD_NUMBER: _builtins.int
+    KEEP_WEEKLY_FIELD_NUMBER: _builtins.int
+    KEEP_MONTHLY_FIELD_NUMBER: _builtins.int
+    VERIFY_INTERVAL_S_FIELD_NUMBER: _builtins.int
+    FREEZE_TIMEOUT_S_FIELD_NUMBER: _builtins.int
+    DUMP_COMMAND_FIELD_NUMBER: _builtins.int
+    RESTORE_COMMAND_FIELD_NUMBER: _builtins.int
+    CHECK_COMMAND_FIELD_NUMBER: _builtins.int
+    WORKLOAD_FIELD_NUMBER: _builtins.int
+    PRIVILEGED_FIELD_NUMBER: _builtins.int
+    UPDATED_AT_MS_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    volume: _builtins.str
+    enabled: _builtins.bool
+    target: _builtins.str
+    schedule: _builtins.str
+    time_zone: _builtins.str
+    keep_last: _builtins.int
+    keep_daily: _builtins.int
+    keep_weekly: _builtins.int
+    keep_monthly: _builtins.int
+    verify_interval_s: _builtins.float
+    freeze_timeout_s: _builtins.float
+    workload: _builtins.str
+    privileged: _builtins.bool
+    updated_at_ms: _builtins.int
+    @_builtins.property
+    def dump_command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def restore_command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def check_command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        volume: _builtins.str = ...,
+        enabled: _builtins.bool = ...,
+        target: _builtins.str = ...,
+        schedule: _builtins.str | None = ...,
+        time_zone: _builtins.str = ...,
+        keep_last: _builtins.int | None = ...,
+        keep_daily: _builtins.int | None = ...,
+        keep_weekly: _builtins.int | None = ...,
+        keep_monthly: _builtins.int | None = ...,
+        verify_interval_s: _builtins.float = ...,
+        freeze_timeout_s: _builtins.float | None = ...,
+        dump_command: _abc.Iterable[_builtins.str] | None = ...,
+        restore_command: _abc.Iterable[_builtins.str] | None = ...,
+        check_command: _abc.Iterable[_builtins.str] | None = ...,
+        workload: _builtins.str = ...,
+        privileged: _builtins.bool = ...,
+        updated_at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_schedule", b"_schedule", "freeze_timeout_s", b"freeze_timeout_s", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "schedule", b"schedule"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_schedule", b"_schedule", "check_command", b"check_command", "dump_command", b"dump_command", "enabled", b"enabled", "freeze_timeout_s", b"freeze_timeout_s", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "namespace", b"namespace", "privileged", b"privileged", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "updated_at_ms", b"updated_at_ms", "verify_interval_s", b"verify_interval_s", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__freeze_timeout_s: _TypeAlias = _typing.Literal["freeze_timeout_s"]  # noqa: Y015
+    _WhichOneofArgType__freeze_timeout_s: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s"]  # noqa: Y015
+    _WhichOneofReturnType__keep_daily: _TypeAlias = _typing.Literal["keep_daily"]  # noqa: Y015
+    _WhichOneofArgType__keep_daily: _TypeAlias = _typing.Literal["_keep_daily", b"_keep_daily"]  # noqa: Y015
+    _WhichOneofReturnType__keep_last: _TypeAlias = _typing.Literal["keep_last"]  # noqa: Y015
+    _WhichOneofArgType__keep_last: _TypeAlias = _typing.Literal["_keep_last", b"_keep_last"]  # noqa: Y015
+    _WhichOneofReturnType__keep_monthly: _TypeAlias = _typing.Literal["keep_monthly"]  # noqa: Y015
+    _WhichOneofArgType__keep_monthly: _TypeAlias = _typing.Literal["_keep_monthly", b"_keep_monthly"]  # noqa: Y015
+    _WhichOneofReturnType__keep_weekly: _TypeAlias = _typing.Literal["keep_weekly"]  # noqa: Y015
+    _WhichOneofArgType__keep_weekly: _TypeAlias = _typing.Literal["_keep_weekly", b"_keep_weekly"]  # noqa: Y015
+    _WhichOneofReturnType__schedule: _TypeAlias = _typing.Literal["schedule"]  # noqa: Y015
+    _WhichOneofArgType__schedule: _TypeAlias = _typing.Literal["_schedule", b"_schedule"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__freeze_timeout_s) -> _WhichOneofReturnType__freeze_timeout_s | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_daily) -> _WhichOneofReturnType__keep_daily | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_last) -> _WhichOneofReturnType__keep_last | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_monthly) -> _WhichOneofReturnType__keep_monthly | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_weekly) -> _WhichOneofReturnType__keep_weekly | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__schedule) -> _WhichOneofReturnType__schedule | None: ...
+
+Global___BackupPolicy: _TypeAlias = BackupPolicy  # noqa: Y015
+
+@_typing.final
+class VolumeSnapshot(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
+    RUN_ID_FIELD_NUMBER: _builtins.int
+    METHOD_FIELD_NUMBER: _builtins.int
+    FILE_COUNT_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    ADDED_BYTES_FIELD_NUMBER: _builtins.int
+    FREEZE_S_FIELD_NUMBER: _builtins.int
+    VERIFIED_AT_MS_FIELD_NUMBER: _builtins.int
+    VERIFIED_ON_FIELD_NUMBER: _builtins.int
+    CHECK_FAILED_FIELD_NUMBER: _builtins.int
+    DAMAGE_FIELD_NUMBER: _builtins.int
+    DELETING_FIELD_NUMBER: _builtins.int
+    ADOPTED_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    captured_at_ms: _builtins.int
+    run_id: _builtins.str
+    method: _builtins.str
+    file_count: _builtins.int
+    size_bytes: _builtins.int
+    added_bytes: _builtins.int
+    freeze_s: _builtins.float
+    verified_at_ms: _builtins.int
+    verified_on: _builtins.str
+    check_failed: _builtins.bool
+    damage: _builtins.str
+    deleting: _builtins.bool
+    adopted: _builtins.bool
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        captured_at_ms: _builtins.int = ...,
+        run_id: _builtins.str = ...,
+        method: _builtins.str = ...,
+        file_count: _builtins.int = ...,
+        size_bytes: _builtins.int = ...,
+        added_bytes: _builtins.int = ...,
+        freeze_s: _builtins.float = ...,
+        verified_at_ms: _builtins.int = ...,
+        verified_on: _builtins.str = ...,
+        check_failed: _builtins.bool = ...,
+        damage: _builtins.str = ...,
+        deleting: _builtins.bool = ...,
+        adopted: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "adopted", b"adopted", "captured_at_ms", b"captured_at_ms", "check_failed", b"check_failed", "damage", b"damage", "deleting", b"deleting", "file_count", b"file_count", "freeze_s", b"freeze_s", "id", b"id", "method", b"method", "run_id", b"run_id", "size_bytes", b"size_bytes", "verified_at_ms", b"verified_at_ms", "verified_on", b"verified_on"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeSnapshot: _TypeAlias = VolumeSnapshot  # noqa: Y015
+
+@_typing.final
+class BackupOperation(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REQUESTED_FIELD_NUMBER: _builtins.int
+    COMPLETED_FIELD_NUMBER: _builtins.int
+    FINISHED_AT_MS_FIELD_NUMBER: _builtins.int
+    FAILURES_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    PHASE_FIELD_NUMBER: _builtins.int
+    DONE_BYTES_FIELD_NUMBER: _builtins.int
+    TOTAL_BYTES_FIELD_NUMBER: _builtins.int
+    requested: _builtins.int
+    completed: _builtins.int
+    finished_at_ms: _builtins.int
+    failures: _builtins.int
+    error: _builtins.str
+    node_id: _builtins.str
+    phase: _builtins.str
+    done_bytes: _builtins.int
+    total_bytes: _builtins.int
+    def __init__(
+        self,
+        *,
+        requested: _builtins.int = ...,
+        completed: _builtins.int = ...,
+        finished_at_ms: _builtins.int = ...,
+        failures: _builtins.int = ...,
+        error: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        phase: _builtins.str = ...,
+        done_bytes: _builtins.int = ...,
+        total_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed", b"completed", "done_bytes", b"done_bytes", "error", b"error", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "node_id", b"node_id", "phase", b"phase", "requested", b"requested", "total_bytes", b"total_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupOperation: _TypeAlias = BackupOperation  # noqa: Y015
+
+@_typing.final
+class BackupRepository(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    VOLUME_FIELD_NUMBER: _builtins.int
+    VOLUME_ID_FIELD_NUMBER: _builtins.int
+    STORAGE_AGENT_ID_FIELD_NUMBER: _builtins.int
+    CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    SNAPSHOTS_FIELD_NUMBER: _builtins.int
+    BACKUP_FIELD_NUMBER: _builtins.int
+    VERIFICATION_FIELD_NUMBER: _builtins.int
+    PRUNING_FIELD_NUMBER: _builtins.int
+    DAMAGE_FIELD_NUMBER: _builtins.int
+    DAMAGED_AT_MS_FIELD_NUMBER: _builtins.int
+    NEEDS_REPAIR_FIELD_NUMBER: _builtins.int
+    DELETING_FIELD_NUMBER: _builtins.int
+    CHECKED_AT_MS_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    id: _builtins.str
+    target: _builtins.str
+    volume: _builtins.str
+    volume_id: _builtins.str
+    storage_agent_id: _builtins.str
+    created_at_ms: _builtins.int
+    damage: _builtins.str
+    damaged_at_ms: _builtins.int
+    needs_repair: _builtins.bool
+    deleting: _builtins.bool
+    checked_at_ms: _builtins.int
+    @_builtins.property
+    def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeSnapshot]: ...
+    @_builtins.property
+    def backup(self) -> Global___BackupOperation: ...
+    @_builtins.property
+    def verification(self) -> Global___BackupOperation: ...
+    @_builtins.property
+    def pruning(self) -> Global___BackupOperation: ...
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        id: _builtins.str = ...,
+        target: _builtins.str = ...,
+        volume: _builtins.str = ...,
+        volume_id: _builtins.str = ...,
+        storage_agent_id: _builtins.str = ...,
+        created_at_ms: _builtins.int = ...,
+        snapshots: _abc.Iterable[Global___VolumeSnapshot] | None = ...,
+        backup: Global___BackupOperation | None = ...,
+        verification: Global___BackupOperation | None = ...,
+        pruning: Global___BackupOperation | None = ...,
+        damage: _builtins.str = ...,
+        damaged_at_ms: _builtins.int = ...,
+        needs_repair: _builtins.bool = ...,
+        deleting: _builtins.bool = ...,
+        checked_at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "pruning", b"pruning", "verification", b"verification"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "checked_at_ms", b"checked_at_ms", "created_at_ms", b"created_at_ms", "damage", b"damage", "damaged_at_ms", b"damaged_at_ms", "deleting", b"deleting", "id", b"id", "namespace", b"namespace", "needs_repair", b"needs_repair", "pruning", b"pruning", "snapshots", b"snapshots", "storage_agent_id", b"storage_agent_id", "target", b"target", "verification", b"verification", "volume", b"volume", "volume_id", b"volume_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupRepository: _TypeAlias = BackupRepository  # noqa: Y015
+
+@_typing.final
+class RestoreSource(_message.Message):
+    """The backup that a restore reads."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REPOSITORY_ID_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    VOLUME_FIELD_NUMBER: _builtins.int
+    CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    repository_id: _builtins.str
+    snapshot_id: _builtins.str
+    volume: _builtins.str
+    """The name of the volume that was backed up."""
+    captured_at_ms: _builtins.int
+    size_bytes: _builtins.int
+    def __init__(
+        self,
+        *,
+        repository_id: _builtins.str = ...,
+        snapshot_id: _builtins.str = ...,
+        volume: _builtins.str = ...,
+        captured_at_ms: _builtins.int = ...,
+        size_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured_at_ms", b"captured_at_ms", "repository_id", b"repository_id", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestoreSource: _TypeAlias = RestoreSource  # noqa: Y015
+
+@_typing.final
+class VolumeRestore(_message.Message):
+    """A request to restore a volume from a backup. Since 0.9."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ORDER_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
+    PHASE_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    AGENT_ID_FIELD_NUMBER: _builtins.int
+    RESTORED_BYTES_FIELD_NUMBER: _builtins.int
+    ORDERED_AT_MS_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    DISPLACED_ID_FIELD_NUMBER: _builtins.int
+    order: _builtins.str
+    """Identifies the request. Volumes with the same value switch to their restored data together."""
+    id: _builtins.str
+    """The ID of the new directory."""
+    phase: Global___RestorePhase.ValueType
+    node_id: _builtins.str
+    """The node that receives the data. Empty until a node has been chosen."""
+    agent_id: _builtins.str
+    restored_bytes: _builtins.int
+    ordered_at_ms: _builtins.int
+    message: _builtins.str
+    """The reason why the restore is waiting or has failed."""
+    displaced_id: _builtins.str
+    """The ID of the directory that the volume used before the restore completed. It is kept as a copy."""
+    @_builtins.property
+    def source(self) -> Global___RestoreSource: ...
+    def __init__(
+        self,
+        *,
+        order: _builtins.str = ...,
+        id: _builtins.str = ...,
+        source: Global___RestoreSource | None = ...,
+        phase: Global___RestorePhase.ValueType = ...,
+        node_id: _builtins.str = ...,
+        agent_id: _builtins.str = ...,
+        restored_bytes: _builtins.int = ...,
+        ordered_at_ms: _builtins.int = ...,
+        message: _builtins.str = ...,
+        displaced_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "displaced_id", b"displaced_id", "id", b"id", "message", b"message", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "phase", b"phase", "restored_bytes", b"restored_bytes", "source", b"source"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeRestore: _TypeAlias = VolumeRestore  # noqa: Y015
 
 @_typing.final
 class VolumeMove(_message.Message):
@@ -2707,6 +3246,8 @@ class WorkloadSpec(_message.Message):
     GIVES_GPUS_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
     SERVICE_FIELD_NUMBER: _builtins.int
+    SCHEDULE_FIELD_NUMBER: _builtins.int
+    PRE_DEPLOY_FIELD_NUMBER: _builtins.int
     IMAGE_DIGEST_FIELD_NUMBER: _builtins.int
     executor: Global___ExecutorKind.ValueType
     image: _builtins.str
@@ -2770,6 +3311,14 @@ class WorkloadSpec(_message.Message):
     def service(self) -> Global___ServiceSpec:
         """The workload's service ports, aliases and routes. Changing them does not replace any tasks."""
 
+    @_builtins.property
+    def schedule(self) -> Global___RunSchedule:
+        """The times at which the workload runs. Absent if the workload runs continuously. Since 0.9."""
+
+    @_builtins.property
+    def pre_deploy(self) -> _containers.RepeatedCompositeFieldContainer[Global___PreDeployStep]:
+        """The steps that must succeed before a new template gets replicas. Since 0.9."""
+
     def __init__(
         self,
         *,
@@ -2807,11 +3356,13 @@ class WorkloadSpec(_message.Message):
         gives_gpus: _builtins.bool = ...,
         after: _abc.Iterable[Global___StartAfter] | None = ...,
         service: Global___ServiceSpec | None = ...,
+        schedule: Global___RunSchedule | None = ...,
+        pre_deploy: _abc.Iterable[Global___PreDeployStep] | None = ...,
         image_digest: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "limits", b"limits", "liveness_probe", b"liveness_probe", "placement", b"placement", "readiness_probe", b"readiness_probe", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "security_context", b"security_context", "service", b"service"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "limits", b"limits", "liveness_probe", b"liveness_probe", "placement", b"placement", "readiness_probe", b"readiness_probe", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "schedule", b"schedule", "security_context", b"security_context", "service", b"service"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "args", b"args", "command", b"command", "container", b"container", "env", b"env", "executor", b"executor", "files", b"files", "gives_gpus", b"gives_gpus", "image", b"image", "image_digest", b"image_digest", "image_pull_policy", b"image_pull_policy", "init", b"init", "kill_mode", b"kill_mode", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_size_mb", b"log_size_mb", "lost_after_s", b"lost_after_s", "mode", b"mode", "placement", b"placement", "ports", b"ports", "priority", b"priority", "readiness_probe", b"readiness_probe", "reconcile", b"reconcile", "replicas", b"replicas", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "secrets", b"secrets", "security_context", b"security_context", "service", b"service", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "volumes", b"volumes", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "args", b"args", "command", b"command", "container", b"container", "env", b"env", "executor", b"executor", "files", b"files", "gives_gpus", b"gives_gpus", "image", b"image", "image_digest", b"image_digest", "image_pull_policy", b"image_pull_policy", "init", b"init", "kill_mode", b"kill_mode", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_size_mb", b"log_size_mb", "lost_after_s", b"lost_after_s", "mode", b"mode", "placement", b"placement", "ports", b"ports", "pre_deploy", b"pre_deploy", "priority", b"priority", "readiness_probe", b"readiness_probe", "reconcile", b"reconcile", "replicas", b"replicas", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "schedule", b"schedule", "secrets", b"secrets", "security_context", b"security_context", "service", b"service", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "volumes", b"volumes", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3583,6 +4134,7 @@ class TaskDesired(_message.Message):
     OWNER_TASK_ID_FIELD_NUMBER: _builtins.int
     OVERLAPPED_TASK_ID_FIELD_NUMBER: _builtins.int
     PREFETCH_FIELD_NUMBER: _builtins.int
+    RUN_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     workload: _builtins.str
@@ -3615,6 +4167,8 @@ class TaskDesired(_message.Message):
     """For a sidecar, the task whose namespaces it joins."""
     overlapped_task_id: _builtins.str
     """The task that this task replaces, if both may write to the same volumes during the rollout."""
+    run: _builtins.int
+    """The number of the run that the task executes, or 0 if the task is a replica. Since 0.9."""
     @_builtins.property
     def spec(self) -> Global___TaskSpec: ...
     @_builtins.property
@@ -3659,10 +4213,11 @@ class TaskDesired(_message.Message):
         owner_task_id: _builtins.str = ...,
         overlapped_task_id: _builtins.str = ...,
         prefetch: Global___PrefetchRequest | None = ...,
+        run: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "reason", b"reason", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "reason", b"reason", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3985,6 +4540,8 @@ class BackupStatus(_message.Message):
     LAST_FAILURE_AT_MS_FIELD_NUMBER: _builtins.int
     LAST_ERROR_FIELD_NUMBER: _builtins.int
     FAILURES_IN_A_ROW_FIELD_NUMBER: _builtins.int
+    COPIED_TO_FIELD_NUMBER: _builtins.int
+    COPY_ERROR_FIELD_NUMBER: _builtins.int
     last_success_at_ms: _builtins.int
     last_name: _builtins.str
     last_revision: _builtins.int
@@ -3997,6 +4554,11 @@ class BackupStatus(_message.Message):
     last_failure_at_ms: _builtins.int
     last_error: _builtins.str
     failures_in_a_row: _builtins.int
+    copy_error: _builtins.str
+    @_builtins.property
+    def copied_to(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The other coordinators that received a copy of the last backup, and the errors of failed copies. Since 0.9."""
+
     def __init__(
         self,
         *,
@@ -4012,14 +4574,55 @@ class BackupStatus(_message.Message):
         last_failure_at_ms: _builtins.int = ...,
         last_error: _builtins.str = ...,
         failures_in_a_row: _builtins.int = ...,
+        copied_to: _abc.Iterable[_builtins.str] | None = ...,
+        copy_error: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["encrypted", b"encrypted", "failures_in_a_row", b"failures_in_a_row", "last_coordinator_id", b"last_coordinator_id", "last_error", b"last_error", "last_failure_at_ms", b"last_failure_at_ms", "last_name", b"last_name", "last_revision", b"last_revision", "last_size_bytes", b"last_size_bytes", "last_success_at_ms", b"last_success_at_ms", "last_target", b"last_target", "last_took_ms", b"last_took_ms", "verified", b"verified"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied_to", b"copied_to", "copy_error", b"copy_error", "encrypted", b"encrypted", "failures_in_a_row", b"failures_in_a_row", "last_coordinator_id", b"last_coordinator_id", "last_error", b"last_error", "last_failure_at_ms", b"last_failure_at_ms", "last_name", b"last_name", "last_revision", b"last_revision", "last_size_bytes", b"last_size_bytes", "last_success_at_ms", b"last_success_at_ms", "last_target", b"last_target", "last_took_ms", b"last_took_ms", "verified", b"verified"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupStatus: _TypeAlias = BackupStatus  # noqa: Y015
+
+@_typing.final
+class StateBackupStatus(_message.Message):
+    """The results of storing the cluster state and the pushed images and folders in a backup target. Since 0.9."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TARGET_FIELD_NUMBER: _builtins.int
+    URL_FIELD_NUMBER: _builtins.int
+    ATTEMPTED_AT_MS_FIELD_NUMBER: _builtins.int
+    FAILURES_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_DUE_MS_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_ERROR_FIELD_NUMBER: _builtins.int
+    target: _builtins.str
+    url: _builtins.str
+    attempted_at_ms: _builtins.int
+    failures: _builtins.int
+    error: _builtins.str
+    maintenance_due_ms: _builtins.int
+    maintenance_error: _builtins.str
+    def __init__(
+        self,
+        *,
+        target: _builtins.str = ...,
+        url: _builtins.str = ...,
+        attempted_at_ms: _builtins.int = ...,
+        failures: _builtins.int = ...,
+        error: _builtins.str = ...,
+        maintenance_due_ms: _builtins.int = ...,
+        maintenance_error: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempted_at_ms", b"attempted_at_ms", "error", b"error", "failures", b"failures", "maintenance_due_ms", b"maintenance_due_ms", "maintenance_error", b"maintenance_error", "target", b"target", "url", b"url"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StateBackupStatus: _TypeAlias = StateBackupStatus  # noqa: Y015
 
 @_typing.final
 class Endorsement(_message.Message):
@@ -5012,9 +5615,17 @@ class StoredRecord(_message.Message):
     BACKUP_STATUS_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     ROLLOUT_FIELD_NUMBER: _builtins.int
+    RUNS_FIELD_NUMBER: _builtins.int
     NAMESPACE_FIELD_NUMBER: _builtins.int
+    NOTIFICATION_DESTINATION_FIELD_NUMBER: _builtins.int
+    NOTIFICATION_STATUS_FIELD_NUMBER: _builtins.int
     SECRET_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
+    RECOVERY_KEY_FIELD_NUMBER: _builtins.int
+    BACKUP_TARGET_FIELD_NUMBER: _builtins.int
+    BACKUP_POLICY_FIELD_NUMBER: _builtins.int
+    BACKUP_REPOSITORY_FIELD_NUMBER: _builtins.int
+    STATE_BACKUP_FIELD_NUMBER: _builtins.int
     ARTIFACT_FIELD_NUMBER: _builtins.int
     ISSUED_CERTIFICATE_FIELD_NUMBER: _builtins.int
     OWN_CERTIFICATE_FIELD_NUMBER: _builtins.int
@@ -5078,11 +5689,27 @@ class StoredRecord(_message.Message):
     @_builtins.property
     def rollout(self) -> Global___RolloutRecord: ...
     @_builtins.property
+    def runs(self) -> Global___RunHistory: ...
+    @_builtins.property
     def namespace(self) -> Global___NamespaceRecord: ...
+    @_builtins.property
+    def notification_destination(self) -> Global___NotificationDestination: ...
+    @_builtins.property
+    def notification_status(self) -> Global___NotificationStatus: ...
     @_builtins.property
     def secret(self) -> Global___SecretRecord: ...
     @_builtins.property
     def volume(self) -> Global___VolumeRecord: ...
+    @_builtins.property
+    def recovery_key(self) -> Global___RecoveryKeyRecord: ...
+    @_builtins.property
+    def backup_target(self) -> Global___BackupTargetRecord: ...
+    @_builtins.property
+    def backup_policy(self) -> Global___BackupPolicy: ...
+    @_builtins.property
+    def backup_repository(self) -> Global___BackupRepository: ...
+    @_builtins.property
+    def state_backup(self) -> Global___StateBackupStatus: ...
     @_builtins.property
     def artifact(self) -> Global___ArtifactRecord: ...
     @_builtins.property
@@ -5134,9 +5761,17 @@ class StoredRecord(_message.Message):
         backup_status: Global___BackupStatus | None = ...,
         revision: Global___RevisionRecord | None = ...,
         rollout: Global___RolloutRecord | None = ...,
+        runs: Global___RunHistory | None = ...,
         namespace: Global___NamespaceRecord | None = ...,
+        notification_destination: Global___NotificationDestination | None = ...,
+        notification_status: Global___NotificationStatus | None = ...,
         secret: Global___SecretRecord | None = ...,
         volume: Global___VolumeRecord | None = ...,
+        recovery_key: Global___RecoveryKeyRecord | None = ...,
+        backup_target: Global___BackupTargetRecord | None = ...,
+        backup_policy: Global___BackupPolicy | None = ...,
+        backup_repository: Global___BackupRepository | None = ...,
+        state_backup: Global___StateBackupStatus | None = ...,
         artifact: Global___ArtifactRecord | None = ...,
         issued_certificate: Global___IssuedCertificate | None = ...,
         own_certificate: Global___OwnCertificate | None = ...,
@@ -5149,15 +5784,125 @@ class StoredRecord(_message.Message):
         project: Global___ComposeProjectRecord | None = ...,
         release: Global___ReleaseRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "namespace", "secret", "volume", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "claims", "service_address", "project", "release"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "notification_destination", "notification_status", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "claims", "service_address", "project", "release"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 
 Global___StoredRecord: _TypeAlias = StoredRecord  # noqa: Y015
+
+@_typing.final
+class NotificationDestination(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    UID_FIELD_NUMBER: _builtins.int
+    SERVICE_FIELD_NUMBER: _builtins.int
+    HEARTBEAT_FIELD_NUMBER: _builtins.int
+    SEALED_URL_FIELD_NUMBER: _builtins.int
+    SEALED_WITH_FIELD_NUMBER: _builtins.int
+    CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    uid: _builtins.str
+    service: _builtins.str
+    heartbeat: _builtins.bool
+    sealed_url: _builtins.bytes
+    sealed_with: _builtins.str
+    created_at_ms: _builtins.int
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        uid: _builtins.str = ...,
+        service: _builtins.str = ...,
+        heartbeat: _builtins.bool = ...,
+        sealed_url: _builtins.bytes = ...,
+        sealed_with: _builtins.str = ...,
+        created_at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "heartbeat", b"heartbeat", "name", b"name", "sealed_url", b"sealed_url", "sealed_with", b"sealed_with", "service", b"service", "uid", b"uid"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NotificationDestination: _TypeAlias = NotificationDestination  # noqa: Y015
+
+@_typing.final
+class NotifiedProblem(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    SUMMARY_FIELD_NUMBER: _builtins.int
+    SEVERITY_FIELD_NUMBER: _builtins.int
+    NOTIFIED_AT_MS_FIELD_NUMBER: _builtins.int
+    NAMESPACES_FIELD_NUMBER: _builtins.int
+    INCLUDED_FIELD_NUMBER: _builtins.int
+    key: _builtins.str
+    summary: _builtins.str
+    severity: _builtins.str
+    notified_at_ms: _builtins.int
+    @_builtins.property
+    def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def included(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        key: _builtins.str = ...,
+        summary: _builtins.str = ...,
+        severity: _builtins.str = ...,
+        notified_at_ms: _builtins.int = ...,
+        namespaces: _abc.Iterable[_builtins.str] | None = ...,
+        included: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["included", b"included", "key", b"key", "namespaces", b"namespaces", "notified_at_ms", b"notified_at_ms", "severity", b"severity", "summary", b"summary"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NotifiedProblem: _TypeAlias = NotifiedProblem  # noqa: Y015
+
+@_typing.final
+class NotificationStatus(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROBLEMS_FIELD_NUMBER: _builtins.int
+    PENDING_EVENTS_FIELD_NUMBER: _builtins.int
+    EVENT_IDS_FIELD_NUMBER: _builtins.int
+    LAST_SENT_AT_MS_FIELD_NUMBER: _builtins.int
+    FAILING_SINCE_MS_FIELD_NUMBER: _builtins.int
+    LAST_ERROR_FIELD_NUMBER: _builtins.int
+    last_sent_at_ms: _builtins.int
+    failing_since_ms: _builtins.int
+    last_error: _builtins.str
+    @_builtins.property
+    def problems(self) -> _containers.RepeatedCompositeFieldContainer[Global___NotifiedProblem]: ...
+    @_builtins.property
+    def pending_events(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def event_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        problems: _abc.Iterable[Global___NotifiedProblem] | None = ...,
+        pending_events: _abc.Iterable[_builtins.str] | None = ...,
+        event_ids: _abc.Iterable[_builtins.str] | None = ...,
+        last_sent_at_ms: _builtins.int = ...,
+        failing_since_ms: _builtins.int = ...,
+        last_error: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["event_ids", b"event_ids", "failing_since_ms", b"failing_since_ms", "last_error", b"last_error", "last_sent_at_ms", b"last_sent_at_ms", "pending_events", b"pending_events", "problems", b"problems"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NotificationStatus: _TypeAlias = NotificationStatus  # noqa: Y015
 
 @_typing.final
 class ClaimsMark(_message.Message):
@@ -5175,3 +5920,240 @@ class ClaimsMark(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ClaimsMark: _TypeAlias = ClaimsMark  # noqa: Y015
+
+@_typing.final
+class RunSchedule(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CRON_FIELD_NUMBER: _builtins.int
+    TIME_ZONE_FIELD_NUMBER: _builtins.int
+    OVERLAP_FIELD_NUMBER: _builtins.int
+    TIMEOUT_S_FIELD_NUMBER: _builtins.int
+    cron: _builtins.str
+    time_zone: _builtins.str
+    overlap: Global___OverlapPolicy.ValueType
+    timeout_s: _builtins.float
+    def __init__(
+        self,
+        *,
+        cron: _builtins.str = ...,
+        time_zone: _builtins.str = ...,
+        overlap: Global___OverlapPolicy.ValueType = ...,
+        timeout_s: _builtins.float | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_timeout_s", b"_timeout_s", "timeout_s", b"timeout_s"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_timeout_s", b"_timeout_s", "cron", b"cron", "overlap", b"overlap", "time_zone", b"time_zone", "timeout_s", b"timeout_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__timeout_s: _TypeAlias = _typing.Literal["timeout_s"]  # noqa: Y015
+    _WhichOneofArgType__timeout_s: _TypeAlias = _typing.Literal["_timeout_s", b"_timeout_s"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__timeout_s) -> _WhichOneofReturnType__timeout_s | None: ...
+
+Global___RunSchedule: _TypeAlias = RunSchedule  # noqa: Y015
+
+@_typing.final
+class PreDeployStep(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class EnvEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    COMMAND_FIELD_NUMBER: _builtins.int
+    ARGS_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    IMAGE_DIGEST_FIELD_NUMBER: _builtins.int
+    ENV_FIELD_NUMBER: _builtins.int
+    WORKING_DIR_FIELD_NUMBER: _builtins.int
+    RUN_AS_USER_FIELD_NUMBER: _builtins.int
+    RUN_AS_USER_NAME_FIELD_NUMBER: _builtins.int
+    RUN_AS_GROUP_FIELD_NUMBER: _builtins.int
+    RUN_AS_GROUP_NAME_FIELD_NUMBER: _builtins.int
+    TIMEOUT_S_FIELD_NUMBER: _builtins.int
+    image: _builtins.str
+    image_digest: _builtins.str
+    working_dir: _builtins.str
+    run_as_user: _builtins.int
+    run_as_user_name: _builtins.str
+    run_as_group: _builtins.int
+    run_as_group_name: _builtins.str
+    timeout_s: _builtins.float
+    @_builtins.property
+    def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def args(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def env(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        command: _abc.Iterable[_builtins.str] | None = ...,
+        args: _abc.Iterable[_builtins.str] | None = ...,
+        image: _builtins.str = ...,
+        image_digest: _builtins.str = ...,
+        env: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        working_dir: _builtins.str = ...,
+        run_as_user: _builtins.int | None = ...,
+        run_as_user_name: _builtins.str = ...,
+        run_as_group: _builtins.int | None = ...,
+        run_as_group_name: _builtins.str = ...,
+        timeout_s: _builtins.float | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group", "_run_as_user", b"_run_as_user", "_timeout_s", b"_timeout_s", "run_as_group", b"run_as_group", "run_as_user", b"run_as_user", "timeout_s", b"timeout_s"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group", "_run_as_user", b"_run_as_user", "_timeout_s", b"_timeout_s", "args", b"args", "command", b"command", "env", b"env", "image", b"image", "image_digest", b"image_digest", "run_as_group", b"run_as_group", "run_as_group_name", b"run_as_group_name", "run_as_user", b"run_as_user", "run_as_user_name", b"run_as_user_name", "timeout_s", b"timeout_s", "working_dir", b"working_dir"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__run_as_group: _TypeAlias = _typing.Literal["run_as_group"]  # noqa: Y015
+    _WhichOneofArgType__run_as_group: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group"]  # noqa: Y015
+    _WhichOneofReturnType__run_as_user: _TypeAlias = _typing.Literal["run_as_user"]  # noqa: Y015
+    _WhichOneofArgType__run_as_user: _TypeAlias = _typing.Literal["_run_as_user", b"_run_as_user"]  # noqa: Y015
+    _WhichOneofReturnType__timeout_s: _TypeAlias = _typing.Literal["timeout_s"]  # noqa: Y015
+    _WhichOneofArgType__timeout_s: _TypeAlias = _typing.Literal["_timeout_s", b"_timeout_s"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__run_as_group) -> _WhichOneofReturnType__run_as_group | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__run_as_user) -> _WhichOneofReturnType__run_as_user | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__timeout_s) -> _WhichOneofReturnType__timeout_s | None: ...
+
+Global___PreDeployStep: _TypeAlias = PreDeployStep  # noqa: Y015
+
+@_typing.final
+class Run(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NUMBER_FIELD_NUMBER: _builtins.int
+    TRIGGER_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    DUE_MS_FIELD_NUMBER: _builtins.int
+    SKIPPED_FROM_MS_FIELD_NUMBER: _builtins.int
+    ARGS_FIELD_NUMBER: _builtins.int
+    WHILE_STOPPED_FIELD_NUMBER: _builtins.int
+    ROLLOUT_FIELD_NUMBER: _builtins.int
+    STEP_FIELD_NUMBER: _builtins.int
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    STARTED_AT_MS_FIELD_NUMBER: _builtins.int
+    FINISHED_AT_MS_FIELD_NUMBER: _builtins.int
+    EXIT_CODE_FIELD_NUMBER: _builtins.int
+    TIMEOUT_S_FIELD_NUMBER: _builtins.int
+    ELAPSED_MS_FIELD_NUMBER: _builtins.int
+    CHECKPOINT_MS_FIELD_NUMBER: _builtins.int
+    CHECKPOINT_TERM_FIELD_NUMBER: _builtins.int
+    number: _builtins.int
+    trigger: Global___RunTrigger.ValueType
+    state: Global___RunState.ValueType
+    message: _builtins.str
+    created_at_ms: _builtins.int
+    due_ms: _builtins.int
+    skipped_from_ms: _builtins.int
+    while_stopped: _builtins.bool
+    rollout: _builtins.int
+    step: _builtins.int
+    task_id: _builtins.str
+    node_id: _builtins.str
+    started_at_ms: _builtins.int
+    finished_at_ms: _builtins.int
+    exit_code: _builtins.int
+    timeout_s: _builtins.float
+    elapsed_ms: _builtins.int
+    checkpoint_ms: _builtins.int
+    checkpoint_term: _builtins.int
+    @_builtins.property
+    def args(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        number: _builtins.int = ...,
+        trigger: Global___RunTrigger.ValueType = ...,
+        state: Global___RunState.ValueType = ...,
+        message: _builtins.str = ...,
+        created_at_ms: _builtins.int = ...,
+        due_ms: _builtins.int = ...,
+        skipped_from_ms: _builtins.int = ...,
+        args: _abc.Iterable[_builtins.str] | None = ...,
+        while_stopped: _builtins.bool = ...,
+        rollout: _builtins.int = ...,
+        step: _builtins.int = ...,
+        task_id: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        started_at_ms: _builtins.int = ...,
+        finished_at_ms: _builtins.int = ...,
+        exit_code: _builtins.int | None = ...,
+        timeout_s: _builtins.float = ...,
+        elapsed_ms: _builtins.int = ...,
+        checkpoint_ms: _builtins.int = ...,
+        checkpoint_term: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "exit_code", b"exit_code"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "args", b"args", "checkpoint_ms", b"checkpoint_ms", "checkpoint_term", b"checkpoint_term", "created_at_ms", b"created_at_ms", "due_ms", b"due_ms", "elapsed_ms", b"elapsed_ms", "exit_code", b"exit_code", "finished_at_ms", b"finished_at_ms", "message", b"message", "node_id", b"node_id", "number", b"number", "rollout", b"rollout", "skipped_from_ms", b"skipped_from_ms", "started_at_ms", b"started_at_ms", "state", b"state", "step", b"step", "task_id", b"task_id", "timeout_s", b"timeout_s", "trigger", b"trigger", "while_stopped", b"while_stopped"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__exit_code: _TypeAlias = _typing.Literal["exit_code"]  # noqa: Y015
+    _WhichOneofArgType__exit_code: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__exit_code) -> _WhichOneofReturnType__exit_code | None: ...
+
+Global___Run: _TypeAlias = Run  # noqa: Y015
+
+@_typing.final
+class RunHistory(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    WORKLOAD_FIELD_NUMBER: _builtins.int
+    WORKLOAD_UID_FIELD_NUMBER: _builtins.int
+    RUNS_FIELD_NUMBER: _builtins.int
+    SCHEDULE_FIELD_NUMBER: _builtins.int
+    SCHEDULE_ERROR_FIELD_NUMBER: _builtins.int
+    HANDLED_UNTIL_MS_FIELD_NUMBER: _builtins.int
+    NEXT_DUE_MS_FIELD_NUMBER: _builtins.int
+    PREPARED_GENERATIONS_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    workload: _builtins.str
+    workload_uid: _builtins.str
+    schedule: _builtins.str
+    schedule_error: _builtins.str
+    handled_until_ms: _builtins.int
+    next_due_ms: _builtins.int
+    @_builtins.property
+    def runs(self) -> _containers.RepeatedCompositeFieldContainer[Global___Run]: ...
+    @_builtins.property
+    def prepared_generations(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        workload: _builtins.str = ...,
+        workload_uid: _builtins.str = ...,
+        runs: _abc.Iterable[Global___Run] | None = ...,
+        schedule: _builtins.str = ...,
+        schedule_error: _builtins.str = ...,
+        handled_until_ms: _builtins.int = ...,
+        next_due_ms: _builtins.int = ...,
+        prepared_generations: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["handled_until_ms", b"handled_until_ms", "namespace", b"namespace", "next_due_ms", b"next_due_ms", "prepared_generations", b"prepared_generations", "runs", b"runs", "schedule", b"schedule", "schedule_error", b"schedule_error", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RunHistory: _TypeAlias = RunHistory  # noqa: Y015

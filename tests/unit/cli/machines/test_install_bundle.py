@@ -1,5 +1,6 @@
 """The scripts that inspect and install cloudless on another host, with a real virtual environment and a fake pip."""
 
+import gzip
 import os
 import subprocess
 import sys
@@ -8,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.cli.machines import install_bundle
 from cloudless.cli.machines.host_inspection import INSPECT_SCRIPT, parse_host
-from cloudless.cli.machines.install_bundle import INSTALL_SCRIPT, PROGRAMS_DIR
+from cloudless.cli.machines.install_bundle import INSTALL_SCRIPT, PROGRAMS_DIR, RESTIC_DIR
 from tests.waiting import DEADLINE_S
 
 MINOR = f"python{sys.version_info.major}.{sys.version_info.minor}"
@@ -38,7 +40,7 @@ class Host:
         (root / "bin/python3").symlink_to(MINOR)
         (root / "sent/pip-1.whl/pip/__main__.py").write_text(PIP)
         script = INSTALL_SCRIPT.replace(PROGRAMS_DIR, str(self.programs)).replace("ls pip-", "ls -d pip-")
-        (root / "sent/install.sh").write_text(script)
+        (root / "sent/install.sh").write_text(script.replace(RESTIC_DIR, str(root / "cache")))
 
     def install(self, build="build-1", rebuild="no", **environ):
         command = ["sh", self.root / "sent/install.sh", self.root / "bin/python3", "yes", build, rebuild]
@@ -69,6 +71,14 @@ def test_what_an_interrupted_installation_left_half_done_is_installed_again(host
     assert host.install("build-2") == 0
     assert (host.programs / "build").read_text() == "build-2\n"
     assert (host.root / "seen").read_text().splitlines()[-1] == "whole-1.dist-info"
+
+
+def test_restic_is_installed_only_if_it_runs_on_the_host(host):
+    working = b"#!/bin/sh\necho restic 0.18.1\n"
+    for binary in (working, b"\x7fELF for another CPU"):
+        (host.root / "sent/restic.gz").write_bytes(gzip.compress(binary))
+        assert host.install() == 0
+        assert {path.name: path.read_bytes() for path in (host.root / "cache").iterdir()} == {"restic": working}
 
 
 def test_an_environment_of_another_minor_version_is_detected_and_rebuilt(host):
@@ -115,3 +125,18 @@ def test_a_rebuild_that_was_killed_is_undone_by_the_next_attempt(host):
         (host.programs / name).rename(host.programs / ".previous" / name)
     assert host.install("build-2", rebuild="yes", PIP_FAILS="yes") != 0
     assert host.inspect() == ("build-1", False)
+
+
+def test_the_installation_completes_if_restic_cannot_be_stored(host):
+    (host.root / "cache").write_text("not a directory")
+    (host.root / "sent/restic.gz").write_bytes(gzip.compress(b"#!/bin/sh\n"))
+    assert host.install("build-2") == 0
+    assert (host.programs / "build").read_text() == "build-2\n"
+
+
+def test_restic_does_not_change_the_build_id(tmp_path, monkeypatch):
+    file = tmp_path / "file"
+    file.write_text("content")
+    monkeypatch.setattr(install_bundle, "write_own_wheel", lambda directory: file)
+    monkeypatch.setattr(install_bundle, "find_libraries", dict)
+    assert install_bundle.make_bundle({}, None, file).build == install_bundle.make_bundle({}, None, None).build

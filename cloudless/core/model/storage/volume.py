@@ -1,0 +1,187 @@
+"""Volume mounts of tasks and the records of persistent volumes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import Enum
+
+from cloudless.core.model.unknown_fields import Evolving
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Volume(Evolving):
+    """A directory that is mounted into a task at `mount_path`.
+
+    If `host_path` is set, the volume is that directory on the node. Otherwise, it is an empty directory that survives
+    restarts of the task and is deleted with the task. `size_mb` limits its size, and 0 means unlimited.
+
+    A `persistent` volume outlives the task and the workload. Each slot has its own volume, which is used by the task in
+    that slot. If the volume is `shared`, all tasks of the workload use the same volume.
+
+    A volume on a network drive is not bound to a node (`core.volumes.drives`). It is either a `host_path` below the
+    mount point `network_drive`, or a Docker volume that `driver` mounts with `driver_options`. `volume_name` is the
+    name of the Docker volume, which must already exist if no driver is set.
+
+    If `claim` is set, the persistent volume with that name belongs to the namespace instead of the workload, and any
+    workload in the namespace can mount it. `sub_path` mounts only one file or directory of the volume. `no_copy`
+    prevents a new volume from being populated with the image's files.
+
+    `folder` is a folder that was pushed to the cluster. The task reads it directly, or a persistent volume is filled
+    from it. `folder_digest` cannot be set in a manifest. `propagation` is the mount propagation of a `host_path` in
+    Docker's notation, where "" means private.
+    """
+
+    name: str
+    mount_path: str
+    host_path: str = ""
+    read_only: bool = False
+    size_mb: int = 0
+    persistent: bool = False
+    shared: bool = False
+    network_drive: str = ""
+    driver: str = ""
+    driver_options: Mapping[str, str] = field(default_factory=dict)
+    volume_name: str = ""
+    claim: str = ""
+    sub_path: str = ""
+    no_copy: bool = False
+    folder: str = ""
+    folder_digest: str = ""
+    propagation: str = ""
+
+    @property
+    def on_drive(self) -> bool:
+        """Whether the volume's data is stored on a network drive instead of a node's local disk."""
+        return bool(self.network_drive or self.driver or self.volume_name)
+
+    @property
+    def exclusive(self) -> bool:
+        """Whether this is a persistent volume that only one task may use at a time. If so, a slot's next task must wait
+        until the previous task has exited.
+        """
+        return self.persistent and not self.shared and not (self.claim and self.read_only)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VolumeMove(Evolving):
+    """A user's request to move a volume to another node.
+
+    `id` is the ID of the directory that is created on the target node. Volumes with the same `order` are moved
+    together. If `fault` is set, the move has failed and the volume is still on its original node. `copied_bytes` is the
+    progress of the copy, both during the move and after a failure.
+    """
+
+    order: str
+    node_id: str
+    agent_id: str
+    id: str
+    size_bytes: int = 0
+    copied_bytes: int = 0
+    ordered_at_ms: int = 0
+    fault: str = ""
+
+
+class RestorePhase(Enum):
+    """The current phase of a restore from a backup.
+
+    DOWNLOADING  an agent restores the backup into a new directory while the volume's tasks keep running
+    SWITCHING    the new directory is complete, and the volume's tasks are being stopped
+    COMPLETED    the volume uses the restored data
+    FAILED       the restore failed or was canceled, and the volume is unchanged
+    """
+
+    DOWNLOADING = "downloading"
+    SWITCHING = "switching"
+    COMPLETED = "completed"
+    FAILED = "failed"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RestoreSource(Evolving):
+    """The backup that a restore reads. `volume` is the name of the volume that was backed up."""
+
+    repository_id: str
+    snapshot_id: str
+    volume: str
+    captured_at_ms: int = 0
+    size_bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VolumeRestore(Evolving):
+    """A request to restore a volume from a backup.
+
+    `id` is the ID of the directory that is created on `node_id`, which is empty until a node has been chosen. Volumes
+    with the same `order` switch to their restored data together. `message` explains why the restore is waiting or has
+    failed. `displaced_id` is the directory that the volume used before the restore completed.
+    """
+
+    order: str
+    id: str
+    source: RestoreSource
+    phase: RestorePhase = RestorePhase.DOWNLOADING
+    node_id: str = ""
+    agent_id: str = ""
+    restored_bytes: int = 0
+    ordered_at_ms: int = 0
+    message: str = ""
+    displaced_id: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VolumeRecord(Evolving):
+    """The record of a persistent volume, which identifies its directory and the disk that stores it.
+
+    `name` encodes the owner of the volume (`core.volumes.names`). `id` identifies the directory and is never reused.
+    `agent_id` identifies the agent whose data directory contains the volume. A node that has lost its disk gets a new
+    agent ID.
+
+    If `node_id` is empty, a user has abandoned the data, and the volume is recreated with a new ID when a task needs
+    it. `created_at_ms` is the time since which the volume is known to be this directory, so earlier copies have earlier
+    timestamps. `move` is the latest request to move the volume, or None if there has been no request for this
+    directory. `restore` is the latest request to restore the volume from a backup. While that request has not
+    completed, a volume without a node is not recreated.
+
+    Two fields apply only to image volumes (`core.volumes.image_volumes`). `database` is the kind of database that the
+    volume contains. `replaced_id` is the directory that was left on another node when this volume was created empty.
+    """
+
+    namespace: str
+    name: str
+    id: str = ""
+    node_id: str = ""
+    agent_id: str = ""
+    created_at_ms: int = 0
+    released_at_ms: int = 0
+    move: VolumeMove | None = None
+    database: str = ""
+    replaced_id: str = ""
+    restore: VolumeRestore | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HeldVolume(Evolving):
+    """A volume directory on an agent's disk, which may or may not have a volume record.
+
+    `database` is the kind of database that an image volume contains, or "" for none.
+    """
+
+    id: str
+    namespace: str
+    name: str
+    created_at_ms: int = 0
+    database: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TrashedVolume(Evolving):
+    """A deleted volume that an agent retains, so that the deletion can be undone. The times are from the node's clock.
+
+    `purge_reason` is set if the agent has purged the data before `expires_at_ms`.
+    """
+
+    volume: HeldVolume
+    deleted_at_ms: int = 0
+    expires_at_ms: int = 0
+    purge_reason: str = ""
