@@ -49,7 +49,7 @@ def warn_about_errors(response: pb.ListVolumeBackupsResponse) -> None:
 
 
 def format_scope(namespace: str, volume: str) -> str:
-    """Return the name of a policy, in which `*` stands for all volumes."""
+    """Return the name of a policy, in which `*` means all volumes."""
     return qualified(namespace, volume) if volume else f"{namespace}/*" if namespace else "*"
 
 

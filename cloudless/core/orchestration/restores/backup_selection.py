@@ -102,7 +102,7 @@ def select_newest(view: View, namespace: str, name: str, at_ms: int = 0) -> tupl
 
 
 def _select_history(view: View, namespace: str, name: str, backups: Sequence[Backup]) -> list[Backup]:
-    """Return the backups of the data that a volume name stands for. Raises Conflict if that is ambiguous."""
+    """Return the backups of the data that a volume name refers to. Raises Conflict if that is ambiguous."""
     stored = find_volume(view, namespace, name)
     restore = stored.record.restore if stored is not None else None
     if stored is not None and restore is not None and restore.phase is RestorePhase.COMPLETED:
