@@ -51,6 +51,13 @@ class Faults:
             await asyncio.sleep(self._random.expovariate(1 / options.fault_pause_s))
             self._begin(self._random.choice(options.kinds))
 
+    async def force_partition_and_failover(self) -> None:
+        """Isolate a host and crash the leader once, because the random faults of a short run may include neither."""
+        world = self._world
+        for begin in self._random.sample((self._isolate, self._crash_leader), 2):
+            await asyncio.sleep(self._random.uniform(0, 0.4 * world.options.safety_s))
+            begin()
+
     def heal(self) -> None:
         """End everything: processes run, the network is whole, clocks stay where they are."""
         world = self._world
@@ -115,6 +122,11 @@ class Faults:
 
     def _crash_coordinator(self) -> None:
         self._crash("crash-coordinator", self._coordinator())
+
+    def _crash_leader(self) -> None:
+        for life in list(self._world.coordinators.values()):
+            if life.scope_term and life.process.alive:
+                self._crash("crash-coordinator", life.id)
 
     def _crash_agent(self) -> None:
         self._crash("crash-agent", self._node())

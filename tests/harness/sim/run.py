@@ -148,6 +148,8 @@ async def _play(world: World, checkers: Sequence[type[Checker]]) -> float:
         await world.users.deploy()
     faults = Faults(world, Random(f"faults-{options.seed}"))
     running = [asyncio.ensure_future(world.users.run(options.operation_pause_s)), asyncio.ensure_future(faults.run())]
+    if options.schedules:
+        running.append(asyncio.ensure_future(faults.force_partition_and_failover()))
     operator = Operator(world, Random(f"operator-{options.seed}"))
     if options.membership or options.certificates:
         running.append(asyncio.ensure_future(operator.run()))

@@ -70,7 +70,13 @@ class ScheduleUsers:
             "overlap": self._random.choice(("SKIP", "SKIP", "QUEUE", "REPLACE", "ALLOW")),
             "timeout": self._random.choice((0, 1, 3_600)),
         }
-        spec = {"command": ["run"], "schedule": schedule, "securityContext": {"runAsNonRoot": False}}
+        spec = {
+            # A stubborn process ignores the stop signal, so it is still running at the next due time.
+            "command": [self._random.choice(("run", "stubborn", "stubborn"))],
+            "stopGrace": "2s",
+            "schedule": schedule,
+            "securityContext": {"runAsNonRoot": False},
+        }
         return json.dumps({"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": {"name": name}, "spec": spec})
 
     async def _send(self, service: str, method: str, request: Any) -> None:
@@ -95,7 +101,7 @@ class ScheduleUsers:
         if not isinstance(event, Began):
             return
         loop, machine = self._world.loop, self._world.hosts[event.node_id].machine
-        duration_s, exit_code = self._random.choice((0.1, 0.1, 0.4, 1.6)), self._random.choice((0, 0, 1))
+        duration_s, exit_code = self._random.choice((0.1, 0.1, 0.4, 1.6, 3.0)), self._random.choice((0, 0, 1))
 
         def end() -> None:
             if (event.task_id, event.attempt) in machine.attempts:
