@@ -23,7 +23,6 @@ import json
 import secrets
 import shutil
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
@@ -33,20 +32,19 @@ from cloudless.adapters.etcd_process.membership_marker import Marker, MarkerStat
 from cloudless.adapters.etcd_process.raft_progress import LogProgress
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.core import keys
-from cloudless.core.model import BackupRepository, NodeInfo, VolumeRecord
+from cloudless.core.model import BackupRepository, NodeInfo, Record, VolumeRecord
 from cloudless.core.volumes.restore_state import find_restore, mark_failed
 from cloudless.core.volumes.volume_lookup import find_move
 from cloudless.errors import BackupError
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.offline.etcdutl import NewMember, restore_snapshot
+from cloudless.offline.record_rewrite import rewrite_records
 from cloudless.offline.temporary_etcd import run_temporary_etcd
-from cloudless.ports import Delete, Put, Store, Txn
-from cloudless.rpc.codec import Malformed, decode_record, encode_record
+from cloudless.ports import Delete, Store, Txn
 
 _FORMAT = 1
 _LEASED_PREFIXES = (keys.COORDINATORS, keys.ELECTION, keys.SUSPICIONS)
 _DELETE_BATCH_SIZE = 100
-_PAGE_SIZE = 500
 
 EditState = Callable[[Store], Awaitable[None]]
 
@@ -98,9 +96,7 @@ async def build_member(
     await restore_snapshot(tool, snapshot, etcd_dir, member, bump_revision=True)
     async with run_temporary_etcd(binary, etcd_dir, name=rebuilt.node_id, keep=True) as store:
         await _delete_leased_keys(store)
-        await mark_stale(store)
-        await abort_volume_moves(store)
-        await cancel_repository_deletions(store)
+        await invalidate_outdated_records(store)
         if edit is not None:
             await edit(store)
     write_ready(datadir, rebuilt)
@@ -165,61 +161,24 @@ async def _delete_leased_keys(store: EtcdStore) -> None:
             page = await store.read_page(prefix, limit=_DELETE_BATCH_SIZE)
 
 
-async def mark_stale(store: Store) -> None:
-    """Mark the information that each agent last reported about its node as outdated. The agents have not reported to
-    the restored cluster yet.
-
-    This includes nodes that did not support volumes at the time of the backup, because their agents may have been
-    upgraded since.
-    """
-    page = await store.read_page(keys.NODES, limit=_PAGE_SIZE)
-    while page.kvs:
-        for kv in page.kvs:
-            parsed = keys.parse(kv.key)
-            if parsed is None or parsed.kind is not keys.Kind.NODE_INFO:
-                continue
-            with suppress(Malformed):
-                info = decode_record(parsed, kv.value)
-                if isinstance(info, NodeInfo):
-                    marked = encode_record(replace(info, stale=True))
-                    await store.txn(Txn(then=(Put(kv.key, marked),)), timeout_s=10.0)
-        page = await store.read_page(keys.NODES, start_after=page.kvs[-1].key, limit=_PAGE_SIZE)
+async def invalidate_outdated_records(store: Store) -> None:
+    """Invalidate the reports and pending operations that may have changed since the cluster state was backed up."""
+    for prefix in (keys.NODES, keys.VOLUMES, keys.VOLUME_BACKUPS):
+        await rewrite_records(store, prefix, lambda _, record: _invalidate(record))
 
 
-async def abort_volume_moves(store: Store) -> None:
-    """Abort all pending volume moves and restores. They may have ended after the cluster state was backed up."""
-    last = ""
-    while (page := await store.read_page(keys.VOLUMES, start_after=last, limit=_PAGE_SIZE)).kvs:
-        for kv in page.kvs:
-            parsed = keys.parse(kv.key)
-            with suppress(Malformed):
-                record = decode_record(parsed, kv.value) if parsed is not None else None
-                if isinstance(record, VolumeRecord) and (move := find_move(record)) is not None:
-                    ended = replace(
-                        record,
-                        move=replace(
-                            move, fault="the volume move was aborted because the cluster was restored from a backup"
-                        ),
-                    )
-                    await store.txn(Txn(then=(Put(kv.key, encode_record(ended)),)), timeout_s=10.0)
-                elif isinstance(record, VolumeRecord) and find_restore(record) is not None:
-                    ended = mark_failed(record, "the cluster state was restored from a backup")
-                    await store.txn(Txn(then=(Put(kv.key, encode_record(ended)),)), timeout_s=10.0)
-        last = page.kvs[-1].key
-
-
-async def cancel_repository_deletions(store: Store) -> None:
-    """Cancel the pending deletions of backup repositories, which may have received new backups since then."""
-    last = ""
-    while (page := await store.read_page(keys.VOLUME_BACKUPS, start_after=last, limit=_PAGE_SIZE)).kvs:
-        for kv in page.kvs:
-            parsed = keys.parse(kv.key)
-            with suppress(Malformed):
-                record = decode_record(parsed, kv.value) if parsed is not None else None
-                if isinstance(record, BackupRepository) and record.deleting:
-                    retained = encode_record(replace(record, deleting=False))
-                    await store.txn(Txn(then=(Put(kv.key, retained),)), timeout_s=10.0)
-        last = page.kvs[-1].key
+def _invalidate(record: Record) -> Record:
+    match record:
+        case NodeInfo():  # This includes nodes without volume support, whose agents may have been upgraded since.
+            return replace(record, stale=True)
+        case VolumeRecord() if (move := find_move(record)) is not None:
+            fault = "the volume move was aborted because the cluster was restored from a backup"
+            return replace(record, move=replace(move, fault=fault))
+        case VolumeRecord() if find_restore(record) is not None:
+            return mark_failed(record, "the cluster state was restored from a backup")
+        case BackupRepository():  # The repository may have received new backups since its deletion was requested.
+            return replace(record, deleting=False)
+    return record
 
 
 def _ready_path(datadir: DataDir) -> Path:

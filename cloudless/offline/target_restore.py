@@ -6,6 +6,7 @@ import asyncio
 import shutil
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from cloudless import __version__
@@ -21,10 +22,8 @@ from cloudless.core.versions import has_reached, level_of
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
 from cloudless.core.volume_backups.targets import TargetCredentials, build_access
 from cloudless.errors import BackupError, CorruptBackup, RepositoryMissing, WrongKey
-from cloudless.ports import Delete, Put, Store, Txn
-from cloudless.rpc.codec import Malformed, decode_record, encode_record
-
-_PAGE_SIZE = 500
+from cloudless.offline.record_rewrite import rewrite_records
+from cloudless.ports import Store
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,22 +102,4 @@ def _require_supported_version(manifest: Manifest) -> None:
 
 async def detach_state(rewrite: StateRewrite, store: Store) -> None:
     """Rewrite all records of a restored state for the new cluster. Unreadable records stay quarantined."""
-    last = ""
-    while (page := await store.read_page(keys.PREFIX, start_after=last, limit=_PAGE_SIZE)).kvs:
-        for kv in page.kvs:
-            if (operation := _plan_rewrite(rewrite, kv.key, kv.value)) is not None:
-                await store.txn(Txn(then=(operation,)), timeout_s=10.0)
-        last = page.kvs[-1].key
-
-
-def _plan_rewrite(rewrite: StateRewrite, key: str, value: bytes) -> Put | Delete | None:
-    if (parsed := keys.parse(key)) is None:
-        return None
-    try:
-        record = decode_record(parsed, value)
-    except Malformed:
-        return None
-    rewritten = rewrite_record(rewrite, parsed, record)
-    if rewritten is None:
-        return Delete(key)
-    return Put(key, encode_record(rewritten)) if rewritten != record else None
+    await rewrite_records(store, keys.PREFIX, partial(rewrite_record, rewrite))
