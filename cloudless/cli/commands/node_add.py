@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import os
 import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -17,6 +20,35 @@ from cloudless.errors import StartupError
 if TYPE_CHECKING:
     from cloudless.cli.machines.remote_host import Machine
     from cloudless.cli.machines.remote_install import ProvisionRequest
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Arguments:
+    hosts: tuple[str, ...]
+    coordinators: bool
+    with_agent: bool
+    new_cluster: bool
+    free_ports: bool
+    restore: str | None
+    key_file: Path | None
+    replace: bool
+    old_name: str
+    release_volumes: bool
+    keep_volumes: bool
+    yes: bool
+    force: bool
+    name: str
+    address: str
+    settings: tuple[str, ...]
+    ssh_options: tuple[str, ...]
+
+    @property
+    def unique_hosts(self) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(self.hosts))
+
+    @property
+    def adds_coordinators(self) -> bool:
+        return self.coordinators or self.new_cluster
 
 
 @click.command("add", cls=Command)
@@ -86,25 +118,7 @@ if TYPE_CHECKING:
     metavar="OPTION",
     help="Option to pass to ssh, such as '-p 2222', '-i FILE' or StrictHostKeyChecking=accept-new.",
 )
-def add(
-    hosts: tuple[str, ...],
-    coordinators: bool,
-    with_agent: bool,
-    new_cluster: bool,
-    free_ports: bool,
-    restore: str | None,
-    key_file: Path | None,
-    replace: bool,
-    old_name: str,
-    release_volumes: bool,
-    keep_volumes: bool,
-    yes: bool,
-    force: bool,
-    name: str,
-    address: str,
-    settings: tuple[str, ...],
-    ssh_options: tuple[str, ...],
-) -> None:
+def add(**params: Any) -> None:
     """Install this version of cloudless on HOSTS over SSH and add them to the cluster.
 
     Each host needs Linux with systemd, Python 3.11 or newer, and root access through a root login or passwordless sudo.
@@ -119,75 +133,97 @@ def add(
     With --replace, the host takes the place of a permanently lost host, and the lost host can no longer rejoin.
     The command fails while the old host is running or rebooting, and asks before it gives up a volume.
     """
-    from cloudless.cli.machines.provisioner import Provisioner
-    from cloudless.cli.machines.remote_host import Machine
-    from cloudless.cli.machines.remote_install import AGENT, COORDINATOR, ProvisionRequest
-    from cloudless.cli.machines.replacement_prompt import KEEP, RELEASE
-    from cloudless.cli.machines.ssh import Ssh, create_socket_dir, read_options, require_ssh
-    from cloudless.cli.output.formats import show_done
-    from cloudless.client.identity.login import get_local_user_name
+    args = _Arguments(**params)
+    _validate_host_options(args)
+    _validate_replacement_options(args)
+    _validate_new_cluster_options(args)
+    request = _build_request(args)
+    with _open_machines(args) as machines:
+        if args.replace:
+            _replace_host(machines[0], request, args)
+        elif args.restore and args.key_file:
+            _recover_cluster(machines, request, args.restore, args.key_file)
+        else:
+            _add_hosts(machines, request)
 
-    coordinators = coordinators or new_cluster
-    hosts = tuple(dict.fromkeys(hosts))
-    if len(hosts) > 1 and (name or address):
+
+def _validate_host_options(args: _Arguments) -> None:
+    if len(args.unique_hosts) > 1 and (args.name or args.address):
         raise click.UsageError("--name and --address can be used only with a single host")
-    if with_agent and not coordinators:
+    if args.with_agent and not args.adds_coordinators:
         raise click.UsageError(
             "--with-agent requires --coordinator; without --coordinator, an agent is always installed"
         )
-    if free_ports and not new_cluster:
+
+
+def _validate_replacement_options(args: _Arguments) -> None:
+    if not args.replace and (args.old_name or args.release_volumes or args.keep_volumes or args.force):
+        raise click.UsageError("--old-name, --release-volumes, --keep-volumes and --force require --replace")
+    if args.replace and (len(args.unique_hosts) > 1 or args.new_cluster):
+        raise click.UsageError("--replace replaces one host at a time, and cannot be combined with --new-cluster")
+    if args.release_volumes and args.keep_volumes:
+        raise click.UsageError("specify either --release-volumes or --keep-volumes")
+
+
+def _validate_new_cluster_options(args: _Arguments) -> None:
+    if args.free_ports and not args.new_cluster:
         raise click.UsageError(
             "--free-ports requires --new-cluster. To free the ports of an existing cluster, run `cloudless cluster "
             "free-ports`; hosts that you add later follow the cluster"
         )
-    if (restore is not None or key_file) and not (restore and key_file and new_cluster):
+    if (args.restore is not None or args.key_file) and not (args.restore and args.key_file and args.new_cluster):
         raise click.UsageError("to recover a cluster, specify all of --new-cluster, --restore TARGET and --key-file")
-    if not replace and (old_name or release_volumes or keep_volumes or force):
-        raise click.UsageError("--old-name, --release-volumes, --keep-volumes and --force require --replace")
-    if replace and (len(hosts) > 1 or new_cluster):
-        raise click.UsageError("--replace replaces one host at a time, and cannot be combined with --new-cluster")
-    if release_volumes and keep_volumes:
-        raise click.UsageError("specify either --release-volumes or --keep-volumes")
-    require_ssh(shutil.which)
-    options = current()
-    if new_cluster and options.coordinators_given:
+    if args.new_cluster and current().coordinators_given:
         raise click.UsageError(
             "coordinator addresses cannot be specified with --new-cluster, because the cluster does not exist yet"
         )
-    if new_cluster and is_given("context"):
+    if args.new_cluster and is_given("context"):
         raise click.UsageError(
             "--context selects an existing cluster, but --new-cluster creates a new cluster; omit --context"
         )
-    request = ProvisionRequest(
-        role=COORDINATOR if coordinators else AGENT,
-        with_agent=with_agent or bool(restore),
-        name=name,
-        address=address,
-        settings=settings,
-        first_admin=get_local_user_name() if new_cluster else "",
-        free_ports=free_ports,
+
+
+def _build_request(args: _Arguments) -> ProvisionRequest:
+    from cloudless.cli.machines.remote_install import AGENT, COORDINATOR, ProvisionRequest
+    from cloudless.client.identity.login import get_local_user_name
+
+    return ProvisionRequest(
+        role=COORDINATOR if args.adds_coordinators else AGENT,
+        with_agent=args.with_agent or bool(args.restore),
+        name=args.name,
+        address=args.address,
+        settings=args.settings,
+        first_admin=get_local_user_name() if args.new_cluster else "",
+        free_ports=args.free_ports,
     )
-    ssh_arguments = read_options(ssh_options)
+
+
+@contextmanager
+def _open_machines(args: _Arguments) -> Iterator[list[Machine]]:
+    from cloudless.cli.machines.remote_host import Machine
+    from cloudless.cli.machines.ssh import Ssh, create_socket_dir, read_options, require_ssh
+
+    require_ssh(shutil.which)
+    ssh_arguments = read_options(args.ssh_options)
     with create_socket_dir() as directory:
-        machines = [Machine(Ssh(host, ssh_arguments, directory)) for host in hosts]
+        machines = [Machine(Ssh(host, ssh_arguments, directory)) for host in args.unique_hosts]
         try:
-            if replace:
-                volume_action = RELEASE if release_volumes else KEEP if keep_volumes else ""
-                return _replace_host(machines[0], request, old_name, volume_action, assume_yes=yes, force=force)
-            if restore and key_file:
-                return _recover_cluster(machines, request, restore, key_file)
-            Provisioner(options, request, machines).run()
+            yield machines
         finally:
             for machine in machines:
                 machine.ssh.close()
+
+
+def _add_hosts(machines: list[Machine], request: ProvisionRequest) -> None:
+    from cloudless.cli.machines.provisioner import Provisioner
+    from cloudless.cli.machines.remote_install import AGENT
+    from cloudless.cli.output.formats import show_done
+
+    Provisioner(current(), request, machines).run()
+    kind = "node" if request.role == AGENT else request.role
     for machine in machines:
         if machine.error is None:
-            show_done(
-                options,
-                request.role if coordinators else "node",
-                machine.id,
-                f"joined: host {machine.ssh.target} is part of the cluster",
-            )
+            show_done(current(), kind, machine.id, f"joined: host {machine.ssh.target} is part of the cluster")
     _require_all_added(machines)
 
 
@@ -214,12 +250,11 @@ def _recover_cluster(machines: list[Machine], request: ProvisionRequest, url: st
         show_report(options, complete_recovery(client, source.target, source.credentials))
 
 
-def _replace_host(
-    machine: Machine, provision: ProvisionRequest, old_name: str, volume_action: str, *, assume_yes: bool, force: bool
-) -> None:
+def _replace_host(machine: Machine, provision: ProvisionRequest, args: _Arguments) -> None:
     from cloudless.cli.install.options import read_settings, split_settings
     from cloudless.cli.machines.remote_install import AGENT, COORDINATOR
     from cloudless.cli.machines.replacement import HostReplacement, ReplacementRequest
+    from cloudless.cli.machines.replacement_prompt import KEEP, RELEASE
     from cloudless.cli.output.formats import show_done
 
     for_coordinator, for_agent = (
@@ -228,10 +263,10 @@ def _replace_host(
     )
     request = ReplacementRequest(
         provision=provision,
-        old_name=old_name,
-        volume_action=volume_action,
-        assume_yes=assume_yes,
-        force=force,
+        old_name=args.old_name,
+        volume_action=RELEASE if args.release_volumes else KEEP if args.keep_volumes else "",
+        assume_yes=args.yes,
+        force=args.force,
         settings_by_role=(for_coordinator, for_agent),
     )
     plan = HostReplacement(current(), request, machine).run()
