@@ -45,6 +45,8 @@ COPY --from=build /opt/cloudless /opt/cloudless
 COPY build/etcd build/restic compose/image /usr/local/bin/
 # Run the etcd version check inside the image, where this etcd binary has to work.
 RUN CLOUDLESS_ETCD_BIN=/usr/local/bin/etcd /opt/cloudless/bin/python -m cloudless.etcd && cloudless version
+# A restic binary from PATH may depend on libraries of the build host.
+RUN [ ! -e /usr/local/bin/restic ] || restic version
 ENV CLOUDLESS_ETCD_BIN=/usr/local/bin/etcd
 USER 10001:10001
 # Coordinator ports, in order: gRPC, HTTP, metrics, enrollment and etcd peer traffic. Agents use port 8090 for gRPC and

@@ -11,12 +11,15 @@ from __future__ import annotations
 
 import base64
 import http.client
+import math
 import queue
 import ssl
 import threading
 import time
 import urllib.error
 import urllib.request
+from collections.abc import Generator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 from urllib.parse import unquote, urlsplit, urlunsplit
@@ -39,6 +42,9 @@ _MB = 1_000_000
 _RETRYABLE_STATUSES = {408, 425, 429, 500, 502, 503, 504}
 """HTTP status codes that indicate a temporary failure."""
 
+_ProgressUpdates = Generator[tuple[str, str], None, None]
+"""The current step and its progress, as the arguments of a ProgressReporter."""
+
 
 class DownloadFailed(Exception):
     """The file could not be downloaded.
@@ -56,39 +62,51 @@ class _TransferInterrupted(Exception):
 
 
 def download(
-    url: str, target: Path, report: ProgressReporter, step: str, response_timeout_s: float = RESPONSE_TIMEOUT_S
+    url: str,
+    target: Path,
+    report: ProgressReporter,
+    step: str,
+    response_timeout_s: float = RESPONSE_TIMEOUT_S,
+    timeout_s: float = math.inf,
 ) -> None:
     """Download `url` to `target`, resuming if `target` contains a partial download.
 
-    Raises DownloadFailed or OSError.
+    `timeout_s` limits all attempts together. It is checked whenever data arrives or an attempt fails. Raises
+    DownloadFailed or OSError.
     """
+    deadline_s = time.monotonic() + timeout_s
+    report(step)
     try:
-        _download(url, target, report, step, response_timeout_s)
+        with closing(_download(url, target, step, response_timeout_s)) as updates:
+            for current_step, amount in updates:
+                if time.monotonic() >= deadline_s:
+                    raise DownloadFailed(f"{_describe_server(url)}: the download took longer than {timeout_s:g} s")
+                report(current_step, amount)
     except ProxyUnusable as error:
         raise DownloadFailed(str(error)) from error
 
 
-def _download(url: str, target: Path, report: ProgressReporter, step: str, response_timeout_s: float) -> None:
+def _download(url: str, target: Path, step: str, response_timeout_s: float) -> _ProgressUpdates:
     failures, initial_size = 0, _size_of(target)
     while True:
         size_before = _size_of(target)
         try:
-            return _transfer(url, target, report, step, response_timeout_s)
+            yield from _transfer(url, target, step, response_timeout_s)
+            return
         except _TransferInterrupted as error:
             failures = 1 if _size_of(target) > size_before else failures + 1
             if failures >= _ATTEMPTS_MAX:
                 raise DownloadFailed(f"{_describe_server(url)}: {error}") from error
-            report(f"{step} (retrying after a connection failure)")
         except Unreachable:
             failures += 1
-            if (
-                size_before == initial_size or failures >= _ATTEMPTS_MAX
-            ):  # do not retry a server that has never responded
+            has_responded = size_before != initial_size
+            if not has_responded or failures >= _ATTEMPTS_MAX:
                 raise
+        yield f"{step} (retrying after a connection failure)", ""
         time.sleep(_RETRY_DELAY_S)
 
 
-def _transfer(url: str, target: Path, report: ProgressReporter, step: str, response_timeout_s: float) -> None:
+def _transfer(url: str, target: Path, step: str, response_timeout_s: float) -> _ProgressUpdates:
     offset = _size_of(target)
     with _open(url, offset, response_timeout_s) as response:
         resumed = getattr(response, "status", None) == http.client.PARTIAL_CONTENT
@@ -103,12 +121,8 @@ def _transfer(url: str, target: Path, report: ProgressReporter, step: str, respo
                     raise DownloadFailed(
                         f"{_describe_server(url)}: the file is larger than {_SIZE_MAX_BYTES // _MB} MB"
                     )
-                report(
-                    step,
-                    f"{downloaded_bytes / _MB:.0f} of {total / _MB:.0f} MB"
-                    if total
-                    else f"{downloaded_bytes / _MB:.0f} MB",
-                )
+                of_total = f" of {total / _MB:.0f}" if total else ""
+                yield step, f"{downloaded_bytes / _MB:.0f}{of_total} MB"
         if downloaded_bytes < total:
             raise _TransferInterrupted(
                 f"the connection was lost after {downloaded_bytes / _MB:.0f} of {total / _MB:.0f} MB"
@@ -117,7 +131,7 @@ def _transfer(url: str, target: Path, report: ProgressReporter, step: str, respo
 
 def _read(response: Any) -> bytes:
     try:
-        chunk: bytes = response.read(_CHUNK_BYTES)
+        chunk: bytes = response.read1(_CHUNK_BYTES)  # `read` would block until a slow server fills the chunk.
     except TimeoutError as error:
         raise _TransferInterrupted(f"no data was received for {_READ_TIMEOUT_S:g} s") from error
     except (OSError, http.client.HTTPException) as error:

@@ -15,6 +15,8 @@ from cloudless.etcd.progress import ProgressReporter, ignore_progress
 TESTED_VERSION = "0.18.1"
 OLDEST_VERSION = "0.18.0"
 """The first version whose `check` command reports damaged packs as JSON."""
+DOWNLOAD_TIMEOUT_S = 180.0
+"""The next lookup resumes a download that has exceeded this limit."""
 _RELEASES_PAGE = "github.com/restic/restic/releases"
 
 
@@ -45,6 +47,7 @@ def find_restic(
         releases=releases,
         releases_page=_RELEASES_PAGE,
         parse_version_output=_parse_version_output,
+        download_timeout_s=DOWNLOAD_TIMEOUT_S,
     )
     try:
         return find_program(restic, environ, report)

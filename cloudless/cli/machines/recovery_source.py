@@ -10,10 +10,12 @@ from pathlib import Path
 
 import click
 
+from cloudless.adapters.restic.binary_lookup import find_restic
 from cloudless.adapters.restic.ssh import scan_host_keys
 from cloudless.cli.local_admin.state_restore import fetch_state
 from cloudless.core.volume_backups.targets import find_ssh_server, is_directory, is_s3, parse_target, validate_target
 from cloudless.errors import InvalidSpec, Problem, ToolMissing
+from cloudless.etcd.progress import report_to_stderr
 from cloudless.offline.target_restore import RecoverySource
 
 SSH_KEY_VARIABLE, CA_VARIABLE = "SFTP_KEY_FILE", "AWS_CA_BUNDLE"
@@ -44,6 +46,8 @@ def check_source(source: RecoverySource) -> None:
     if is_directory(url) and not Path(url).exists():
         return _report_postponed(f"{url} does not exist on this machine")
     try:
+        with report_to_stderr() as report:
+            find_restic(report=report)  # `fetch_state` would download restic without showing the progress.
         with tempfile.TemporaryDirectory(prefix="cloudless-recovery-") as directory:
             fetch_state(source, Path(directory))
     except ToolMissing as error:

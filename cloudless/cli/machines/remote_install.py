@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
+from pathlib import Path
 
 import click
 
@@ -17,6 +17,7 @@ from cloudless.cli.machines.membership import Membership
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.errors import StartupError, ToolMissing
 from cloudless.etcd.binary_lookup import EtcdNotFound, SearchOptions, find
+from cloudless.etcd.progress import report_to_stderr
 
 COORDINATOR, AGENT = "coordinator", "agent"
 _EXCEPTION = re.compile(r"[\w.]+(Error|Exception)\b")
@@ -57,18 +58,28 @@ class ProvisionRequest:
 
 def build_bundle(*, with_etcd: bool) -> Bundle:
     """Build the installation archive from the local installation of cloudless."""
-    etcd = restic = None
-    if with_etcd:
-        click.echo("looking for an etcd binary to include in the upload", err=True)
-        with suppress(EtcdNotFound):  # The remote host then searches for etcd itself.
-            etcd = find(SearchOptions()).path
-    click.echo("looking for a restic binary to include in the upload", err=True)
-    try:
-        restic = find_restic()
-    except ToolMissing:
-        click.echo("restic is not available here; each host will download it for its first volume backup", err=True)
+    etcd, restic = _find_local_etcd() if with_etcd else None, _find_local_restic()
     click.echo("packaging the local cloudless installation", err=True)
     return make_bundle(os.environ, etcd, restic)
+
+
+def _find_local_etcd() -> Path | None:
+    click.echo("looking for an etcd binary to include in the upload", err=True)
+    try:
+        with report_to_stderr() as report:
+            return find(SearchOptions(report=report)).path
+    except EtcdNotFound:  # The remote host then searches for etcd itself.
+        return None
+
+
+def _find_local_restic() -> Path | None:
+    click.echo("looking for a restic binary to include in the upload", err=True)
+    try:
+        with report_to_stderr() as report:
+            return find_restic(report=report)
+    except ToolMissing as error:
+        click.echo(f"note: {error.message}; each host will download restic when it first needs it", err=True)
+        return None
 
 
 def upload_bundle(machine: Machine, bundle: Bundle) -> None:

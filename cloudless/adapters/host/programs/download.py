@@ -37,7 +37,7 @@ class Release:
         return self.url.rpartition("/")[2]
 
 
-def fetch(title: str, release: Release, root: Path, mirror: str, report: ProgressReporter) -> Path:
+def fetch(title: str, release: Release, root: Path, mirror: str, report: ProgressReporter, timeout_s: float) -> Path:
     """Download a release of the program `title` unless it is already cached, and return the path of the binary.
 
     A `mirror` must serve the archive under its original file name. Raises DownloadFailed or CacheUnavailable.
@@ -47,7 +47,7 @@ def fetch(title: str, release: Release, root: Path, mirror: str, report: Progres
     with cache.locked(root):
         try:
             if not program.exists():
-                download(url, archive, report, f"downloading {title} {release.version}")
+                download(url, archive, report, f"downloading {title} {release.version}", timeout_s=timeout_s)
                 _check(archive, release)
                 _unpack(archive, program)
                 archive.unlink()

@@ -13,6 +13,7 @@ printed its version.
 
 from __future__ import annotations
 
+import math
 import platform
 import re
 import shutil
@@ -42,6 +43,7 @@ class Program:
     releases: Sequence[Release]
     releases_page: str
     parse_version_output: Callable[[bytes], str]
+    download_timeout_s: float = math.inf
 
     @property
     def name(self) -> str:
@@ -112,7 +114,8 @@ def _download_releases(
     for release in compatible:
         try:
             root = cache.get_writable_root(environ).with_name(program.name)
-            yield fetch(program.title, release, root, environ.get(program.mirror_variable, ""), report)
+            mirror = environ.get(program.mirror_variable, "")
+            yield fetch(program.title, release, root, mirror, report, program.download_timeout_s)
         except (DownloadFailed, cache.CacheUnavailable) as error:
             problems.append(str(error))
 

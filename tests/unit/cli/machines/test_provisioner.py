@@ -64,7 +64,7 @@ def rig(tmp_path, monkeypatch):
     program.chmod(0o755)
     monkeypatch.setenv("PATH", f"{program.parent}:{os.environ['PATH']}")
     monkeypatch.setattr(remote_install, "make_bundle", lambda environ, etcd, restic: Bundle(b"all of it", "build-1"))
-    monkeypatch.setattr(remote_install, "find_restic", lambda: None)
+    monkeypatch.setattr(remote_install, "find_restic", lambda report: None)
     monkeypatch.setattr(remote_install, "find", lambda search: SimpleNamespace(path=None))
 
     def make(address, name, code=0, **more):

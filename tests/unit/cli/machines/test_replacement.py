@@ -32,7 +32,7 @@ def new_world(tmp_path, monkeypatch):
     monkeypatch.setattr("shutil.which", lambda name: f"/bin/{name}")
     monkeypatch.setattr(membership, "_is_loopback", lambda address: False)
     monkeypatch.setattr(remote_install, "make_bundle", lambda environ, etcd, restic: Bundle(b"", "build-1"))
-    monkeypatch.setattr(remote_install, "find_restic", lambda: None)
+    monkeypatch.setattr(remote_install, "find_restic", lambda report: None)
     monkeypatch.setattr(remote_install, "find", lambda search: type("Etcd", (), {"path": None}))
     monkeypatch.setattr(Ssh, "close", lambda ssh: None)
 
