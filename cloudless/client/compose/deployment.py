@@ -306,7 +306,7 @@ class Deployment:
     def _needs_build(self, build: Build) -> bool:
         if self.selection.build is False:
             return not self.inventory.has_image(build.image)
-        return self.selection.build or build.always or not self.inventory.can_supply_image(build.image)
+        return self.selection.build or build.always or not self.inventory.is_image_stored(build.image)
 
     def _convert_with_images(self, unbuilt: Sequence[str]) -> None:
         self._facts = conversion_inputs.add_image_ports(self._facts, self.project, self.deployed, unbuilt)

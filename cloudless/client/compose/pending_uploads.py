@@ -12,7 +12,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cloudless.client.compose.deployment import Deployment
-from cloudless.client.compose.project_resources import Values, is_push_skipped, list_images_to_push
+from cloudless.client.compose.project_resources import (
+    Values,
+    is_push_skipped,
+    list_images_to_push,
+    warn_about_unavailable_images,
+)
 from cloudless.client.compose.safeguards.secret_replacements import compare_value
 from cloudless.client.operations.artifacts.artifact_index import read_folder
 from cloudless.client.operations.artifacts.artifact_push import list_pushed
@@ -22,8 +27,6 @@ from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.plan.manifests import Manifest, list_values
 from cloudless.core.model import ArtifactKind
 from cloudless.errors import UserError
-
-_LOST = " again, because no reachable node has it"
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,13 +58,15 @@ def _compare_images(deployment: Deployment, ids: Mapping[str, str]) -> Iterator[
     built = dict.fromkeys(build.image for build in deployment.builds)
     for image in built:
         users = _find_dependent_services(deployment, "image", image)
-        reason = _LOST if deployment.inventory.is_image_lost(image) else ""
+        reason = " again, because no node has it" if deployment.inventory.is_image_lost(image) else ""
         yield Difference(f"image {image} would be built{reason}", users, is_certain=normalize_image(image) not in ids)
-    for image in list_images_to_push(deployment.conversion, deployment.inventory, built):
+    pushed = list_images_to_push(deployment.conversion, deployment.inventory, built)
+    warn_about_unavailable_images(deployment.conversion, deployment.inventory, {*built, *pushed})
+    for image in pushed:
         if (name := normalize_image(image)) not in ids or ids[name] != inspect_local_image(name).id:
             yield Difference(f"image {image} would be pushed", _find_dependent_services(deployment, "image", image))
-        elif deployment.inventory.is_image_lost(image):
-            yield Difference(f"image {image} would be pushed{_LOST}", frozenset())
+        elif deployment.inventory.is_image_unavailable(image):
+            yield Difference(f"image {image} would be pushed again, because no reachable node has it", frozenset())
 
 
 def _compare_folders(deployment: Deployment, digests: Mapping[str, str]) -> Iterator[Difference]:

@@ -50,7 +50,8 @@ def read_inventory(client: Client, namespace: str) -> Inventory:
     images = [artifact for artifact in pushed if artifact.kind is ArtifactKind.IMAGE]
     return Inventory(
         images=frozenset(image.name for image in images),
-        lost_images=frozenset(image.name for image in images if not image.node_ids),
+        lost_images=frozenset(image.name for image in images if image.lost),
+        unavailable_images=frozenset(image.name for image in images if not image.node_ids),
         image_ids={image.name: image.image_id for image in images if image.image_id},
         folders=frozenset(artifact.name for artifact in pushed if artifact.kind is ArtifactKind.FOLDER),
         secrets=frozenset(secret.name for secret in list_stored(client, namespace, Kind.SECRET)),
@@ -159,12 +160,9 @@ def list_local_images(conversion: Conversion) -> list[str]:
 
 
 def list_images_to_push(conversion: Conversion, inventory: Inventory, built: Collection[str]) -> list[str]:
-    """Return the images to push without a build: local-only images, and local copies of lost images.
-
-    The nodes of a lost image may only be unreachable, so a different local version must not replace the image.
-    """
-    lost = (image for image in _list_unpulled(conversion) if image not in built and inventory.is_image_lost(image))
-    identical = (image for image in lost if _has_local_copy(image, inventory))
+    """Return the images to push without a build: local-only images, and identical copies of unavailable images."""
+    unavailable = filter(inventory.is_image_unavailable, _list_unpulled(conversion))
+    identical = (image for image in unavailable if image not in built and _has_local_copy(image, inventory))
     return list(dict.fromkeys((*list_local_images(conversion), *identical)))
 
 
@@ -174,21 +172,28 @@ def _has_local_copy(image: str, inventory: Inventory) -> bool:
 
 
 def warn_about_unavailable_images(conversion: Conversion, inventory: Inventory, supplied: Collection[str]) -> None:
-    """Warn about each lost image that was neither built nor pushed again."""
+    """Warn about each unavailable image that is neither built nor pushed again."""
     buildable = {build.image for build in conversion.prerequisites.builds.values()}
     for image in _list_unpulled(conversion):
-        if image not in supplied and inventory.is_image_lost(image):
-            alternative = "omit --no-build" if image in buildable else "set `pull_policy: always` to use the registry"
-            warn(
-                f"neither this machine nor a reachable node has the pushed version of image {image}, so new tasks "
-                f"wait for it; reconnect a node that has it, run `cloudless image push {image} -n "
-                f"{conversion.namespace}` where it exists, or {alternative}"
-            )
+        if image in supplied or not inventory.is_image_unavailable(image):
+            continue
+        if inventory.is_image_lost(image):
+            problem = f"no node has image {image}"
+            remedy = f"Run `cloudless image push {image} -n {conversion.namespace}` on a machine that has the image"
+        else:
+            problem = f"all nodes that store image {image} are unreachable"
+            remedy = "Reconnect one of these nodes (see `cloudless node list`)"
+        alternative = (
+            "use --build to build and deploy your current files"
+            if image in buildable
+            else "set `pull_policy: always` to use the registry"
+        )
+        warn(f"{problem}, so new tasks wait for the image. {remedy}, or {alternative}")
 
 
 def report_lost_images(builds: Iterable[Build], inventory: Inventory) -> None:
     for image in filter(inventory.is_image_lost, dict.fromkeys(build.image for build in builds)):
-        report(f"note: no reachable node has image {image}, so it is built again")
+        report(f"note: no node has image {image}, so it is built again")
 
 
 def report_shadowed_images(conversion: Conversion, inventory: Inventory, supplied: Collection[str]) -> None:
@@ -197,7 +202,7 @@ def report_shadowed_images(conversion: Conversion, inventory: Inventory, supplie
     """
     current = {*supplied, *(build.image for build in conversion.prerequisites.builds.values())}
     for image in _list_unpulled(conversion):
-        if image not in current and inventory.can_supply_image(image):
+        if image not in current and inventory.has_image(image) and not inventory.is_image_unavailable(image):
             hint = "set `pull_policy: always` to use the image from the registry"
             report(f"note: the service uses the copy of image {image} that was pushed to the cluster; {hint}")
 

@@ -35,6 +35,11 @@ def list_reachable(view: View, version: ArtifactVersion) -> list[str]:
     return [node.id for node in nodes if node is not None and node.reachable]
 
 
+def is_lost(view: View, version: ArtifactVersion) -> bool:
+    """Return whether no node stores `version`, not even a node that is currently unreachable."""
+    return all(find_node(view, holder) is None for holder in version.holders)
+
+
 def list_stable_holders(view: View, version: ArtifactVersion) -> list[str]:
     """Return the nodes that have a copy of an artifact version, excluding unreachable and draining nodes."""
     return [node_id for node_id in list_reachable(view, version) if not view.nodes[node_id].spec.draining]

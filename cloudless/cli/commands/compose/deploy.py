@@ -40,7 +40,7 @@ def _deployment_options(command: Callable[..., Any]) -> Callable[..., Any]:
             "--build/--no-build",
             default=None,
             help="Always build images (`--build`) or never build them (`--no-build`). Default: build only "
-            "images that have not been pushed.",
+            "images that no node has.",
         ),
         click.option(
             "--bind-mounts/--no-bind-mounts",

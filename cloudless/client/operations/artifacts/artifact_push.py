@@ -59,6 +59,7 @@ class PushedArtifact:
     digest: str
     size_bytes: int = 0
     node_ids: tuple[str, ...] = ()
+    lost: bool = False
     used_by: tuple[str, ...] = ()
     image_id: str = ""
     changed: bool = False
@@ -203,6 +204,7 @@ def to_pushed(artifact: pb.Artifact, changed: bool = False, sent_bytes: int = 0,
         digest=artifact.digest,
         size_bytes=artifact.size_bytes,
         node_ids=tuple(artifact.node_ids),
+        lost=artifact.lost,
         used_by=tuple(artifact.used_by),
         image_id=artifact.image_id,
         changed=changed,

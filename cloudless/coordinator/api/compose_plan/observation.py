@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
 from cloudless.core.artifacts.artifact_catalog import list_artifacts
-from cloudless.core.artifacts.replica_placement import list_reachable
+from cloudless.core.artifacts.replica_placement import is_lost, list_reachable
 from cloudless.core.compose.convert.inputs_and_outputs import (
     BindFacts,
     DeployedService,
@@ -93,7 +93,8 @@ def _build_inventory(view: View, namespace: str) -> Inventory:
     images = [artifact for artifact in artifacts if artifact.kind is ArtifactKind.IMAGE]
     return Inventory(
         images=frozenset(image.name for image in images),
-        lost_images=frozenset(image.name for image in images if not list_reachable(view, image.versions[-1])),
+        lost_images=frozenset(image.name for image in images if is_lost(view, image.versions[-1])),
+        unavailable_images=frozenset(image.name for image in images if not list_reachable(view, image.versions[-1])),
         folders=frozenset(artifact.name for artifact in artifacts if artifact.kind is ArtifactKind.FOLDER),
         secrets=frozenset(stored.record.name for stored in list_secrets(view, namespace, Kind.SECRET)),
         configs=frozenset(stored.record.name for stored in list_secrets(view, namespace, Kind.CONFIG)),

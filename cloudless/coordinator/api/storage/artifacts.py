@@ -24,7 +24,13 @@ from cloudless.core.artifacts.artifact_catalog import StoredArtifact, find_artif
 from cloudless.core.artifacts.image_references import list_registry_images, list_unreferenced_images
 from cloudless.core.artifacts.names import parse_artifact_name
 from cloudless.core.artifacts.references import Uses, list_users, map_uses, may_fetch
-from cloudless.core.artifacts.replica_placement import is_replicated, list_reachable, list_sources, plan_holder_updates
+from cloudless.core.artifacts.replica_placement import (
+    is_lost,
+    is_replicated,
+    list_reachable,
+    list_sources,
+    plan_holder_updates,
+)
 from cloudless.core.model import ArtifactHolder, ArtifactKind
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.state import View
@@ -198,6 +204,7 @@ def to_artifact(view: View, stored: StoredArtifact, uses: Uses) -> pb.Artifact:
         pushed_at_ms=newest.pushed_at_ms,
         pushed_by=newest.pushed_by,
         node_ids=sorted(list_reachable(view, newest)),
+        lost=is_lost(view, newest),
         replicated=is_replicated(view, newest),
         versions=len(record.versions),
         used_by=list_users(uses, stored),

@@ -16,11 +16,13 @@ from cloudless.errors import Problem
 class Inventory:
     """The names of the images, folders, secrets and configs that exist in a namespace.
 
-    `lost_images` lists the `images` whose newest version is not stored on any reachable node. `image_ids` maps
-    each image to the Docker ID of its newest version, if the ID is known.
+    `unavailable_images` lists the `images` whose newest version is not stored on any reachable node. `lost_images`
+    lists the unavailable images that no unreachable node stores either. `image_ids` maps each image to the Docker ID
+    of its newest version, if the ID is known.
     """
 
     images: frozenset[str] = frozenset()
+    unavailable_images: frozenset[str] = frozenset()
     lost_images: frozenset[str] = frozenset()
     image_ids: Mapping[str, str] = field(default_factory=dict)
     folders: frozenset[str] = frozenset()
@@ -30,13 +32,16 @@ class Inventory:
     def has_image(self, image: str) -> bool:
         return normalize_image(image) in self.images
 
+    def is_image_unavailable(self, image: str) -> bool:
+        return normalize_image(image) in self.unavailable_images
+
     def is_image_lost(self, image: str) -> bool:
         return normalize_image(image) in self.lost_images
 
     def is_pushed_version(self, image: str, image_id: str) -> bool:
         return self.image_ids.get(normalize_image(image)) == image_id
 
-    def can_supply_image(self, image: str) -> bool:
+    def is_image_stored(self, image: str) -> bool:
         return self.has_image(image) and not self.is_image_lost(image)
 
     def has_value(self, kind: Kind, name: str) -> bool:

@@ -36,15 +36,15 @@ def list_requirements(
         )
 
     needs = conversion.prerequisites
-    builds = (build for build in needs.builds.values() if build.always or not inventory.can_supply_image(build.image))
+    builds = (build for build in needs.builds.values() if build.always or not inventory.is_image_stored(build.image))
     for image in dict.fromkeys(build.image for build in builds):
-        yield require("image", image, exists=inventory.can_supply_image(image))
+        yield require("image", image, exists=inventory.is_image_stored(image))
     # `compose up` pushes an image that the project does not build if the image exists only in the local Docker.
     built = {build.image for build in needs.builds.values()}
     specs = (manifest["spec"] for manifest in conversion.manifests.values())
     for image in dict.fromkeys(spec.get("image", "") for spec in specs if spec.get("imagePullPolicy") != "ALWAYS"):
         if image and image not in built and inventory.has_image(image):
-            yield require("image", image, exists=inventory.can_supply_image(image))
+            yield require("image", image, exists=inventory.is_image_stored(image))
     for name, folder in needs.folders.items():
         if not (folder.missing and name in inventory.folders):
             yield require("folder", name, exists=name in inventory.folders, path=folder.path)

@@ -1,5 +1,6 @@
-"""`compose up` and `compose plan` replace a pushed image that no reachable node has."""
+"""`compose up` and `compose plan` rebuild a pushed image only if no node has it."""
 
+import re
 from types import SimpleNamespace
 
 import pytest
@@ -13,12 +14,16 @@ from tests.unit.cli.compose.projects import write
 from tests.unit.cli.test_commands import run
 
 
+def list_unavailable_image(coordinator, *, lost):
+    image = artifact_pb2.Artifact(kind=objects_pb2.ARTIFACT_KIND_IMAGE, name="x:latest", image_id="id", lost=lost)
+    coordinator.answer(rpc_catalog.LIST_ARTIFACTS, artifact_pb2.ListArtifactsResponse(artifacts=[image]))
+
+
 @pytest.fixture
 def steps(coordinator, monkeypatch):
     """The builds and pushes. The local Docker has the lost image, which it once pulled from a registry."""
     steps = []
-    lost = artifact_pb2.Artifact(kind=objects_pb2.ARTIFACT_KIND_IMAGE, name="x:latest", image_id="id")
-    coordinator.answer(rpc_catalog.LIST_ARTIFACTS, artifact_pb2.ListArtifactsResponse(artifacts=[lost]))
+    list_unavailable_image(coordinator, lost=True)
     coordinator.answer(rpc_catalog.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse())
     accepted = workload_pb2.ApplyWorkloadResponse()
     coordinator.answer(rpc_catalog.APPLY_WORKLOAD, lambda request: accepted if request.dry_run else Denied("stop"))
@@ -44,14 +49,14 @@ def test_up_supplies_the_image_again(coordinator, steps, service, options, expec
 def test_plan_shows_the_step(coordinator, steps, service, action):
     write({"web": {"image": "x", **service}})
     output = run(coordinator, "compose", "plan").stdout
-    assert f"image x would be {action} again, because no reachable node has it" in output
+    assert f"image x would be {action} again, because no " in output
     assert steps == []
 
 
 def test_up_warns_if_it_cannot_supply_the_image(coordinator, steps, monkeypatch):
     monkeypatch.setattr(docker_cli, "find_image", lambda image: None)
     write({"web": {"image": "x"}})
-    assert "run `cloudless image push x -n shop`" in run(coordinator, "compose", "up").stderr
+    assert "Run `cloudless image push x -n shop`" in run(coordinator, "compose", "up").stderr
 
 
 @pytest.mark.parametrize("local", [None, {"Id": "stale"}])
@@ -59,8 +64,25 @@ def test_up_warns_if_it_cannot_supply_the_image(coordinator, steps, monkeypatch)
 def test_no_build_keeps_the_pushed_version(coordinator, steps, monkeypatch, service, local):
     monkeypatch.setattr(docker_cli, "find_image", lambda image: local)
     write({"web": {"image": "x", **service}})
-    assert "has the pushed version of image x" in run(coordinator, "compose", "up", "--no-build").stderr
+    assert "no node has image x" in run(coordinator, "compose", "up", "--no-build").stderr
     assert steps == []
     assert any(
         isinstance(sent, workload_pb2.ApplyWorkloadRequest) and not sent.dry_run for sent in coordinator.requests
     )
+
+
+@pytest.mark.parametrize(
+    ("command", "local_id", "expected"),
+    [("up", "edited", []), ("plan", "edited", []), ("up", "id", ["push x"]), ("up --build", "id", ["build", "push x"])],
+)
+def test_an_image_on_unreachable_nodes_is_built_only_on_request(
+    coordinator, steps, monkeypatch, command, local_id, expected
+):
+    list_unavailable_image(coordinator, lost=False)
+    monkeypatch.setattr(docker_cli, "find_image", lambda image: {"Id": local_id})
+    write({"web": {"image": "x", "build": "."}})
+    result = run(coordinator, "compose", *command.split())
+    assert steps == expected
+    assert "would be built" not in result.stdout
+    warnings = re.findall(r"all nodes that store image x are unreachable.*use --build", result.stderr)
+    assert len(warnings) == (0 if expected else 1)

@@ -208,6 +208,20 @@ async def test_a_pushed_image_is_a_requirement_if_up_can_push_it_again(coordinat
     assert list_requirements(response) == [("image", "app:1", ["web"], False)] * may_change
 
 
+@pytest.mark.parametrize(
+    ("node_id", "disk", "is_built"), [("n1", "disk", False), ("n1", "wiped", True), ("removed", "disk", True)]
+)
+async def test_an_image_is_built_again_unless_an_unreachable_node_has_it(coordinator, node_id, disk, is_built):
+    await coordinator.service.cluster.put(keys.node_info("n1"), build_node("n1", agent_id="disk"))
+    await coordinator.service.cluster.put(keys.node_status("n1"), NodeStatus(reachability=Reachability.UNREACHABLE))
+    version = ArtifactVersion(digest="v1", holders=(ArtifactHolder(node_id=node_id, agent_id=disk),))
+    record = ArtifactRecord(namespace="shop", kind=ArtifactKind.IMAGE, name="app:1", versions=(version,))
+    await coordinator.service.cluster.put(keys.artifact("shop", ArtifactKind.IMAGE.value, "app:1"), record)
+    await coordinator.service.cluster.replica.linearize(timeout_s=5)
+    response = await coordinator.plan("services: {web: {image: 'app:1', build: .}}")
+    assert list_requirements(response) == [("image", "app:1", ["web"], True)] * is_built
+
+
 @pytest.mark.parametrize("field", ["volumes", "files", "secrets", "ingress"])
 async def test_a_null_list_in_x_cloudless_is_omitted(coordinator, field):
     response = await coordinator.plan("services: {web: {image: x, x-cloudless: {FIELD: null}}}".replace("FIELD", field))
