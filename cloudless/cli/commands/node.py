@@ -12,6 +12,7 @@ from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE
 from cloudless.cli.options.unsupported_options import cluster_wide
+from cloudless.cli.options.waiting import wait_timeout_option
 
 if TYPE_CHECKING:
     from cloudless.cli.interaction.batch_errors import Attempt
@@ -246,9 +247,7 @@ def uncordon(node_ids: tuple[str, ...], if_revision: int, request_id: str) -> No
     help="Stop any remaining tasks after this duration, such as 10m.",
 )
 @click.option("--wait", is_flag=True, help="Wait until no tasks remain on the nodes.")
-@click.option(
-    "--wait-timeout", default=300.0, show_default=True, metavar="SECONDS", help="Maximum time to wait with --wait."
-)
+@wait_timeout_option(300.0)
 @click.option(
     "--yes", "-y", is_flag=True, help="Do not ask for confirmation, even if moved tasks will lose their data."
 )

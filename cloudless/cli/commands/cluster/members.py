@@ -10,6 +10,7 @@ from cloudless.cli.options.confirmation import describe_cluster
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import COORDINATOR
 from cloudless.cli.options.unsupported_options import text_only
+from cloudless.cli.options.waiting import wait_timeout_option
 
 if TYPE_CHECKING:
     from cloudless.client.transport.sync_client import Client
@@ -19,9 +20,7 @@ if TYPE_CHECKING:
 @click.command("join", cls=Command)
 @click.argument("node_id", required=False, default="")
 @click.option("--wait", is_flag=True, help="Wait until NODE_ID is a voter.")
-@click.option(
-    "--wait-timeout", default=120.0, show_default=True, metavar="SECONDS", help="Maximum time to wait with --wait."
-)
+@wait_timeout_option(120.0)
 @text_only
 def join(node_id: str, wait: bool, wait_timeout: float) -> None:
     """Show how to add a coordinator to this cluster, or wait until NODE_ID has joined.

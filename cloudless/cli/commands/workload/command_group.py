@@ -14,6 +14,7 @@ from cloudless.cli.options.logs import build_request, log_options
 from cloudless.cli.options.manifests import manifest_options, new_defaults_option, read_manifest_arguments
 from cloudless.cli.options.name_completion import NODE, WORKLOAD
 from cloudless.cli.options.unsupported_options import no_names, text_only
+from cloudless.cli.options.waiting import wait_timeout_option
 
 if TYPE_CHECKING:
     from cloudless.client.operations.manifests.files import Manifests
@@ -68,13 +69,7 @@ def workload() -> None:
     is_flag=True,
     help="Wait until the rollout is complete. The exit code is 10 if the rollout fails or is rolled back.",
 )
-@click.option(
-    "--wait-timeout",
-    default=_WAIT_TIMEOUT_S,
-    show_default=True,
-    metavar="SECONDS",
-    help="Maximum time to wait with --wait.",
-)
+@wait_timeout_option(_WAIT_TIMEOUT_S)
 @new_defaults_option
 def apply(
     manifests: Manifests,
@@ -204,13 +199,7 @@ def get(name: str) -> None:
 )
 @click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
 @click.option("--wait", is_flag=True, help="Wait until the new tasks are ready and the surplus tasks have stopped.")
-@click.option(
-    "--wait-timeout",
-    default=_WAIT_TIMEOUT_S,
-    show_default=True,
-    metavar="SECONDS",
-    help="Maximum time to wait with --wait.",
-)
+@wait_timeout_option(_WAIT_TIMEOUT_S)
 def scale(
     name: str,
     replicas_argument: int | None,
@@ -251,13 +240,7 @@ def scale(
 @click.option("--if-revision", default=0, metavar="N", help="Delete the workload only if it is still at revision N.")
 @click.option("--request-id", default="", metavar="ID", help="Request ID that makes retries idempotent.")
 @click.option("--wait", is_flag=True, help="Wait until the tasks have stopped and the workload is deleted.")
-@click.option(
-    "--wait-timeout",
-    default=_WAIT_TIMEOUT_S,
-    show_default=True,
-    metavar="SECONDS",
-    help="Maximum time to wait with --wait.",
-)
+@wait_timeout_option(_WAIT_TIMEOUT_S)
 @accepts_yes
 def delete(
     names: tuple[str, ...],

@@ -13,6 +13,7 @@ from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import GENERATION, WORKLOAD
 from cloudless.cli.options.unsupported_options import no_names
+from cloudless.cli.options.waiting import wait_timeout_option
 
 if TYPE_CHECKING:
     from cloudless.client.operations.workloads.rollouts import RolloutControl
@@ -33,13 +34,7 @@ def rollout() -> None:
     is_flag=True,
     help="Wait until the rollout finishes. The exit code is 10 if the rollout fails or is rolled back.",
 )
-@click.option(
-    "--wait-timeout",
-    default=_WAIT_TIMEOUT_S,
-    show_default=True,
-    metavar="SECONDS",
-    help="Maximum time to wait with --wait.",
-)
+@wait_timeout_option(_WAIT_TIMEOUT_S)
 @no_names
 def status(name: str, wait: bool, wait_timeout: float) -> None:
     """Show the progress of the latest rollout of workload NAME."""
@@ -123,13 +118,7 @@ def promote(name: str, request_id: str) -> None:
 @click.option(
     "--wait", is_flag=True, help="Wait until the rollback is complete. The exit code is 10 if the rollback fails."
 )
-@click.option(
-    "--wait-timeout",
-    default=_WAIT_TIMEOUT_S,
-    show_default=True,
-    metavar="SECONDS",
-    help="Maximum time to wait with --wait.",
-)
+@wait_timeout_option(_WAIT_TIMEOUT_S)
 @accepts_yes
 def undo(name: str, generation: int | None, request_id: str, wait: bool, wait_timeout: float) -> None:
     """Roll back workload NAME to an earlier version of its task template.
@@ -153,13 +142,7 @@ def undo(name: str, generation: int | None, request_id: str, wait: bool, wait_ti
     is_flag=True,
     help="Wait until all tasks are replaced and available. The exit code is 10 if the restart fails.",
 )
-@click.option(
-    "--wait-timeout",
-    default=_WAIT_TIMEOUT_S,
-    show_default=True,
-    metavar="SECONDS",
-    help="Maximum time to wait with --wait.",
-)
+@wait_timeout_option(_WAIT_TIMEOUT_S)
 def restart(name: str, new_values: bool, request_id: str, wait: bool, wait_timeout: float) -> None:
     """Restart workload NAME by replacing all its tasks through a rollout. A finished job runs again."""
     from cloudless.client.operations.workloads.rollouts import restart_workload

@@ -8,6 +8,7 @@ import click
 
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import WORKLOAD
+from cloudless.cli.options.waiting import wait_timeout_option
 
 if TYPE_CHECKING:
     from cloudless.client.transport.sync_client import Client
@@ -23,13 +24,7 @@ _WAIT_TIMEOUT_S = 3_600.0
 @click.option(
     "--wait", is_flag=True, help="Wait until the run has ended and print its output. The exit code is 10 if it fails."
 )
-@click.option(
-    "--wait-timeout",
-    default=_WAIT_TIMEOUT_S,
-    show_default=True,
-    metavar="SECONDS",
-    help="Maximum time to wait with --wait.",
-)
+@wait_timeout_option(_WAIT_TIMEOUT_S)
 def run(name: str, args: tuple[str, ...], request_id: str, wait: bool, wait_timeout: float) -> None:
     """Run workload NAME once, now.
 
