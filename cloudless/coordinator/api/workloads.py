@@ -333,7 +333,7 @@ class WorkloadHandlers:
         same_meta = dict(before.labels) == dict(manifest.labels) and dict(before.annotations) == dict(
             manifest.annotations
         )
-        if not fields and same_meta and defaults_level == before.defaults_level:
+        if not fields and same_meta and defaults_level == before.defaults_level and not before.failed_pre_deploy_run:
             assert existing is not None
             return None, _apply_result(before, "unchanged", existing.mod_revision, ())
         changed = change_spec(view, before, manifest.spec, now_ms) if fields else SpecChange(before)
@@ -346,6 +346,8 @@ class WorkloadHandlers:
             updated_at_ms=now_ms,
             defaults_level=defaults_level,
         )
+        if manifest.spec.replicas == before.spec.replicas:  # `compose stop` and `compose start` are not deployments.
+            record = replace(record, failed_pre_deploy_run=0)
         return replace(changed, record=record), _apply_result(record, "changed", 0, fields)
 
     async def ScaleWorkload(self, request: pb.ScaleWorkloadRequest, context: Any) -> pb.ScaleWorkloadResponse:

@@ -73,7 +73,7 @@ class Run(Evolving):
     - `message` explains why the run is waiting, was skipped or did not succeed.
     - `due_ms` is the due time of a scheduled run. A SKIPPED entry covers the due times since `skipped_from_ms`.
     - `while_stopped` means that a user requested the run while the workload was scaled to 0.
-    - `rollout` is the workload's `rollout_generation` when a manual or pre-deploy run was requested.
+    - `rollout` is the workload's `rollout_generation` when the run was requested or, for a scheduled run, started.
     - `step` is the position of a pre-deploy step, starting at 1.
     - `elapsed_ms` is the time that counted toward the timeout at `checkpoint_ms`, on the clock of the leader of
       `checkpoint_term`.

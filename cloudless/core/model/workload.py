@@ -183,6 +183,8 @@ class WorkloadRecord(Evolving):
     - `defaults_level` is the feature level whose defaults apply to the fields that the manifest omits.
     - `env_names` lists the environment variables in manifest order. If it is empty, the order is alphabetical.
     - `resumed_generation` is the task generation whose containers keep the files of the containers that they replace.
+    - `failed_pre_deploy_run` is the number of the pre-deploy run whose failure led to a rollback. The next deployment
+      resets it to 0.
     """
 
     namespace: str
@@ -206,3 +208,4 @@ class WorkloadRecord(Evolving):
     env_names: tuple[str, ...] = ()
     defaults_level: str = ""
     resumed_generation: int = 0
+    failed_pre_deploy_run: int = 0

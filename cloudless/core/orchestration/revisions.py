@@ -128,6 +128,7 @@ def _change_template(
         task_generation=reused_generation or generation,
         rollout_generation=generation,
         rollback_of=rollback_of,
+        failed_pre_deploy_run=record.failed_pre_deploy_run if same_task_template(record.spec, spec) else 0,
         history=tuple(history),
     )
     put = PutRecord(keys.revision(namespace, name, record.task_generation), revision)

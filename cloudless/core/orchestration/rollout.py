@@ -44,6 +44,7 @@ from cloudless.core.orchestration.rollout_limits import (
     build_rollout_limits,
     trial_size,
 )
+from cloudless.core.orchestration.runs.status import record_failed_step
 from cloudless.core.orchestration.slot_selection import is_blocked_by_replica
 from cloudless.core.orchestration.start_order.conditions import UnmetDependency
 from cloudless.core.orchestration.task_inventory import Slot, TaskInventory
@@ -422,6 +423,7 @@ def fail_rollout(
         )
         return _write_status(view, workload, failed, stamp, message)
     changed = restore_revision(view, record, target, stamp.now_ms, f"rolled back: {reason}")
+    changed = record_failed_step(view, record, changed)
     rollback = replace(
         status,
         rollout=changed.record.rollout_generation,

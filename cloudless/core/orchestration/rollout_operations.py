@@ -19,6 +19,7 @@ from cloudless.core.orchestration.revisions import (
     renew_template,
     restore_revision,
 )
+from cloudless.core.orchestration.runs.status import record_failed_step
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.task_template import same_task_template
 from cloudless.errors import Conflict, NotFound
@@ -94,7 +95,7 @@ def undo(view: View, record: WorkloadRecord, generation: int, now_ms: int) -> Sp
             if record.history
             else "to change the workload, apply a manifest with `cloudless workload apply`",
         )
-    return restore_revision(view, record, revision, now_ms, "undone by a user")
+    return record_failed_step(view, record, restore_revision(view, record, revision, now_ms, "undone by a user"))
 
 
 def _format_history(record: WorkloadRecord) -> str:

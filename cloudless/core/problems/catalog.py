@@ -123,7 +123,7 @@ _WORKLOADS = (
     ProblemKind("workload-image-unavailable", ERROR,
         "An update cannot continue, because a node cannot fetch the new image. The old task is not stopped."),
     ProblemKind("pre-deploy-failed", ERROR,
-        "A pre-deploy step has failed and the workload was not rolled back, so its new version cannot start."),
+        "A pre-deploy step has failed, so new versions of the workload and of its dependents cannot start."),
     ProblemKind("run-failed", ERROR,
         "The last run of a scheduled workload has failed or timed out. The problem ends when a run succeeds."),
     ProblemKind("schedule-blocked", ERROR,

@@ -15,6 +15,7 @@ from cloudless.core.orchestration.unhealthy_replicas import STARTUP_GRACE_MS
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.problems.workload_problems import Blockers
 from cloudless.core.state.cluster_view import View
+from cloudless.core.state.releases import is_compose_service
 from cloudless.core.text.durations import format_duration
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.task_binding import find_binding
@@ -39,17 +40,26 @@ class _RunAnalysis:
 
     def list_findings(self) -> list[ClusterProblem | None]:
         if self._record.spec.schedule is None:
-            return [self._find_failed_step()]
+            return [self._find_failed_step() or self._find_rolled_back_step()]
         if status.is_automation_paused(self._view):
             return [self._find_failed_run()]
         return [self._find_failed_run(), self._find_schedule_error() or self._find_delay()]
 
     def _find_failed_step(self) -> ClusterProblem | None:
-        run = status.find_current_step(self._history, self._record)
-        if run is None or not (error := status.find_pre_deploy_error(self._view, self._record)):
+        if (run := status.find_failed_step(self._view, self._record)) is None:
             return None
+        error = status.describe_failed_step(run)
         fix = f"Deploy a corrected version, or run `cloudless workload restart {self._argument}` to try again."
         return self._report_failure("pre-deploy-failed", run, f"{self._name} cannot be deployed, because {error}", fix)
+
+    def _find_rolled_back_step(self) -> ClusterProblem | None:
+        if (run := status.find_rolled_back_step(self._history, self._record)) is None:
+            return None
+        message = f"{self._name} was rolled back, because {status.describe_failed_step(run)}"
+        revert = "apply the previous manifests of the workload and of the workloads that depend on it"
+        if is_compose_service(self._record):
+            revert = f"run `cloudless compose rollback -p {self._record.namespace}`"
+        return self._report_failure("pre-deploy-failed", run, message, f"Deploy a corrected version, or {revert}.")
 
     def _find_failed_run(self) -> ClusterProblem | None:
         run = status.find_last_result(self._history)

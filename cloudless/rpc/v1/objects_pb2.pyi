@@ -3433,6 +3433,7 @@ class WorkloadRecord(_message.Message):
     ENV_NAMES_FIELD_NUMBER: _builtins.int
     DEFAULTS_LEVEL_FIELD_NUMBER: _builtins.int
     RESUMED_GENERATION_FIELD_NUMBER: _builtins.int
+    FAILED_PRE_DEPLOY_RUN_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     uid: _builtins.str
@@ -3453,6 +3454,8 @@ class WorkloadRecord(_message.Message):
     """The feature level whose defaults apply to fields that the manifest omits. Empty means 0.1."""
     resumed_generation: _builtins.int
     """The task generation whose containers keep the files of the containers that they replace, or 0 if there is none."""
+    failed_pre_deploy_run: _builtins.int
+    """The number of the pre-deploy run whose failure led to a rollback. The next deployment resets it to 0."""
     @_builtins.property
     def spec(self) -> Global___WorkloadSpec: ...
     @_builtins.property
@@ -3489,10 +3492,11 @@ class WorkloadRecord(_message.Message):
         env_names: _abc.Iterable[_builtins.str] | None = ...,
         defaults_level: _builtins.str = ...,
         resumed_generation: _builtins.int = ...,
+        failed_pre_deploy_run: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "created_at_ms", b"created_at_ms", "created_level", b"created_level", "defaults_level", b"defaults_level", "deleted_at_ms", b"deleted_at_ms", "env_names", b"env_names", "generation", b"generation", "history", b"history", "labels", b"labels", "name", b"name", "namespace", b"namespace", "paused_generation", b"paused_generation", "promoted_generation", b"promoted_generation", "resumed_generation", b"resumed_generation", "rollback_of", b"rollback_of", "rollout_generation", b"rollout_generation", "spec", b"spec", "task_generation", b"task_generation", "traceparent", b"traceparent", "uid", b"uid", "updated_at_ms", b"updated_at_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "created_at_ms", b"created_at_ms", "created_level", b"created_level", "defaults_level", b"defaults_level", "deleted_at_ms", b"deleted_at_ms", "env_names", b"env_names", "failed_pre_deploy_run", b"failed_pre_deploy_run", "generation", b"generation", "history", b"history", "labels", b"labels", "name", b"name", "namespace", b"namespace", "paused_generation", b"paused_generation", "promoted_generation", b"promoted_generation", "resumed_generation", b"resumed_generation", "rollback_of", b"rollback_of", "rollout_generation", b"rollout_generation", "spec", b"spec", "task_generation", b"task_generation", "traceparent", b"traceparent", "uid", b"uid", "updated_at_ms", b"updated_at_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -218,9 +218,11 @@ def _restore(
         update = renew_template(view, existing, now_ms, _REASON, released.spec)
     elif diff_services(existing, released):
         update = change_spec(view, existing, released.spec, now_ms, _REASON)
+    elif existing.failed_pre_deploy_run:
+        update = SpecChange(existing)
     else:
         return None
-    return replace(update, record=with_metadata(update.record, released))
+    return replace(update, record=replace(with_metadata(update.record, released), failed_pre_deploy_run=0))
 
 
 def _has_exited_tasks(view: View, existing: WorkloadRecord, released: WorkloadRecord) -> bool:

@@ -52,7 +52,7 @@ def add_restarts(view: View, namespace: str, updates: Updates, restarts: Sequenc
         is_updated = not same_task_template(existing.spec, applied.spec)
         spec = renew_secrets(view, applied, restart.new_values)
         renewed = renew_template(view, existing, now_ms, "" if is_updated else RESTARTED, spec)
-        record = with_metadata(renewed.record, applied)
+        record = replace(with_metadata(renewed.record, applied), failed_pre_deploy_run=applied.failed_pre_deploy_run)
         if not is_updated and not restart.recreate:
             record = replace(record, resumed_generation=record.task_generation)
         result[existing.name] = replace(renewed, record=record)
@@ -125,4 +125,6 @@ def _is_met(view: View, namespace: str, dependency: StartAfter, now_ms: int) -> 
     workload = view.workloads.get((namespace, dependency.workload))
     if workload is not None and not is_stopped(workload.record) and not count_desired_tasks(view, workload.record):
         return True  # Like Docker Compose, skip a dependency that is scaled to 0.
+    if workload is not None and workload.record.failed_pre_deploy_run:
+        return False
     return check_condition(view, namespace, dependency, now_ms, {}) is None

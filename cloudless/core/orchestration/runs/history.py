@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from cloudless.core import keys
 from cloudless.core.model.run import Run, RunHistory
-from cloudless.core.orchestration.runs.status import find_current_step, find_last_result
+from cloudless.core.orchestration.runs.status import find_current_step, find_last_result, find_rolled_back_step
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View, Workload
 
@@ -32,7 +32,8 @@ def store_history(view: View, workload: Workload, history: RunHistory, change: C
     """Extend a change so that it also stores the history. Old entries are dropped unless a decision depends on them."""
     ref = history.namespace, history.workload
     existing = view.entries_of(keys.Kind.RUNS).get(ref)
-    kept = (*history.runs[-HISTORY_MAX:], find_last_result(history), find_current_step(history, workload.record))
+    steps = find_current_step(history, workload.record), find_rolled_back_step(history, workload.record)
+    kept = (*history.runs[-HISTORY_MAX:], find_last_result(history), *steps)
     runs = tuple(run for run in history.runs if run.active or run in kept)
     preconditions = (
         *change.preconditions,

@@ -159,6 +159,7 @@ class RunPlanner:
             run,
             state=RunState.RUNNING,
             message="",
+            rollout=self._record.rollout_generation,
             task_id=task.id,
             node_id=task.node_id,
             timeout_s=get_timeout_s(self._record.spec, run),

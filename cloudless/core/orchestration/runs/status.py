@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from cloudless.core.keys import Kind
 from cloudless.core.model import ImagePullPolicy, WorkloadRecord
 from cloudless.core.model.run import Run, RunHistory, RunState, RunTrigger
 from cloudless.core.orchestration.node_downtime import REMOVED_S, node_downtime_s
-from cloudless.core.orchestration.revisions import find_revision
+from cloudless.core.orchestration.revisions import SpecChange, find_revision
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.state.releases import is_compose_service
@@ -69,9 +71,13 @@ def is_prepared(view: View, record: WorkloadRecord) -> bool:
     same = [revision.generation for revision in revisions if same_task_template(revision.spec, record.spec)]
     if not same or same[-1] not in prepared:
         return False
-    is_recreated = same[-1] == record.history[-1] and record.resumed_generation != record.task_generation
+    return not (same[-1] == record.history[-1] and may_have_new_image(record))
+
+
+def may_have_new_image(record: WorkloadRecord) -> bool:
+    """Return whether a restart that led to the current template may deploy another image under the same name."""
     may_change_image = record.spec.image_pull_policy is ImagePullPolicy.ALWAYS or is_compose_service(record)
-    return not (is_recreated and may_change_image)
+    return may_change_image and record.resumed_generation != record.task_generation
 
 
 def find_current_step(history: RunHistory, record: WorkloadRecord) -> Run | None:
@@ -80,12 +86,31 @@ def find_current_step(history: RunHistory, record: WorkloadRecord) -> Run | None
     return next((run for run in steps if run.task_id or run.state is not RunState.STOPPED), None)
 
 
+def find_failed_step(view: View, record: WorkloadRecord) -> Run | None:
+    """Return the pre-deploy run that has failed the current rollout."""
+    run = find_current_step(read_history(view, record), record) if needs_pre_deploy(view, record) else None
+    return None if run is None or run.active or run.state is RunState.SUCCEEDED else run
+
+
 def find_pre_deploy_error(view: View, record: WorkloadRecord) -> str:
     """Return why the pre-deploy hook of the current rollout has failed, or "" if it has not failed."""
-    run = find_current_step(read_history(view, record), record) if needs_pre_deploy(view, record) else None
-    if run is None or run.active or run.state is RunState.SUCCEEDED:
-        return ""
-    return f"pre-deploy step {run.step} failed: {run.message}"
+    run = find_failed_step(view, record)
+    return describe_failed_step(run) if run is not None else ""
+
+
+def describe_failed_step(run: Run) -> str:
+    return f"pre-deploy step {run.step} failed: {run.message or 'its success was reported too late'}"
+
+
+def find_rolled_back_step(history: RunHistory, record: WorkloadRecord) -> Run | None:
+    return next((run for run in history.runs if run.number == record.failed_pre_deploy_run), None)
+
+
+def record_failed_step(view: View, record: WorkloadRecord, rollback: SpecChange) -> SpecChange:
+    """Extend the rollback of `record`, so that the failure of its pre-deploy hook remains visible afterward."""
+    if (run := find_failed_step(view, record)) is None:
+        return rollback
+    return replace(rollback, record=replace(rollback.record, failed_pre_deploy_run=run.number))
 
 
 def describe_pre_deploy_wait(view: View, record: WorkloadRecord) -> str:

@@ -31,6 +31,7 @@ from cloudless.core.model import (
 from cloudless.core.orchestration.per_node_planner import count_desired_tasks
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.runs.status import find_last_result, find_pre_deploy_error, read_history
+from cloudless.core.orchestration.start_order.failed_hooks import find_blocking_hook
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, TaskInventory, build_task_inventory
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
@@ -73,7 +74,7 @@ def check_dependencies(
 ) -> tuple[UnmetDependency, ...]:
     """Return the dependencies of a workload that are not met at the moment."""
     results = (
-        (dependency, check_condition(view, record.namespace, dependency, now_ms, unreachable_s))
+        (dependency, _check_dependency(view, record, dependency, now_ms, unreachable_s))
         for dependency in record.spec.after
     )
     return tuple(
@@ -86,6 +87,15 @@ def check_dependencies(
         for dependency, unmet in results
         if unmet is not None
     )
+
+
+def _check_dependency(
+    view: View, record: WorkloadRecord, dependency: StartAfter, now_ms: int, unreachable_s: Mapping[str, float]
+) -> UnmetDependency | None:
+    unmet = check_condition(view, record.namespace, dependency, now_ms, unreachable_s)
+    if not (unmet and unmet.failed) and (name := find_blocking_hook(view, record, dependency.workload)):
+        return UnmetDependency(f"the pre-deploy hook of workload {name} has failed; deploy {name} again", failed=True)
+    return unmet
 
 
 def find_failed_dependency(

@@ -1,12 +1,23 @@
 """Pre-deploy steps run once per template, and their failure stops the rollout."""
 
+from dataclasses import replace
+
 import pytest
 
 from cloudless.core.artifacts.image_references import list_registry_images
-from cloudless.core.model import ImagePullPolicy, PreDeployStep, PrefetchStatus, Rollout, StartAfter, TaskState
+from cloudless.core.model import (
+    ImagePullPolicy,
+    PreDeployStep,
+    PrefetchStatus,
+    Rollout,
+    RunSchedule,
+    StartAfter,
+    TaskState,
+)
 from cloudless.core.orchestration.plan_preview import preview_workloads
 from cloudless.core.orchestration.revisions import renew_template
-from tests.harness.builders import DOCKER
+from cloudless.core.orchestration.workload_planner import plan_workload
+from tests.harness.builders import DOCKER, build_workload
 from tests.unit.core.orchestration.runs import RunStage
 from tests.unit.core.orchestration.test_volumes import DATA
 
@@ -58,7 +69,10 @@ def test_a_failure_rolls_back_at_once_and_the_next_apply_tries_again(volumes):
     stage.update(command=V2)
     stage.finish(3)
     assert (stage.replicas, stage.notes.cause) == (["v1"], "pre-deploy step 1 failed: exit code 3")
+    stage.restart()
+    assert stage.problems == {"pre-deploy-failed": ()}
     stage.update(command=V2)
+    assert stage.problems == {}
     stage.finish()
     assert (stage.states, stage.replicas) == (["SUCCEEDED", "FAILED", "SUCCEEDED"], ["v2"])
 
@@ -143,3 +157,56 @@ def test_the_preview_of_an_update_shows_the_first_step():
     stage = deploy(executor=DOCKER, image="app", image_pull_policy=ImagePullPolicy.ALWAYS)
     (preview,) = preview_workloads(stage.view, [renew_template(stage.view, stage.record, 0, "")], stage.now_ms)
     assert [task.spec.args for task in preview.starts] == [("migrate",)]
+
+
+def settle(stage, seconds=0):
+    """Plan all workloads, and return the running version of each."""
+    stage.pass_s(seconds)
+    for _ in range(20):
+        for ref in sorted(stage.view.workloads):
+            assert not stage.cluster.commit(plan_workload(stage.view, *ref, stage.now_ms, stage.term, {}).changes)
+        stage.obey()
+    return {task.desired.workload: task.desired.spec.command[-1] for task in stage.tasks() if task.active}
+
+
+def add_dependent(stage, name, dependency, **spec):
+    after = (StartAfter(workload=dependency),)
+    stage.cluster.add_workload(build_workload(name=name, replicas=1, command=("run", "v1"), after=after, **spec))
+
+
+@pytest.mark.parametrize("auto_rollback", [True, False])
+def test_a_failure_blocks_the_new_versions_of_direct_and_indirect_dependents(auto_rollback):
+    stage, names = deploy(), ("web", "worker", "mailer")
+    add_dependent(stage, "worker", "web", rollout=Rollout(auto_rollback=auto_rollback))
+    add_dependent(stage, "mailer", "worker", rollout=Rollout(auto_rollback=False))
+    settle(stage)
+    for exit_code, version in ((3, "v1"), (0, "v2")):
+        for name in names:
+            stage.cluster.update_workload(name, command=V2)
+        settle(stage)
+        stage.finish(exit_code)
+        assert settle(stage) == settle(stage, 3_600) == dict.fromkeys(names, version)
+
+
+def test_a_failure_blocks_a_new_dependent_but_not_the_restart_of_an_old_dependent():
+    stage = RunStage()
+    stage.cluster.add_workload(replace(build_workload(name="api", replicas=1), failed_pre_deploy_run=1))
+    stage.update(after=(StartAfter(workload="api"),))
+    add_dependent(stage, "worker", "api")
+    assert "worker" not in settle(stage)
+    stage.restart()
+    assert stage.notes.phase.value == "COMPLETED"
+
+
+def test_a_failure_blocks_only_the_new_version_of_a_dependent_job():
+    stage = RunStage(schedule=RunSchedule(cron="0 * * * *"), after=(StartAfter(workload="api"),))
+    api = stage.cluster.add_workload(build_workload(name="api", replicas=1))
+    stage.update(command=V2)
+    settle(stage)
+    for failed_run in (0, 1):
+        stage.cluster.add_workload(replace(api, failed_pre_deploy_run=failed_run))
+        stage.advance(3_600)
+        stage.finish()
+    stage.update(command=("run", "v3"))
+    stage.advance(3_600)
+    assert stage.states == ["SUCCEEDED", "SUCCEEDED", "PENDING"]
