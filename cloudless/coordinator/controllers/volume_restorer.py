@@ -40,6 +40,8 @@ MESSAGE_LENGTH_MAX = 3_000
 class Downloader(Protocol):
     """Interface for restoring a backup on a node. `on_progress` receives the restored bytes and a status message."""
 
+    async def measure_free_space(self) -> dict[str, int]: ...
+
     async def download(
         self, record: VolumeRecord, restore: VolumeRestore, on_progress: Callable[[int, str], None]
     ) -> None: ...
@@ -88,7 +90,9 @@ class VolumeRestorer:
             await self._cancel_downloads(list(self._downloads))
 
     async def _reconcile(self, committer: Committer) -> None:
-        plan = steps.plan_restores(self._replica.machine)
+        view = self._replica.machine
+        free_bytes = await self._downloader.measure_free_space() if steps.has_assignment_due(view) else {}
+        plan = steps.plan_restores(view, free_bytes)
         planned = {steps.get_restore(volume).id: volume for volume in plan.downloads}
         for directory_id in sorted(planned.keys() - self._downloads.keys()):
             download = self._downloads[directory_id] = _Download()

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Callable
 
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
+from cloudless.coordinator.api.volume_backups.free_space import measure_free_space
 from cloudless.coordinator.volume_backups.agent_calls import SILENCE_TIMEOUT_S
 from cloudless.coordinator.volume_backups.repositories import Repositories
 from cloudless.core.model import VolumeRecord, VolumeRestore
@@ -25,6 +26,9 @@ class RestoreDownloads:
         self._view = view
         self._repositories = repositories
         self._dialer = dialer
+
+    async def measure_free_space(self) -> dict[str, int]:
+        return await measure_free_space(self._view, self._dialer)
 
     async def download(
         self, record: VolumeRecord, restore: VolumeRestore, on_progress: Callable[[int, str], None]

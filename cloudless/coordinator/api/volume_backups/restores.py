@@ -9,9 +9,10 @@ from typing import Any
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
 from cloudless.coordinator.api.storage.volumes import check_volume_revision, parse_volume_ref, to_volume_message
+from cloudless.coordinator.api.volume_backups.free_space import measure_free_space
 from cloudless.core.model import VolumeRecord
 from cloudless.core.orchestration.restores.requests import cancel_restore
-from cloudless.core.orchestration.restores.user_requests import RestoreOptions, decide_restore
+from cloudless.core.orchestration.restores.user_requests import RestoreOptions, decide_restore, has_choice_of_nodes
 from cloudless.core.plan import Change
 from cloudless.core.state import View
 from cloudless.core.volumes.names import is_valid_name
@@ -27,15 +28,18 @@ class RestoreHandlers:
 
     def __init__(self, context: HandlerContext) -> None:
         self._access = context.access
+        self._dialer = context.dialer
 
     async def RestoreVolumeBackup(
         self, request: pb.RestoreVolumeBackupRequest, context: Any
     ) -> pb.RestoreVolumeBackupResponse:
         options, order_id = _parse_request(request), self._access.ids.new()
+        has_choice = has_choice_of_nodes(self._access.view, options)
+        free_bytes = await measure_free_space(self._access.view, self._dialer) if has_choice else {}
 
         def decide(view: View) -> WriteDecision:
             check_volume_revision(view, options.namespace, options.new_name, request)
-            decision = decide_restore(view, options, order_id, self._access.clock.wall_ms())
+            decision = decide_restore(view, options, order_id, self._access.clock.wall_ms(), free_bytes)
             change = decision.change
             answer = {"order": decision.order, "unchanged": change is None, "warnings": list(decision.warnings)}
             if change is not None and not request.dry_run:

@@ -64,6 +64,39 @@ def explain_unusable(view: View, backup: Backup) -> str:
     return f"its target {backup.repository.target} is no longer part of the cluster"
 
 
+def explain_skipped(view: View, backup: Backup) -> str:
+    """Return why a backup is never selected by default or by its time, or "" if it can be selected."""
+    if reason := explain_unusable(view, backup):
+        return reason
+    if backup.snapshot.check_failed:
+        return "it failed its verification"
+    missing = _list_missing_companions(view, backup)
+    return f"it was interrupted before volume {', '.join(missing)} was stored" if missing else ""
+
+
+def find_companions(view: View, backup: Backup) -> dict[str, Backup]:
+    """Return the backups of the other volumes from the same capture, by volume name."""
+    run_id = backup.snapshot.run_id
+    return {
+        other.repository.volume: other
+        for other in list_backups(view, backup.repository.namespace)
+        if run_id and other.snapshot.run_id == run_id and other.repository.volume != backup.repository.volume
+    }
+
+
+def _list_missing_companions(view: View, backup: Backup) -> list[str]:
+    """Return the volumes that the previous completed backup included, but that an interrupted backup lacks.
+
+    The volumes of a capture are uploaded one after another, so a failure can leave a database without its log.
+    """
+    repository, snapshot = backup
+    earlier = (other for other in reversed(repository.snapshots) if other.captured_at_ms < snapshot.captured_at_ms)
+    completed = next((other for other in earlier if not other.adopted), None)
+    if not snapshot.adopted or completed is None:
+        return []
+    return sorted(find_companions(view, Backup(repository, completed)).keys() - find_companions(view, backup).keys())
+
+
 def select_by_id(view: View, namespace: str, name: str, id_prefix: str) -> Backup:
     """Return the backup of a volume whose ID starts with `id_prefix`. Raises NotFound or Conflict."""
     matches = [backup for backup in list_backups(view, namespace, name) if backup.snapshot.id.startswith(id_prefix)]
@@ -94,7 +127,7 @@ def select_newest(view: View, namespace: str, name: str, at_ms: int = 0) -> tupl
         backups = _select_history(view, namespace, name, backups)
     skipped: list[str] = []
     for backup in reversed(backups):
-        reason = explain_unusable(view, backup) or "it failed its verification" * backup.snapshot.check_failed
+        reason = explain_skipped(view, backup)
         if not reason:
             return backup, skipped[:CHOICES_MAX]
         skipped.append(f"{backup.label} was skipped because {reason}")

@@ -1,17 +1,18 @@
 """Choose the node on which volumes are restored.
 
 A volume is restored next to its current data, or next to the volumes that must share its node. If none of that data is
-available, any node that can run the dependent workloads is a candidate.
+available, any node that can run the dependent workloads is a candidate, and nodes with enough disk space come first.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from cloudless.core.keys import Kind
-from cloudless.core.model import NodeInfo, Resources, VolumeRecord
+from cloudless.core.model import NodeInfo, Resources, RestoreSource, VolumeRecord
 from cloudless.core.orchestration.placement_requests import build_placement_request
+from cloudless.core.orchestration.restores.disk_space import estimate_missing_bytes
 from cloudless.core.orchestration.task_transactions import Template
 from cloudless.core.orchestration.volumes.colocation import (
     find_dependent_workloads,
@@ -42,8 +43,14 @@ def list_related_volumes(view: View, namespace: str, names: Sequence[str]) -> li
     return [record for record in records if record.name in related]
 
 
-def choose_destination(view: View, namespace: str, names: Sequence[str], node_id: str = "") -> NodeInfo:
-    """Return the node for the named volumes. `node_id` is the user's choice, if any. Raises NotFound or Conflict."""
+def choose_destination(
+    view: View, namespace: str, sources: Mapping[str, RestoreSource], free_bytes: Mapping[str, int], node_id: str = ""
+) -> NodeInfo:
+    """Return the node for the volumes in `sources`. Raises NotFound or Conflict.
+
+    `free_bytes` is the disk space of the nodes that were measured. `node_id` is the user's choice, if any.
+    """
+    names = list(sources)
     if node_id and node_id not in view.nodes:
         raise NotFound(f"node {node_id} does not exist", hint="run `cloudless node list` to see all nodes")
     related = list_related_volumes(view, namespace, names)
@@ -54,7 +61,9 @@ def choose_destination(view: View, namespace: str, names: Sequence[str], node_id
     if node_id in locations.values():
         reasons = {node_id: _check_agent(view.nodes[node_id], len(names))}
     else:
-        reasons = _check_nodes(view, namespace, names, related, [node_id] if node_id else sorted(view.nodes))
+        candidates = [node_id] if node_id else sorted(view.nodes)
+        missing_bytes = estimate_missing_bytes(view, sources, related, free_bytes)
+        reasons = _check_nodes(view, namespace, names, related, candidates, missing_bytes)
     for candidate, reason in reasons.items():
         if not reason and (info := view.nodes[candidate].info) is not None:
             return info
@@ -79,7 +88,12 @@ def _require_colocation(namespace: str, names: Sequence[str], locations: dict[st
 
 
 def _check_nodes(
-    view: View, namespace: str, names: Sequence[str], related: Sequence[VolumeRecord], node_ids: Sequence[str]
+    view: View,
+    namespace: str,
+    names: Sequence[str],
+    related: Sequence[VolumeRecord],
+    node_ids: Sequence[str],
+    missing_bytes: Mapping[str, int],
 ) -> dict[str, str]:
     """Map each node to the reason why it is unsuitable, or to "". The most preferable node comes first."""
     group_names = [*names, *(record.name for record in related)]
@@ -94,7 +108,9 @@ def _check_nodes(
         node, free = view.nodes[node_id], capacity.nodes.get(node_id)
         return (
             node.info is None or MOVE_VOLUMES not in node.info.capabilities,  # Only root can restore file owners.
+            missing_bytes.get(node_id, 0),
             free is None or not needed.fits_in(free.free),
+            node_id not in missing_bytes,
             node_id not in previous_nodes,
             node_id not in claim_nodes,
             not node.schedulable or bool(node.spec.taints),

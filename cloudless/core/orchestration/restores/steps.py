@@ -12,7 +12,7 @@ that copy. They stop when their node returns.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -20,6 +20,7 @@ from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.model import RestorePhase, VolumeRecord, VolumeRestore
 from cloudless.core.orchestration.restores.destination import choose_destination
+from cloudless.core.orchestration.restores.disk_space import UNMEASURED
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.deletions import schedule_deletion
@@ -52,7 +53,13 @@ def get_restore(volume: StoredVolume) -> VolumeRestore:
     return volume.record.restore
 
 
-def plan_restores(view: View) -> RestorePlan:
+def has_assignment_due(view: View) -> bool:
+    """Return whether the next plan updates a restore without a node. Only such a plan needs the free disk space."""
+    waiting = (volumes for volumes in find_active_restores(view).values() if not get_restore(volumes[0]).node_id)
+    return any(_assign_node(view, volumes, UNMEASURED) is not None for volumes in waiting)
+
+
+def plan_restores(view: View, free_bytes: Mapping[str, int] = UNMEASURED) -> RestorePlan:
     changes: list[Change] = []
     downloads: list[StoredVolume] = []
     assignment: Change | None = None
@@ -60,14 +67,13 @@ def plan_restores(view: View) -> RestorePlan:
         restore = get_restore(volumes[0])
         missing = [volume for volume in volumes if not _is_downloaded(view, volume)]
         if not restore.node_id:
-            assignment = assignment or _assign_node(view, volumes)  # Each choice depends on the previous choices.
+            assignment = assignment or _assign_node(view, volumes, free_bytes)  # Each choice affects the next choice.
         elif error := _check_destination(view, restore, is_complete=not missing):
             changes.append(abort_restore(view, volumes, error))
         elif missing:
             downloads += missing
         elif restore.phase is RestorePhase.DOWNLOADING:
-            reason = f"volume {_join_names(volumes)} was downloaded; stopping its tasks"
-            changes.append(_update_restores(volumes, reason, phase=RestorePhase.SWITCHING, message=""))
+            changes.append(_begin_switch(view, volumes))
         elif not any(_is_in_use(view, volume.record) for volume in volumes):
             changes.append(_switch_volumes(view, volumes))
     return RestorePlan((*changes, *filter(None, [assignment])), tuple(downloads))
@@ -103,15 +109,25 @@ def _update_restores(volumes: Sequence[StoredVolume], reason: str, **fields: Any
     return write_records(updated, reason)
 
 
-def _assign_node(view: View, volumes: Sequence[StoredVolume]) -> Change | None:
+def _assign_node(view: View, volumes: Sequence[StoredVolume], free_bytes: Mapping[str, int]) -> Change | None:
     """Return the change that records the chosen node or a new reason to wait, or None if nothing has changed."""
+    sources = {volume.record.name: get_restore(volume).source for volume in volumes}
     try:
-        node = choose_destination(view, volumes[0].record.namespace, [volume.record.name for volume in volumes])
+        node = choose_destination(view, volumes[0].record.namespace, sources, free_bytes)
     except Conflict as error:
         is_known = get_restore(volumes[0]).message == error.message
         return None if is_known else _update_restores(volumes, error.message, message=error.message)
     reason = f"restore volume {_join_names(volumes)} on node {node.id}"
     return _update_restores(volumes, reason, node_id=node.id, agent_id=node.agent_id, message="")
+
+
+def _begin_switch(view: View, volumes: Sequence[StoredVolume]) -> Change:
+    node = view.nodes[get_restore(volumes[0]).node_id]
+    if not node.schedulable and any(_is_in_use(view, volume.record) for volume in volumes):
+        error = f"node {node.id} was cordoned or drained during the restore, so the tasks would not start again"
+        return abort_restore(view, volumes, error)
+    reason = f"volume {_join_names(volumes)} was downloaded; stopping its tasks"
+    return _update_restores(volumes, reason, phase=RestorePhase.SWITCHING, message="")
 
 
 def _switch_volumes(view: View, volumes: Sequence[StoredVolume]) -> Change:

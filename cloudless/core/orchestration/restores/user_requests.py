@@ -8,18 +8,21 @@ from dataclasses import dataclass
 from cloudless.core.model import RestorePhase, VolumeRecord, VolumeRestore
 from cloudless.core.orchestration.restores.backup_selection import (
     Backup,
+    explain_skipped,
     explain_unusable,
+    find_companions,
     list_backups,
     select_by_id,
     select_newest,
 )
 from cloudless.core.orchestration.restores.destination import choose_destination, list_related_volumes
+from cloudless.core.orchestration.restores.disk_space import UNMEASURED
 from cloudless.core.orchestration.restores.requests import plan_restore
 from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volume_backups.catalog import find_repository, resolve_policy
+from cloudless.core.volume_backups.catalog import resolve_policy
 from cloudless.core.volume_backups.commands import get_command_workload
 from cloudless.core.volume_backups.snapshot_tags import DUMP_METHOD
 from cloudless.core.volumes.restore_state import find_restore, is_data_available
@@ -51,7 +54,9 @@ class RestoreDecision:
     warnings: tuple[str, ...] = ()
 
 
-def decide_restore(view: View, options: RestoreOptions, order_id: str, now_ms: int) -> RestoreDecision:
+def decide_restore(
+    view: View, options: RestoreOptions, order_id: str, now_ms: int, free_bytes: Mapping[str, int] = UNMEASURED
+) -> RestoreDecision:
     """Plan a user's restore request. Raises NotFound, AlreadyExists or Conflict."""
     namespace, name = options.namespace, options.name
     record = _find_record(view, namespace, options.new_name)
@@ -61,7 +66,7 @@ def decide_restore(view: View, options: RestoreOptions, order_id: str, now_ms: i
     backup, warnings = _select_backup(view, options)
     backups = {options.new_name: backup}
     if options.new_name == name and not options.only:
-        backups |= _find_companions(view, backup)
+        backups |= _select_companions(view, backup)
     if record and record.restore and all(_is_restored(view, options, *entry) for entry in backups.items()):
         notice = (
             f"nothing was changed, because volume {record.name} was already restored at "
@@ -73,11 +78,17 @@ def decide_restore(view: View, options: RestoreOptions, order_id: str, now_ms: i
         _require_unused_name(view, options, record)
     for volume_name, selected in backups.items():
         warnings += _check_backup(view, volume_name, selected)
-    node = choose_destination(view, namespace, list(backups), options.node_id)
-    _require_restartable(view, namespace, backups, node.id)
     sources = {volume_name: selected.source for volume_name, selected in backups.items()}
+    node = choose_destination(view, namespace, sources, free_bytes, options.node_id)
+    _require_restartable(view, namespace, backups, node.id)
     change = plan_restore(view, namespace, sources, order_id, now_ms, node)
     return RestoreDecision(change, order_id, (*warnings, *_warn_about_volumes(view, namespace, backups)))
+
+
+def has_choice_of_nodes(view: View, options: RestoreOptions) -> bool:
+    """Return whether the free disk space of the nodes can affect the result of `decide_restore`."""
+    record = _find_record(view, options.namespace, options.new_name)
+    return not options.node_id and (record is None or not is_data_available(view, record))
 
 
 def _find_record(view: View, namespace: str, name: str) -> VolumeRecord | None:
@@ -109,22 +120,20 @@ def _is_restored(view: View, options: RestoreOptions, name: str, backup: Backup)
     if backup.snapshot.id == source.snapshot_id:
         return True
     # Restored data is backed up immediately. That backup must not turn a repeated command into a second restore.
-    is_initial = (
-        repository.volume_id == record.id and len(repository.snapshots) == 1 and not repository.backup.requested
+    completed = sum(not snapshot.adopted for snapshot in repository.snapshots)
+    is_initial = repository.volume_id == record.id and completed <= 1 and not repository.backup.requested
+    was_newest = all(
+        explain_skipped(view, other)
+        for other in list_backups(view, options.namespace, source.volume)
+        if other.repository.id == source.repository_id and other.snapshot.captured_at_ms > source.captured_at_ms
     )
-    origin = find_repository(view, options.namespace, source.repository_id)
-    was_newest = origin is not None and any(snapshot.id == source.snapshot_id for snapshot in origin.snapshots[-1:])
     return is_initial and was_newest and not options.backup_id
 
 
-def _find_companions(view: View, backup: Backup) -> dict[str, Backup]:
+def _select_companions(view: View, backup: Backup) -> dict[str, Backup]:
     """Return the backups of the other volumes from the same capture, by volume name. Raises Conflict."""
-    namespace, name, run_id = backup.repository.namespace, backup.repository.volume, backup.snapshot.run_id
-    companions = {
-        other.repository.volume: other
-        for other in list_backups(view, namespace)
-        if run_id and other.snapshot.run_id == run_id and other.repository.volume != name
-    }
+    namespace, name = backup.repository.namespace, backup.repository.volume
+    companions = find_companions(view, backup)
     hint = f"pass --only to restore only volume {name}"
     for other_name, other in companions.items():
         if reason := explain_unusable(view, other):

@@ -9,7 +9,7 @@ import pytest
 from cloudless.coordinator.api.volume_backups.restores import RestoreHandlers
 from cloudless.coordinator.controllers.volume_restorer import ATTEMPTS_MAX, VolumeRestorer
 from cloudless.core import keys
-from cloudless.core.model import ClusterRecord, HeldVolume, RestorePhase
+from cloudless.core.model import ClusterRecord, HeldVolume, RestorePhase, RestoreSource, VolumeRestore
 from cloudless.core.volume_backups.catalog import repository_key
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import AgentUnreachable, CorruptBackup, InvalidSpec, TargetUnreachable
@@ -23,7 +23,7 @@ from tests.unit.core.volumes.restores import TARGET, build_repository, snapshot
 class Restores:
     def __init__(self, served):
         self.cluster, self.error, self.attempts, self.running = served.cluster, None, 0, 0
-        self.handlers = RestoreHandlers(SimpleNamespace(access=served.rollouts._access))
+        self.handlers = RestoreHandlers(SimpleNamespace(access=served.rollouts._access, dialer=None))
 
     @classmethod
     async def prepare(cls, served):
@@ -44,6 +44,9 @@ class Restores:
 
     async def request(self, **fields):
         return await self.handlers.RestoreVolumeBackup(pb.RestoreVolumeBackupRequest(name=NAME, **fields), None)
+
+    async def measure_free_space(self):
+        return {node_id: 1 << 30 if node_id == "spacious" else 0 for node_id in self.cluster.replica.machine.nodes}
 
     async def download(self, record, restore, on_progress):
         self.attempts += 1
@@ -110,3 +113,16 @@ async def test_a_failed_download_is_reported_and_stops_no_task(error, attempts):
             await eventually(lambda: restores.volume.restore.phase is RestorePhase.FAILED, within_s=100)
         assert str(error) in restores.volume.restore.message
         assert (restores.attempts, served.cluster.wanted()) == (attempts, tasks)
+
+
+@virtually
+async def test_the_leader_measures_the_disks_before_it_chooses_a_node():
+    async with serving() as served:
+        restores = await Restores.prepare(served)
+        await served.cluster.add_node("spacious")
+        source = RestoreSource(repository_id=restores.volume.id, snapshot_id="a1", volume=NAME, size_bytes=1 << 20)
+        lost = replace(restores.volume, agent_id="lost", restore=VolumeRestore(order="o", id="new", source=source))
+        await served.cluster.put(keys.volume("default", NAME), lost)
+        async with restores.lead():
+            await eventually(lambda: restores.running)
+        assert restores.volume.restore.node_id == "spacious"

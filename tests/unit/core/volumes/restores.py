@@ -63,9 +63,9 @@ class RestoreStage(DataStage):
         directory = HeldVolume(id=id, namespace="default", name=name, created_at_ms=created_at_ms)
         self.hold(node_id, *self.view.nodes[node_id].info.volumes, directory)
 
-    def request(self, name=NAME, **options):
+    def request(self, name=NAME, free_bytes=(), **options):
         options = RestoreOptions(**{"namespace": "default", "name": name, "new_name": name, **options})
-        decision = decide_restore(self.view, options, f"order{self.view.revision}", self.now_ms)
+        decision = decide_restore(self.view, options, f"order{self.view.revision}", self.now_ms, dict(free_bytes))
         self.store(*filter(None, [decision.change]))
         return decision
 

@@ -82,3 +82,11 @@ def test_a_dump_replaces_data_only_through_a_restore_command(stage):
     policy = BackupPolicy(namespace="default", volume=NAME, restore_command=("load",), privileged=True)
     stage.cluster.put(keys.backup_policy("default", NAME), policy)
     assert stage.request().change is not None
+
+
+def test_a_repeated_command_has_one_effect_after_a_skipped_and_an_interrupted_backup(stage):
+    stage.set_backups(snapshot("good"), snapshot("bad", 2_000, check_failed=True))
+    stage.request()
+    stage.finish()
+    stage.set_backups(snapshot("interrupted", 3_000, adopted=True), snapshot("automatic", 4_000))
+    assert stage.request().change is None

@@ -218,3 +218,40 @@ def test_a_running_task_is_not_stopped_on_a_node_that_would_not_start_it_again(s
         stage.request()
     stage.scale(0)
     assert stage.request().change is not None
+
+
+def test_a_node_that_is_cordoned_during_the_download_keeps_its_task(stage):
+    task = stage.only()
+    stage.request()
+    stage.cluster.set_node_spec(stage.volume().node_id, cordoned=True)
+    stage.finish()
+    assert (stage.volume().restore.phase, stage.only().id) == (RestorePhase.FAILED, task.id)
+
+
+@pytest.mark.parametrize(
+    ("free_mb", "expected"), [((1, 2), 1), ((2, 1), 0), ((0, 1), 1), ((None, 2), 1), ((1, None), 1)]
+)
+def test_a_lost_volume_is_restored_where_it_fits_together_with_its_related_volume(free_mb, expected):
+    stage = RestoreStage.backed_up((DATA, LOG))
+    stage.silence(stage.volume().node_id)
+    others = sorted(stage.view.nodes.keys() - {stage.volume().node_id})
+    free_bytes = {node_id: mb << 20 for node_id, mb in zip(others, free_mb, strict=True) if mb is not None}
+    stage.request(only=True, free_bytes=free_bytes)
+    assert stage.volume().restore.node_id == others[expected]
+
+
+def test_concurrent_restores_do_not_count_on_the_same_disk_space(stage):
+    for name in ("a", "b", "c", "d"):
+        stage.request(new_name=name, free_bytes={"n0": 0, "n1": 1 << 20, "n2": 3 << 20})
+    assert sorted(stage.volume(name).restore.node_id for name in "abcd") == ["n1", "n2", "n2", "n2"]
+
+
+@pytest.mark.parametrize("has_log", [False, True])
+def test_an_interrupted_backup_is_the_default_only_if_it_includes_all_volumes(has_log):
+    stage = RestoreStage.backed_up((DATA, LOG))
+    backups = [snapshot("old", run_id="1"), snapshot("new", 2_000, run_id="2", adopted=True)]
+    stage.set_backups(*backups)
+    stage.set_backups(*backups[: 1 + has_log], name="web.log.0")
+    assert ("interrupted before volume web.log.0" in stage.request().warnings[0]) != has_log
+    restored = {stage.volume(name).restore.source.snapshot_id for name in (NAME, "web.log.0")}
+    assert restored == {"new" if has_log else "old"}
