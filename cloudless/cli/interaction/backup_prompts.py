@@ -9,7 +9,7 @@ from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.confirmation import describe_cluster
 from cloudless.cli.output.formats import show_done, show_list
 from cloudless.cli.output.object_views import VOLUMES
-from cloudless.cli.output.volume_backup_views import list_backup_rows
+from cloudless.client.operations.volume_backups.backup_rows import list_backup_rows
 from cloudless.client.operations.volumes.volume_lookup import get_volume
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client

@@ -4,48 +4,34 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from textwrap import shorten
-from typing import Any, NamedTuple
+from typing import Any
 
 from cloudless.cli.options.durations import format_age, format_duration
 from cloudless.cli.output.formats import Column, Listing
 from cloudless.cli.output.object_views import now_ms
 from cloudless.cli.output.serialization import to_plain
+from cloudless.client.operations.volume_backups.backup_rows import BackupRow, build_row
 from cloudless.client.progress import warn
 from cloudless.core.text.backup_labels import SHORT_ID_LENGTH, format_backup_time
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.quantities import format_size
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
-from cloudless.rpc.v1.objects_pb2 import BackupOperation, BackupPolicy, BackupRepository, VolumeSnapshot
+from cloudless.rpc.v1.objects_pb2 import BackupOperation, BackupPolicy, BackupRepository
 
 COMMAND_LENGTH_MAX = 60
-_DATA_LABELS = {"ACTIVE": "current", "DISABLED": "current"}
-
-
-class BackupRow(NamedTuple):
-    """One backup. `data` states whether it belongs to the volume's current data, or to replaced or deleted data."""
-
-    repository: BackupRepository
-    snapshot: VolumeSnapshot
-    data: str = "current"
-
-
-def list_backup_rows(response: pb.ListVolumeBackupsResponse) -> list[BackupRow]:
-    rows = (
-        BackupRow(info.repository, snapshot, _DATA_LABELS.get(info.state, info.state.lower()))
-        for info in response.repositories
-        for snapshot in info.repository.snapshots
-    )
-    return sorted(rows, key=lambda row: (row.repository.namespace, row.repository.volume, row.snapshot.captured_at_ms))
 
 
 def warn_about_errors(response: pb.ListVolumeBackupsResponse) -> None:
-    for repository in (info.repository for info in response.repositories):
+    for info in response.repositories:
+        repository = info.repository
         subject = f"volume {qualified(repository.namespace, repository.volume)} in target {repository.target}"
-        if repository.damage:
+        if _is_damaged(repository):
             warn(f"the backups of {subject} are damaged: {repository.damage}")
-        for noun, operation in _get_operations(repository).items():
+        for noun, operation in _get_operations(info).items():
             if operation.error:
                 warn(f"the last {noun} of {subject} failed: {operation.error}")
+    for warning in sorted({info.target_warning for info in response.repositories} - {""}):
+        warn(warning)
 
 
 def format_scope(namespace: str, volume: str) -> str:
@@ -83,37 +69,35 @@ def _format_command(args: Sequence[str]) -> str:
     return shorten(" ".join(args), COMMAND_LENGTH_MAX, placeholder="…") or "-"
 
 
-def _get_operations(repository: BackupRepository) -> dict[str, BackupOperation]:
-    return {"backup": repository.backup, "verification": repository.verification, "pruning": repository.pruning}
+def _get_operations(info: pb.BackupRepositoryInfo) -> dict[str, BackupOperation]:
+    """Replaced or deleted data is never backed up again, so the result of its last attempt is omitted."""
+    operations = {"verification": info.repository.verification, "pruning": info.repository.pruning}
+    return operations if info.state in ("REPLACED", "DELETED") else {"backup": info.repository.backup, **operations}
 
 
-def _format_activity(repository: BackupRepository) -> str:
-    operations = _get_operations(repository).items()
+def _is_damaged(repository: BackupRepository) -> bool:
+    """The record keeps the description of its last damage even after a repair."""
+    is_verified = any(snapshot.verified_at_ms > repository.damaged_at_ms for snapshot in repository.snapshots)
+    return bool(repository.damage) and (not is_verified or any(snapshot.damage for snapshot in repository.snapshots))
+
+
+def _format_activity(info: pb.BackupRepositoryInfo) -> str:
+    if info.state == "LOST":
+        return "storage lost"
+    repository, operations = info.repository, _get_operations(info).items()
     for noun, operation in operations:
         if operation.phase:
             percent = f" {100 * operation.done_bytes // operation.total_bytes}%" if operation.total_bytes else ""
             return f"{noun}: {operation.phase}{percent}"
     notes = [f"{noun} failed" for noun, operation in operations if operation.error]
-    notes += ["damaged"] if repository.damage else []
+    notes += ["damaged"] if _is_damaged(repository) else []
     notes += [f"{noun} queued" for noun, operation in operations if operation.requested > operation.completed]
     return ", ".join(notes) or ("ok" if repository.snapshots else "no backup yet")
 
 
-def _format_newest(repository: BackupRepository, time_field: str) -> str:
-    usable = (snapshot for snapshot in repository.snapshots if not snapshot.damage and not snapshot.deleting)
-    return format_age(max((getattr(snapshot, time_field) for snapshot in usable), default=0), now_ms())
-
-
-def _get_state(row: BackupRow) -> str:
-    if row.snapshot.deleting or row.repository.deleting:
-        return "DELETING"
-    if row.data == "lost":
-        return "LOST"
-    if row.snapshot.damage:
-        return "DAMAGED"
-    if row.snapshot.check_failed:
-        return "CHECK_FAILED"
-    return "VERIFIED" if row.snapshot.verified_at_ms else "UNVERIFIED"
+def _format_newest(info: pb.BackupRepositoryInfo, time_field: str, *states: str) -> str:
+    selected = (snapshot for snapshot in info.repository.snapshots if build_row(info, snapshot).state in states)
+    return format_age(max((getattr(snapshot, time_field) for snapshot in selected), default=0), now_ms())
 
 
 def _to_document(row: BackupRow) -> dict[str, Any]:
@@ -122,8 +106,9 @@ def _to_document(row: BackupRow) -> dict[str, Any]:
         "volume": row.repository.volume,
         "target": row.repository.target,
         "repositoryId": row.repository.id,
-        "state": _get_state(row),
+        "state": row.state,
         "data": row.data,
+        "targetWarning": row.target_warning,
         **to_plain(row.snapshot),
     }
 
@@ -137,7 +122,7 @@ BACKUPS: Listing[BackupRow] = Listing(
         Column("ID", lambda row: row.snapshot.id[:SHORT_ID_LENGTH]),
         Column("TIME", lambda row: format_backup_time(row.snapshot.captured_at_ms)),
         Column("SIZE", lambda row: format_size(row.snapshot.size_bytes)),
-        Column("STATE", _get_state),
+        Column("STATE", lambda row: row.state),
         Column("METHOD", lambda row: row.snapshot.method),
         Column("FROZEN", lambda row: f"{row.snapshot.freeze_s:.2f}s" if row.snapshot.freeze_s else "-"),
         Column("TARGET", lambda row: row.repository.target),
@@ -158,10 +143,10 @@ REPOSITORIES: Listing[pb.BackupRepositoryInfo] = Listing(
         Column("TARGET", lambda info: info.repository.target),
         Column("STATE", lambda info: info.state),
         Column("BACKUPS", lambda info: str(len(info.repository.snapshots))),
-        Column("LAST", lambda info: _format_newest(info.repository, "captured_at_ms")),
-        Column("VERIFIED", lambda info: _format_newest(info.repository, "verified_at_ms")),
+        Column("LAST", lambda info: _format_newest(info, "captured_at_ms", "VERIFIED", "UNVERIFIED", "CHECK_FAILED")),
+        Column("VERIFIED", lambda info: _format_newest(info, "verified_at_ms", "VERIFIED")),
         Column("NEXT", lambda info: format_backup_time(info.next_backup_at_ms) if info.next_backup_at_ms else "-"),
-        Column("STATUS", lambda info: _format_activity(info.repository)),
+        Column("STATUS", _format_activity),
         Column("PATH", lambda info: info.path, wide=True),
     ],
 )

@@ -146,7 +146,7 @@ DISABLE_VOLUME_BACKUPS: Method[volume_backup_pb2.DisableVolumeBackupsRequest, vo
 RUN_VOLUME_BACKUP: Method[volume_backup_pb2.RunVolumeBackupRequest, volume_backup_pb2.RunVolumeBackupResponse] = Method("VolumeBackupService/RunVolumeBackup", "volume_backup")
 LIST_VOLUME_BACKUPS: Method[volume_backup_pb2.ListVolumeBackupsRequest, volume_backup_pb2.ListVolumeBackupsResponse] = Method("VolumeBackupService/ListVolumeBackups", "volume_backup")
 DELETE_VOLUME_BACKUPS: Method[volume_backup_pb2.DeleteVolumeBackupsRequest, volume_backup_pb2.DeleteVolumeBackupsResponse] = Method("VolumeBackupService/DeleteVolumeBackups", "volume_backup")
-RESTORE_VOLUME_BACKUP: Method[volume_restore_pb2.RestoreVolumeBackupRequest, volume_restore_pb2.RestoreVolumeBackupResponse] = Method("VolumeRestoreService/RestoreVolumeBackup", "volume_restore")
+RESTORE_VOLUME_BACKUP: Method[volume_restore_pb2.RestoreVolumeBackupRequest, volume_restore_pb2.RestoreVolumeBackupResponse] = Method("VolumeRestoreService/RestoreVolumeBackup", "volume_restore", attempt_s=6.0)
 CANCEL_VOLUME_RESTORE: Method[volume_restore_pb2.CancelVolumeRestoreRequest, volume_restore_pb2.CancelVolumeRestoreResponse] = Method("VolumeRestoreService/CancelVolumeRestore", "volume_restore")
 EXPORT_VOLUME: Method[volume_restore_pb2.ExportVolumeRequest, volume_restore_pb2.ExportVolumeResponse] = Method("VolumeRestoreService/ExportVolume", "volume_restore")
 APPLY_WORKLOAD: Method[workload_pb2.ApplyWorkloadRequest, workload_pb2.ApplyWorkloadResponse] = Method("WorkloadService/ApplyWorkload", "workload")

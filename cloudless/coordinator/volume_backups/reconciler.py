@@ -17,11 +17,13 @@ from cloudless.coordinator.volume_backups.job_context import BackupDependencies,
 from cloudless.coordinator.volume_backups.pruning_job import prune
 from cloudless.coordinator.volume_backups.verification_job import verify
 from cloudless.core.keys import VOLUME_BACKUP_KINDS, Kind
+from cloudless.core.model import BackupRepository
 from cloudless.core.state import Applied
 from cloudless.core.volume_backups.catalog import repository_key
 from cloudless.core.volume_backups.planner import Job, is_obsolete, plan_jobs, plan_records
+from cloudless.core.volume_backups.stale_locks import describe_lock, mark_locked
 from cloudless.core.volume_backups.transitions import Operation, finish_attempt, get_status, mark_corrupted
-from cloudless.errors import CloudlessError, CorruptBackup, Fenced, LeaseLost, NotFound
+from cloudless.errors import CloudlessError, CorruptBackup, Fenced, LeaseLost, NotFound, RepositoryLocked
 
 POLL_PERIOD_S = 5.0
 POLL_INTERVAL_MIN_S = 0.1
@@ -96,10 +98,22 @@ async def _run_job(context: JobContext) -> None:
             level, outcome = ("WARNING", f"failed ({error.code})") if error else ("INFO", "succeeded")
             logger.log(level, "the {} of volume {}/{} {}", operation.value, record.namespace, record.volume, outcome)
             with suppress(NotFound):
-                if isinstance(error, CorruptBackup):
-                    await context.update(record, mark_corrupted, error.message, context.now_ms())
-                before = get_status(record, operation)
-                await context.update(record, finish_attempt, operation, before, str(error or ""), context.now_ms())
+                await _record_result(context, record, error)
+
+
+async def _record_result(context: JobContext, record: BackupRepository, error: CloudlessError | None) -> None:
+    operation, now_ms = context.job.operation, context.now_ms()
+    if isinstance(error, CorruptBackup):
+        await context.update(record, mark_corrupted, error.message, now_ms)
+    elif error is not None and _is_caused_by_lock(error):
+        locked = await context.update(record, mark_locked, now_ms)
+        error = RepositoryLocked(error.message, hint=describe_lock(context.view, locked, operation, now_ms))
+    await context.update(record, finish_attempt, operation, get_status(record, operation), str(error or ""), now_ms)
+
+
+def _is_caused_by_lock(error: CloudlessError) -> bool:
+    """A lock on the repository of the cluster state is reported as the cause of a general error."""
+    return isinstance(error, RepositoryLocked) or isinstance(error.__cause__, RepositoryLocked)
 
 
 async def _attempt(context: JobContext) -> CloudlessError | None:

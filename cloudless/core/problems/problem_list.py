@@ -155,21 +155,35 @@ def _link_to_host(problem: ClusterProblem, node_problems: Sequence[ClusterProble
 
 
 def select_for_namespace(problems: Sequence[ClusterProblem], namespace: str) -> list[ClusterProblem]:
-    """Return the problems that affect a namespace's workloads, and their causes."""
-    return _select_with_causes(problems, lambda workload: workload.startswith(f"{namespace}/"))
+    """Return the problems that affect a namespace's workloads or volumes, and their causes."""
+
+    def is_selected(name: str) -> bool:
+        return name.startswith(f"{namespace}/")
+
+    return _select_with_causes(problems, is_selected, is_selected)
 
 
 def select_for_workload(problems: Sequence[ClusterProblem], namespace: str, name: str) -> list[ClusterProblem]:
     """Return the problems that affect a workload, and their causes."""
-    return _select_with_causes(problems, lambda workload: workload == f"{namespace}/{name}")
+    return _select_with_causes(problems, lambda workload: workload == f"{namespace}/{name}", lambda volume: False)
 
 
-def _select_with_causes(problems: Sequence[ClusterProblem], is_selected: Callable[[str], bool]) -> list[ClusterProblem]:
-    """Select problems by workload. Each problem lists the selected workloads first, so that it is sent with them."""
-    selected = (problem for problem in problems if any(map(is_selected, problem.workloads)))
-    ids = {problem_id for problem in selected for problem_id in (problem.id, *problem.causes)}
+def _select_with_causes(
+    problems: Sequence[ClusterProblem], selects_workload: Callable[[str], bool], selects_volume: Callable[[str], bool]
+) -> list[ClusterProblem]:
+    """Each problem lists the selected workloads and volumes first, because a response truncates these lists."""
+    ids = {
+        problem_id
+        for problem in problems
+        if any(map(selects_workload, problem.workloads)) or any(map(selects_volume, problem.volumes))
+        for problem_id in (problem.id, *problem.causes)
+    }
     return [
-        replace(problem, workloads=tuple(sorted(problem.workloads, key=is_selected, reverse=True)))
+        replace(
+            problem,
+            workloads=tuple(sorted(problem.workloads, key=selects_workload, reverse=True)),
+            volumes=tuple(sorted(problem.volumes, key=selects_volume, reverse=True)),
+        )
         for problem in problems
         if problem.id in ids
     ]

@@ -29,6 +29,7 @@ def find_volume_backup_problems(view: View, now_ms: int, may_see: Callable[[str]
     active = placement.map_active_policies(assignments)
     problems = [*_find_unsaved_key(view)]
     problems += [_report_no_destination(view, a) for a in assignments if a.policy.enabled and a.repository is None]
+    problems += [problem for entry in assignments for problem in _find_blocking_deletion(view, entry)]
     for repository in sorted(catalog.list_repositories(view), key=lambda other: other.created_at_ms):
         if may_see(repository.namespace) and not catalog.is_lost(view, repository):
             policy = active.get(catalog.repository_key(repository))
@@ -60,6 +61,27 @@ def _report_no_destination(view: View, assignment: placement.Assignment) -> Clus
         causes=[f"node-offline/{node_id}" for node_id in offline],
         volumes=[subject],
     )
+
+
+def _find_blocking_deletion(view: View, assignment: placement.Assignment) -> Iterator[ClusterProblem]:
+    """A volume gets no new backups until the deletion of its repository has finished."""
+    repository = assignment.repository
+    if repository is None or not repository.deleting or not assignment.policy.enabled:
+        return
+    can_prune = catalog.can_prune(view, repository.target)
+    if reason := repository.pruning.error if can_prune else "the target has no pruning credentials":
+        subject, name = (
+            f"{repository.namespace}/{repository.volume}",
+            qualified(repository.namespace, repository.volume),
+        )
+        yield build_problem(
+            "volume-backup-failed",
+            subject,
+            f"volume {name} is not backed up, because the deletion of its backups cannot finish: {reason}",
+            f"Fix the reported error in target {repository.target}. The leader retries automatically.",
+            causes=[f"node-offline/{node_id}" for node_id in placement.list_offline_nodes(view, repository)],
+            volumes=[subject],
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,12 +34,13 @@ def is_full_check_due(repository: BackupRepository, now_ms: int) -> bool:
 
 
 def compute_retry_ms(view: View, repository: BackupRepository, operation: BackupOperation) -> int:
-    """Return when a failed operation is retried. The backoff ends if a setting changes or a node returns."""
+    """Return when a failed operation is retried. A new setting, a returning node or an expiring lock ends the delay."""
     storage, target = find_storage_node(repository), find_target(view, repository.target)
     nodes = filter(None, map(view.nodes.get, (operation.node_id, storage.node_id if storage else "")))
     changes_ms = [
         resolve_policy(view, repository.namespace, repository.volume).updated_at_ms,
         target.updated_at_ms if target else 0,
+        repository.locked_until_ms,
         *(node.status.since_ms for node in nodes if node.status is not None and node.reachable),
     ]
     backoff_end_ms = operation.finished_at_ms + 1000 * RETRY_DELAYS_S[min(operation.failures, len(RETRY_DELAYS_S)) - 1]

@@ -27,7 +27,7 @@ class GetStatusRequest(_message.Message):
 
     NAMESPACE_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
-    """If set, `cluster_problems` contains only the problems that affect workloads in this namespace, and their causes."""
+    """If set, `cluster_problems` contains only the problems of this namespace's workloads and volumes, and their causes."""
     def __init__(
         self,
         *,

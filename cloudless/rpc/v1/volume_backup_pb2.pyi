@@ -752,6 +752,7 @@ class BackupRepositoryInfo(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     NEXT_BACKUP_AT_MS_FIELD_NUMBER: _builtins.int
     PATH_FIELD_NUMBER: _builtins.int
+    TARGET_WARNING_FIELD_NUMBER: _builtins.int
     state: _builtins.str
     """ACTIVE, DISABLED (no backups to this target are scheduled), REPLACED (the volume now has other data), DELETED
     (the volume no longer exists) or LOST (the storage node is gone). Backups expire only in state ACTIVE.
@@ -760,6 +761,10 @@ class BackupRepositoryInfo(_message.Message):
     """The time of the next backup in state ACTIVE, or 0."""
     path: _builtins.str
     """The path of the restic repository within the target."""
+    target_warning: _builtins.str
+    """Set while the cluster state or a pushed image or folder cannot be stored in the repository's target. The volume's
+    backups can be restored, but a recovery of the whole cluster would be incomplete.
+    """
     @_builtins.property
     def repository(self) -> _objects_pb2.BackupRepository: ...
     def __init__(
@@ -769,10 +774,11 @@ class BackupRepositoryInfo(_message.Message):
         state: _builtins.str = ...,
         next_backup_at_ms: _builtins.int = ...,
         path: _builtins.str = ...,
+        target_warning: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["repository", b"repository"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_backup_at_ms", b"next_backup_at_ms", "path", b"path", "repository", b"repository", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_backup_at_ms", b"next_backup_at_ms", "path", b"path", "repository", b"repository", "state", b"state", "target_warning", b"target_warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

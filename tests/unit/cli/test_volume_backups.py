@@ -161,3 +161,28 @@ def test_an_incomplete_export_never_replaces_a_file(coordinator, run, tmp_path):
         coordinator.answer(rpc.EXPORT_VOLUME, [part(data=b"other"), *ending])
         assert "incomplete" in run("volume export data -f data.tar.gz -y").stderr
     assert [gzip.decompress(path.read_bytes()) for path in tmp_path.glob("*data*")] == [b"tar"]
+
+
+def test_a_backup_is_not_a_plain_success_while_an_image_is_missing_from_the_target(coordinator, run):
+    answer(coordinator, rpc.RUN_VOLUME_BACKUP)
+    info = {"repository": {"snapshots": [{"id": "abc"}]}, "state": "ACTIVE", "target_warning": "image web is missing"}
+    answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=[info])
+    for command in ("run data --wait", "list", "status"):
+        assert "image web is missing" in run(f"backup {command}").stderr
+    assert json.loads(run("backup run data --wait -o json").stdout)["targetWarning"] == "image web is missing"
+
+
+@pytest.mark.parametrize(
+    ("state", "fields", "status"),
+    [
+        ("ACTIVE", {"damage": "lost pack", "damaged_at_ms": 1}, "ok"),
+        ("ACTIVE", {"damage": "lost pack", "damaged_at_ms": 3}, "damaged"),
+        ("ACTIVE", {"backup": {"error": "offline"}}, "backup failed"),
+        ("REPLACED", {"backup": {"error": "offline"}}, "ok"),
+        ("LOST", {}, "storage lost"),
+    ],
+)
+def test_the_status_shows_only_current_failures(coordinator, run, state, fields, status):
+    repository = {"snapshots": [{"id": "abc", "verified_at_ms": 2}], **fields}
+    answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=[{"repository": repository, "state": state}])
+    assert run("backup status").stdout.rstrip().endswith(status)

@@ -18,7 +18,8 @@ if TYPE_CHECKING:
 def list_(volume: str | None) -> None:
     """List the backups of VOLUME or of all volumes, oldest first. Backups of deleted volumes are included."""
     from cloudless.cli.output.formats import show_list
-    from cloudless.cli.output.volume_backup_views import BACKUPS, list_backup_rows, warn_about_errors
+    from cloudless.cli.output.volume_backup_views import BACKUPS, warn_about_errors
+    from cloudless.client.operations.volume_backups.backup_rows import list_backup_rows
 
     response = _fetch(volume)
     show_list(current(), BACKUPS, list_backup_rows(response), empty=_explain_empty(response))

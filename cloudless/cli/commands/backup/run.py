@@ -33,7 +33,7 @@ def verify(volume: str, wait: bool, wait_timeout: float, request_id: str) -> Non
 def _run(volume: str, timeout_s: float | None, request_id: str, *, is_verification: bool) -> None:
     from cloudless.cli.interaction.recovery_key import PENDING_WARNING
     from cloudless.cli.output.formats import show_done, show_list, show_plain
-    from cloudless.cli.output.volume_backup_views import BACKUPS, BackupRow
+    from cloudless.cli.output.volume_backup_views import BACKUPS
     from cloudless.client.operations.volume_backups.backups import request_run, wait_for_run
     from cloudless.client.progress import report, warn
     from cloudless.core.text.qualified_names import qualified
@@ -48,9 +48,7 @@ def _run(volume: str, timeout_s: float | None, request_id: str, *, is_verificati
             full_name = qualified(namespace, name)
             show_done(options, "volume", full_name, f"{'verification' if is_verification else 'backup'} requested")
             return report(f"run `cloudless backup status {full_name}` to see the result")
-        repository = wait_for_run(client, namespace, name, response, timeout_s, verify=is_verification)
-    snapshots = sorted(repository.snapshots, key=lambda s: s.verified_at_ms if is_verification else s.captured_at_ms)
-    rows = [BackupRow(repository, snapshot) for snapshot in snapshots[-1:]]
-    if rows and options.output in ("json", "yaml"):
-        return show_plain(options, BACKUPS.plain(rows[0]))
-    show_list(options, BACKUPS, rows)
+        row = wait_for_run(client, namespace, name, response, timeout_s, verify=is_verification)
+    if options.output in ("json", "yaml"):
+        return show_plain(options, BACKUPS.plain(row))
+    show_list(options, BACKUPS, [row])

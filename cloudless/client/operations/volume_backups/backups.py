@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from cloudless.client.operations.polling import wait_for
+from cloudless.client.operations.volume_backups.backup_rows import BackupRow, build_row
 from cloudless.client.operations.volume_backups.transfer_progress import report_transfer
-from cloudless.client.progress import report_step
+from cloudless.client.progress import report_step, warn
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import BackupError, BackupVerificationFailed, Conflict
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
-from cloudless.rpc.v1.objects_pb2 import BackupRepository
 
 
 def list_backups(
@@ -31,16 +31,16 @@ def request_run(
 
 def wait_for_run(
     client: Client, namespace: str, volume: str, run: pb.RunVolumeBackupResponse, timeout_s: float, *, verify: bool
-) -> BackupRepository:
-    """Wait for the result of `request_run`. Raises BackupError if the operation failed, Conflict or WaitTimeout."""
+) -> BackupRow:
+    """Wait for `request_run`, and return the new or verified backup. Raises BackupError, Conflict or WaitTimeout."""
     noun = "verification" if verify else "backup"
 
-    def poll() -> tuple[bool, BackupRepository, str]:
-        repositories = (info.repository for info in list_backups(client, namespace, volume).repositories)
-        matches = [found for found in repositories if (found.id, found.target) == (run.repository_id, run.target)]
+    def poll() -> tuple[bool, pb.BackupRepositoryInfo, str]:
+        listed, requested = list_backups(client, namespace, volume).repositories, (run.repository_id, run.target)
+        matches = [info for info in listed if (info.repository.id, info.repository.target) == requested]
         if not matches:
             raise Conflict(f"the {noun} of volume {volume} did not finish, because its repository was deleted")
-        operation = matches[0].verification if verify else matches[0].backup
+        operation = matches[0].repository.verification if verify else matches[0].repository.backup
         if operation.completed < run.request_number:
             location = f" on node {operation.node_id}" if operation.node_id else ""
             action = operation.phase + location if operation.phase else f"the {noun} is queued"
@@ -51,7 +51,12 @@ def wait_for_run(
         return True, matches[0], ""
 
     with report_step(f"{noun} of volume {volume}"):
-        return wait_for(poll, timeout_s, f"finished: the {noun} of volume {volume}")
+        info = wait_for(poll, timeout_s, f"finished: the {noun} of volume {volume}")
+    if info.target_warning:
+        warn(info.target_warning)
+    if not (snapshots := info.repository.snapshots):
+        raise Conflict(f"the {noun} of volume {volume} has finished, but the backup has since been deleted")
+    return build_row(info, max(snapshots, key=lambda other: other.verified_at_ms if verify else other.captured_at_ms))
 
 
 def delete_backups(

@@ -13,7 +13,8 @@ from cloudless.coordinator.api.volume_backups.recovery_key import (
     require_backup_support,
     with_recovery_key,
 )
-from cloudless.coordinator.identity.caller import is_viewer
+from cloudless.coordinator.identity.caller import allowed_namespaces, is_viewer
+from cloudless.core.disaster_recovery import state_backups
 from cloudless.core.model import BackupPolicy, BackupRepository
 from cloudless.core.state import View
 from cloudless.core.volume_backups import catalog, placement, requests
@@ -115,10 +116,21 @@ def _describe_repository(
         repository=codec.to_message(repository, objects_pb2.BackupRepository),
         state="ACTIVE" if policy is not None else _find_inactive_state(view, repository),
         path=catalog.format_repository_path(repository),
+        target_warning=_format_target_warning(view, repository.target),
     )
     if policy is not None and not catalog.is_paused(view):
         info.next_backup_at_ms = compute_next_backup_ms(view, repository, policy, now_ms)
     return info
+
+
+def _format_target_warning(view: View, target_name: str) -> str:
+    """The reason can name any namespace, so it is hidden from a caller that is restricted to namespaces."""
+    target = catalog.find_target(view, target_name)
+    if target is None or not (error := state_backups.get_status(view, target).error):
+        return ""
+    if allowed_namespaces():
+        error = "the cluster state, an image or a folder could not be stored (ask an admin to run `cloudless status`)"
+    return f"a recovery of the whole cluster from target {target_name} would be incomplete: {error}"
 
 
 def _find_inactive_state(view: View, repository: BackupRepository) -> str:

@@ -121,7 +121,8 @@ class BackupRepository(Evolving):
 
     `damage` describes lost or corrupted data, until a later backup has been verified. `needs_repair` is set until the
     corrupted files have been removed. The record of a repository that is `deleting` is removed after its backups.
-    `checked_at_ms` is the last time that all data in the repository was read.
+    `checked_at_ms` is the last time that all data in the repository was read. `locked_until_ms` is the time by which
+    the last lock that blocked an operation expires, if its host has failed.
     """
 
     namespace: str
@@ -140,3 +141,4 @@ class BackupRepository(Evolving):
     needs_repair: bool = False
     deleting: bool = False
     checked_at_ms: int = 0
+    locked_until_ms: int = 0

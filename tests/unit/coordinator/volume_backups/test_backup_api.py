@@ -12,7 +12,7 @@ from cloudless.coordinator.volume_backups.secrets import decrypt_credentials, de
 from cloudless.core import keys
 from cloudless.core.identity.authorization import Caller
 from cloudless.core.identity.key_rotation import keys_in_use
-from cloudless.core.model import ClusterRecord, Role, Volume
+from cloudless.core.model import Role, StateBackupStatus, Volume
 from cloudless.core.problems.volume_backup_problems import find_volume_backup_problems
 from cloudless.core.volume_backups import catalog
 from tests.harness.virtual_time import virtually
@@ -115,18 +115,16 @@ async def test_invalid_settings_are_reported_together(tmp_path):
 
 
 @virtually
-async def test_nothing_is_stored_before_the_upgrade_is_finished(tmp_path):
+async def test_missing_image_is_a_warning_that_names_no_other_namespace(tmp_path):
     async with backup_rig(tmp_path) as rig:
-        await rig.put(keys.CLUSTER, ClusterRecord(id=rig.view.cluster.id, feature_level="0.8"))
-        for request in (
-            rig.add_target(),
-            rig.enable(),
-            rig.call("DisableVolumeBackups"),
-            rig.call("RunVolumeBackup", volume="data"),
-        ):
-            with pytest.raises(errors.Conflict, match="upgrade --finish"):
-                await request
-        assert not any(map(rig.view.entries_of, keys.VOLUME_BACKUP_KINDS))
+        await rig.protect()
+        assert not (await rig.call("ListVolumeBackups")).repositories[0].target_warning
+        status = StateBackupStatus(target="offsite", url="s3://bucket/prefix", error="cannot back up image payroll")
+        await rig.put(keys.state_backup("offsite"), status)
+        for namespaces in ((), ("default",)):
+            act_as(Role.OPERATOR, *namespaces)
+            warning = (await rig.call("ListVolumeBackups", namespace="default")).repositories[0].target_warning
+            assert ("would be incomplete" in warning, "payroll" in warning) == (True, not namespaces)
 
 
 @virtually

@@ -7,6 +7,8 @@ from cloudless.coordinator.api.volume_backups.volume_ages import add_backup_time
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, HeldVolume, RestoreSource, VolumeMove, VolumeRestore
+from cloudless.core.problems.problem_list import select_for_namespace
+from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.volume_backups.catalog import list_repositories
 from cloudless.core.volumes.moves import plan_moves
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
@@ -131,6 +133,8 @@ async def test_dead_node_is_the_cause_of_its_backup_problems(tmp_path):
         await rig.call("RunVolumeBackup", volume="data")
         await rig.settle()
         assert rig.problems["failed"].causes == ("node-offline/n1",)
+        problems = list(rig.problems.values())
+        assert [select_for_namespace(problems, namespace) for namespace in ("default", "shop")] == [problems, []]
         await rig.set_online("n1", True)
         await rig.settle()
         assert not rig.problems
@@ -301,3 +305,43 @@ async def test_damage_in_an_older_backup_is_detected(tmp_path, on_request):
         await rig.settle(0 if on_request else 6 * DAY_S)
         assert "1 of 2 backups contain corrupted data" in rig.problems["damaged"].message
         assert bool(rig.repository.verification.error) == on_request
+
+
+@pytest.mark.parametrize("step", ["backup", "save_state"])
+@virtually
+async def test_backup_is_retried_when_a_stale_lock_expires(tmp_path, step):
+    async with backup_rig(tmp_path) as rig:
+        wrapped = errors.BackupError("the cluster state could not be stored")
+        wrapped.__cause__ = errors.RepositoryLocked("locked")
+        rig.faults[step] = wrapped if step == "save_state" else wrapped.__cause__
+        await rig.protect(schedule="@yearly")
+        expiry_ms = rig.repository.backup.finished_at_ms + 31 * 60_000
+        for pause_s in (15, 60, 300, 900):
+            await rig.settle(pause_s)
+        assert rig.repository.backup.failures == 5
+        assert f"by {format_backup_time(expiry_ms)}; the backup is retried then" in rig.problems["failed"].message
+        rig.faults.clear()
+        await rig.settle((expiry_ms - rig.now_ms()) // 1000 + 1)
+        assert not rig.problems
+
+
+@virtually
+async def test_lock_error_promises_no_retry_without_a_schedule(tmp_path):
+    async with backup_rig(tmp_path) as rig:
+        rig.faults["backup"] = errors.RepositoryLocked("locked")
+        await rig.call("RunVolumeBackup", volume="data")
+        await rig.settle()
+        assert "run the command again then" in rig.repository.backup.error
+
+
+@virtually
+async def test_deletion_that_blocks_new_backups_is_an_error(tmp_path):
+    async with backup_rig(tmp_path) as rig:
+        await rig.protect()
+        await rig.call("DeleteVolumeBackups", volume="data", all=True)
+        await rig.add_target(credentials=APPENDER, append_only=True)
+        await rig.settle()
+        assert "no pruning credentials" in rig.problems["failed"].message
+        await rig.add_target()
+        await rig.settle()
+        assert (rig.problems, await list_states(rig)) == ({}, [("ACTIVE", 1)])
