@@ -517,7 +517,7 @@ class Components:
             on_duplicate=lambda node_id, message: self.auditor.record_duplicate_agent(node_id, message),
             prober=ReachabilityProber(),
             decrypt_secret=self._decrypt_secret,
-            purge_events=PurgeEvents(self.settings.node_id, self.leases.events, self.clock),
+            purge_events=PurgeEvents(self.settings.node_id, self.clock),
         )
         self.map_progress = self.sessions.maps.progress
 

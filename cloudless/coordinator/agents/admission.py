@@ -30,7 +30,7 @@ from cloudless.core.network.settings import LEVEL as NETWORK_LEVEL
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.versions import has_reached
-from cloudless.errors import BootstrapRefused, CloudlessError, LeaseLost, NodeIdInUse, NoSpace, Unavailable
+from cloudless.errors import BootstrapRefused, CloudlessError, NodeIdInUse, NoSpace, Unavailable
 from cloudless.ports import Clock
 from cloudless.rpc.v1 import agent_pb2 as pb
 
@@ -183,7 +183,7 @@ class AgentAdmission:
             key = keys.node_info(info.id)
             unchanged = Precondition(key, self._replica.machine.mod_revision(key))
             try:
-                events = await self._purge_events.build(stored, info) if self._purge_events is not None else []
+                events = self._purge_events.build(stored, info) if self._purge_events is not None else []
                 change = Change(
                     puts=(PutRecord(key, info), *events), preconditions=(unchanged,), reason=f"node {info.id} enrols"
                 )
@@ -194,11 +194,6 @@ class AgentAdmission:
                 return
             except PreconditionFailed as error:
                 await self._replica.wait_for(error.revision, timeout_s=CATCH_UP_TIMEOUT_S)
-            except LeaseLost:
-                assert self._purge_events is not None, (
-                    "unexpected LeaseLost error: this write does not use an etcd lease"
-                )
-                self._purge_events.renew_lease()
             except NoSpace:
                 if stored is None or stored.agent_id != info.agent_id:
                     raise

@@ -6,7 +6,6 @@ even if the report arrives while the cluster has no leader, as it often does aft
 
 from __future__ import annotations
 
-from cloudless.coordinator.state.expiry_leases import RollingLease
 from cloudless.core import keys
 from cloudless.core.model import EventRecord, NodeInfo, Severity
 from cloudless.core.plan import PutRecord
@@ -14,24 +13,19 @@ from cloudless.ports import Clock
 
 
 class PurgeEvents:
-    """Builds the `VolumePurged` events that the coordinator `own_id` writes. The events expire with `lease`."""
+    """Builds the `VolumePurged` events that the coordinator `own_id` writes."""
 
-    def __init__(self, own_id: str, lease: RollingLease, clock: Clock) -> None:
+    def __init__(self, own_id: str, clock: Clock) -> None:
         self._own_id = own_id
-        self._lease = lease
         self._clock = clock
 
-    async def build(self, stored: NodeInfo | None, info: NodeInfo) -> list[PutRecord]:
+    def build(self, stored: NodeInfo | None, info: NodeInfo) -> list[PutRecord]:
         """Return an event record for each deleted volume that a node has newly purged from its trash. A purge is new if
         `info` lists it and `stored` does not.
-
-        Raises NoSpace or Unavailable.
         """
         recorded = {entry.volume.id for entry in stored.trash if entry.purge_reason} if stored is not None else set()
         purged = [entry for entry in info.trash if entry.purge_reason and entry.volume.id not in recorded]
-        if not purged:
-            return []
-        lease_id, at_ms = await self._lease.current(), self._clock.wall_ms()
+        at_ms = self._clock.wall_ms()
         events = (
             EventRecord(
                 id=f"{at_ms:013d}-{entry.volume.id}",
@@ -45,10 +39,4 @@ class PurgeEvents:
             )
             for entry in purged
         )
-        return [PutRecord(keys.event(event.id), event, lease_id) for event in events]
-
-    def renew_lease(self) -> None:
-        """Discard the cached etcd lease that is attached to event records, so that the next events are written with a
-        new lease. Call this after a write has failed with LeaseLost.
-        """
-        self._lease.invalidate()
+        return [PutRecord(keys.event(event.id), event) for event in events]

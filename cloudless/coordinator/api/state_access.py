@@ -23,7 +23,7 @@ from loguru import logger
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.commit_tracing import attach_trace_context
-from cloudless.coordinator.state.expiry_leases import RecordLeases, RollingLease
+from cloudless.coordinator.state.expiry_leases import RecordLeases, RollingLease, select_event_lease
 from cloudless.coordinator.state.group_commit import Committed, Committer, PreconditionFailed, with_request
 from cloudless.coordinator.state.idempotency_record_buffer import UnrecordedRequests
 from cloudless.core import keys
@@ -430,7 +430,7 @@ class StateAccess:
             source=self.own_id,
             actor=current_actor(),
         )
-        return PutRecord(keys.event(event_id), record, self._leases.events.lease_id)
+        return PutRecord(keys.event(event_id), record, select_event_lease(record, self._leases.events.lease_id))
 
 
 def _to_replayed_result(done: Committed) -> WriteResult:

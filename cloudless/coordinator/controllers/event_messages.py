@@ -111,8 +111,7 @@ def describe_transition(transition: Transition) -> Iterator[EventMessage]:
             yield "TaskMoving", f"task/{task.id}", message, Severity.INFO
         case VolumeRecord() as volume, VolumeRecord() as updated:
             yield from _describe_move(volume, updated)
-            yield from _describe_restore(volume, updated)
-            yield from _describe_replacement(volume, updated)
+            yield from _describe_failed_restore(volume, updated)
         case before, TaskObserved() as observed:
             yield from _describe_report(before if isinstance(before, TaskObserved) else None, observed)
 
@@ -147,29 +146,12 @@ def _describe_move(before: VolumeRecord, after: VolumeRecord) -> Iterator[EventM
         yield "VolumeMoveFailed", subject, message, Severity.WARNING
 
 
-def _describe_restore(before: VolumeRecord, after: VolumeRecord) -> Iterator[EventMessage]:
-    """Yield an event when a restore from a backup completes or fails."""
+def _describe_failed_restore(before: VolumeRecord, after: VolumeRecord) -> Iterator[EventMessage]:
+    """The event of a successful restore is committed with its change (`core.volumes.displacement_events`)."""
     subject, restore = f"volume/{after.namespace}/{after.name}", after.restore
-    if restore is None or find_restore(before) is None or find_restore(after) is not None:
-        return
-    if after.id == restore.id:
-        message = f"restored from backup {restore.source.snapshot_id[:8]} on node {after.node_id}"
-        previous = f"; the previous data on node {before.node_id} was not deleted" if before.node_id else ""
-        yield "VolumeRestored", subject, message + previous, Severity.INFO
-    else:
+    has_ended = find_restore(before) is not None and find_restore(after) is None
+    if has_ended and restore is not None and after.id != restore.id:
         yield "VolumeRestoreFailed", subject, f"the volume was not restored: {restore.message}", Severity.WARNING
-
-
-def _describe_replacement(before: VolumeRecord, after: VolumeRecord) -> Iterator[EventMessage]:
-    """Yield a warning event when a task's volume is replaced by an empty volume. This applies to volumes that the image
-    declares with VOLUME. The volume is replaced if the task cannot run on its previous node.
-    """
-    if before.node_id and after.replaced_id == before.id != after.id:
-        message = (
-            f"the task cannot use the data on node {before.node_id} and starts on node {after.node_id} with an empty "
-            "volume; the previous data is kept, and you can restore it with `cloudless volume adopt`"
-        )
-        yield "VolumeReplaced", f"volume/{after.namespace}/{after.name}", message, Severity.WARNING
 
 
 _ROLLOUT_EVENTS = {

@@ -2,7 +2,7 @@
 
 Only the leader records these events, so each event is written once. An event that occurs during a change of leader may
 be lost. If events arrive faster than they can be written, similar events are merged. Events are informational, and no
-decision depends on them.
+decision depends on them. Events that discard data must not be lost, so they are committed with their changes instead.
 """
 
 from __future__ import annotations

@@ -57,7 +57,7 @@ class GarbageCollector:
     async def _reap(self, refs: Iterable[Ref], committer: Committer) -> None:
         machine = self._replica.machine
         for batch in _split_into_batches(machine, refs):
-            changes = (*self._plan(batch), *plan_event_reap(machine))
+            changes = (*self._plan(batch), *plan_event_reap(machine, self._clock.wall_ms()))
             if changes:
                 self._dirty.update(batch)  # check again in the next pass
                 await commit_changes(committer, self._replica, changes)

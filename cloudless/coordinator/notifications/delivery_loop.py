@@ -20,19 +20,17 @@ from cloudless.core.notifications.destinations import (
     find_destination,
     get_destination,
     is_paused,
-    select_sender,
     status_of,
 )
 from cloudless.core.notifications.messages import Message, describe_origin, format_report
 from cloudless.core.notifications.planner import NotificationPlanner
+from cloudless.core.notifications.sender import SenderSelection
 from cloudless.core.notifications.status_merge import merge_status
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.problems.notification_problems import NOTIFICATION_FAILING
 from cloudless.errors import CloudlessError
 
 PERIOD_S = 5.0
-HANDOVER_S = 40.0
-"""How long a new sender waits, so that the previous sender can finish a delivery and store its state."""
 HEARTBEAT_PERIOD_S = 60.0
 RETRY_MIN_S, RETRY_MAX_S = 10.0, 300.0
 COMMIT_TIMEOUT_S = 3.0
@@ -49,7 +47,7 @@ class DeliveryLoop:
         self._destination = get_destination(self._view, name)
         self._planner = NotificationPlanner()
         self._stored = self._status = NotificationStatus()
-        self._sender_since_s = self._clock.monotonic_s()
+        self._sender = SenderSelection(self._clock.monotonic_s())
         self._next_attempt_s = 0.0
         self._retry_s = RETRY_MIN_S
 
@@ -57,6 +55,7 @@ class DeliveryLoop:
         while (destination := self._find_destination()) is not None:
             if destination != self._destination:
                 self._destination, self._next_attempt_s, self._retry_s = destination, 0.0, RETRY_MIN_S
+            self._sender.update(self._dependencies.observe(), self._clock.monotonic_s())
             if is_paused(self._view):
                 self._planner = NotificationPlanner()
             else:
@@ -72,30 +71,25 @@ class DeliveryLoop:
     def _is_leader(self) -> bool:
         return self._dependencies.observe().leader_id == self._dependencies.own_id
 
-    def _update_sender(self) -> bool:
-        """Return whether this coordinator is the sender and has waited for the handover."""
-        now_s = self._clock.monotonic_s()
-        if select_sender(self._dependencies.observe()) != self._dependencies.own_id:
-            self._sender_since_s = now_s
-        return now_s - self._sender_since_s >= HANDOVER_S
-
     async def _send_heartbeat(self) -> None:
         now_s = self._clock.monotonic_s()
-        if self._update_sender() and self._is_leader() and now_s >= self._next_attempt_s:
+        if self._sender.is_stable and self._is_leader() and now_s >= self._next_attempt_s:
             self._next_attempt_s = now_s + HEARTBEAT_PERIOD_S
             await self._deliver(None, self._status)
 
     async def _send_notification(self) -> None:
         own_id, now_s, is_leader = self._dependencies.own_id, self._clock.monotonic_s(), self._is_leader()
-        is_sender = self._update_sender()
+        is_sender = self._sender.may_send(own_id)
         if is_sender and is_leader:
-            self._status = queue_events(self._status, self._view.events.values(), self._destination.created_at_ms)
+            self._status = queue_events(self._status, self._view.events.values())
         own_failure = f"{NOTIFICATION_FAILING}/{self._name}"
         problems = [problem for problem in self._dependencies.problems.list_all() if problem.id != own_failure]
         self._planner.update(self._status, problems, now_s)
         if is_sender and now_s >= self._next_attempt_s:
             report, delivered = self._planner.plan(self._clock.wall_ms(), is_leader=is_leader)
-            if not report.is_empty:
+            if report.is_empty:
+                self._status = delivered
+            else:
                 await self._deliver(format_report(report, describe_origin(self._view, own_id)), delivered)
 
     async def _deliver(self, message: Message | None, delivered: NotificationStatus) -> None:

@@ -131,6 +131,9 @@ class Replica:
         """Seconds since the replica was last known to be up to date. Infinite until the state is loaded."""
         return max(0.0, self._clock.monotonic_s() - self.fresh_at_s)
 
+    def wall_ms(self) -> int:
+        return self._clock.wall_ms()
+
     def find_leader(self) -> Candidate | None:
         """Return the current leader, or None if there is no leader or the replica is too stale."""
         queue = self.machine.candidates()

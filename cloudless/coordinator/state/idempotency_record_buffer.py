@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from loguru import logger
 
-from cloudless.coordinator.state.expiry_leases import REQUEST_RETENTION_S, RecordLeases
+from cloudless.coordinator.state.expiry_leases import REQUEST_RETENTION_S, RecordLeases, select_event_lease
 from cloudless.coordinator.state.group_commit import Committed, Committer, replay_response, with_request
 from cloudless.core.model import RequestRecord
 from cloudless.core.plan import Change, PutRecord
@@ -130,7 +130,7 @@ class UnrecordedRequests:
 
     async def _write(self, entry: UnrecordedRequest) -> None:
         lease_id, events_lease_id = await self._leases.requests.current(), await self._leases.events.current()
-        events = tuple(event._replace(lease_id=events_lease_id) for event in entry.events)
+        events = tuple(put._replace(lease_id=select_event_lease(put.record, events_lease_id)) for put in entry.events)
         change = with_request(
             Change(
                 puts=events, reason="write an idempotency record that was buffered while the cluster store was full"

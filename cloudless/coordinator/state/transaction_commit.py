@@ -12,6 +12,7 @@ from loguru import logger
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer, PreconditionFailed
 from cloudless.core.plan import Change
+from cloudless.core.volumes.displacement_events import add_displacement_events
 from cloudless.errors import CloudlessError, CommitUncertain, Fenced, InvariantBroken, LeaseLost, Unavailable
 
 BATCH_CHANGES_MAX = 500
@@ -36,7 +37,11 @@ async def commit_changes(
     A change is left to the next plan if its preconditions fail, its outcome is uncertain, or etcd rejects it, because a
     single rejected change must not end the leader's term. `on_unwritable` is called for each change that can never be
     written, even with retries. Raises Fenced and LeaseLost.
+
+    A change that displaces a volume's data is committed together with an event.
     """
+    now_ms = replica.wall_ms()
+    changes = [add_displacement_events(replica.machine, change, now_ms) for change in changes]
     refused = 0
     for start in range(0, len(changes), BATCH_CHANGES_MAX):
         refused += await _commit_batch(committer, replica, changes[start : start + BATCH_CHANGES_MAX], on_unwritable)

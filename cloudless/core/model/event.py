@@ -1,4 +1,4 @@
-"""Human-readable cluster events. Each event is attached to a lease and is deleted when the lease expires."""
+"""Human-readable cluster events. Except for `DATA_LOSS_EVENTS`, an event is deleted when its lease expires."""
 
 from __future__ import annotations
 
@@ -6,6 +6,24 @@ from dataclasses import dataclass
 from enum import Enum
 
 from cloudless.core.model.unknown_fields import Evolving
+
+DATA_LOSS_EVENTS = frozenset(
+    {
+        "BackupTargetAbandoned",
+        "VolumeAdopted",
+        "VolumeBackupsDeleted",
+        "VolumeBackupsLost",
+        "VolumeDeleted",
+        "VolumePurged",
+        "VolumeReleased",
+        "VolumeReplaced",
+        "VolumeRestored",
+    }
+)
+"""The kinds of events that discard or displace data, which every notification destination must receive.
+
+Such an event is committed together with its change, and without a lease. The garbage collector deletes it.
+"""
 
 
 class Severity(Enum):

@@ -29,7 +29,8 @@ class NotifiedProblem(Evolving):
     """A problem for which a destination has received a notification, but no all-clear yet.
 
     `severity` is the highest severity that was sent. For an offline node, `namespaces` lists the affected namespaces,
-    and `included` lists the keys of the problems that were sent as part of the outage.
+    and `included` lists the keys of the problems that were sent as part of the outage. `residual` marks a failed
+    attempt that was only listed in the all-clear of an outage, and therefore gets no all-clear of its own.
     """
 
     key: str
@@ -38,6 +39,7 @@ class NotifiedProblem(Evolving):
     notified_at_ms: int = 0
     namespaces: tuple[str, ...] = ()
     included: tuple[str, ...] = ()
+    residual: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,7 +47,7 @@ class NotificationStatus(Evolving):
     """The delivery state of one destination.
 
     `pending_events` contains the text of undelivered events, because the events themselves expire. `event_ids` lists
-    the unexpired events that are pending or delivered.
+    the unexpired events that are pending, delivered or older than the destination.
     """
 
     problems: tuple[NotifiedProblem, ...] = ()

@@ -6,26 +6,20 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from cloudless.core.model import EventRecord, NotificationStatus
+from cloudless.core.model.event import DATA_LOSS_EVENTS
 from cloudless.core.notifications.messages import format_time, shorten
 
-DATA_LOSS_EVENTS = frozenset(
-    {
-        "BackupTargetAbandoned",
-        "VolumeBackupsDeleted",
-        "VolumeBackupsLost",
-        "VolumeDeleted",
-        "VolumePurged",
-        "VolumeReleased",
-        "VolumeReplaced",
-        "VolumeRestored",
-    }
-)
 PENDING_EVENTS_MAX = 500
 
 
-def queue_events(status: NotificationStatus, events: Iterable[EventRecord], since_ms: int) -> NotificationStatus:
-    """Add the new events since `since_ms` to the queue. Events that do not fit are added by a later call."""
-    relevant = {event.id: event for event in events if event.kind in DATA_LOSS_EVENTS and event.at_ms >= since_ms}
+def build_initial_status(events: Iterable[EventRecord]) -> NotificationStatus:
+    """Return the state of a new destination, which skips the existing events. Their times may be from a wrong clock."""
+    return NotificationStatus(event_ids=tuple(sorted(event.id for event in events if event.kind in DATA_LOSS_EVENTS)))
+
+
+def queue_events(status: NotificationStatus, events: Iterable[EventRecord]) -> NotificationStatus:
+    """Add the new events to the queue. Events that do not fit are added by a later call."""
+    relevant = {event.id: event for event in events if event.kind in DATA_LOSS_EVENTS}
     capacity = max(0, PENDING_EVENTS_MAX - len(status.pending_events))
     new_ids = sorted(relevant.keys() - status.event_ids)[:capacity]
     return replace(

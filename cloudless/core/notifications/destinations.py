@@ -1,4 +1,4 @@
-"""Look up and validate notification destinations, and select the coordinator that sends to them."""
+"""Look up and validate notification destinations."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import re
 from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.model import NotificationDestination, NotificationStatus
-from cloudless.core.problems.coordinator_problems import Observations
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import InvalidSpec, NotFound, Problem
 
@@ -57,13 +56,3 @@ def check_destination(name: str, url: str, *, heartbeat: bool) -> None:
         problems.append(Problem("url", "must be an Apprise URL, such as ntfys://HOST/TOPIC or jsons://HOST/PATH"))
     if problems:
         raise InvalidSpec(problems)
-
-
-def select_sender(observed: Observations) -> str:
-    """Return the ID of the coordinator that sends notifications, or "" if the voters are not known yet.
-
-    Without a leader, the coordinators that can reach each other select the same sender. A coordinator that sees no
-    leader only because its own etcd member has failed does not select itself.
-    """
-    healthy = observed.responding - observed.health_problems.keys()
-    return observed.leader_id or min(healthy or observed.responding, default="")

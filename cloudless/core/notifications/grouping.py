@@ -8,9 +8,24 @@ from dataclasses import dataclass, field
 from cloudless.core.cluster_problem import CRITICAL, WARNING, ClusterProblem
 from cloudless.core.model import NotifiedProblem
 from cloudless.core.model.node_condition import SHUTTING_DOWN
+from cloudless.core.problems.catalog import WORKLOAD_KINDS
 
 _OFFLINE = "node-offline"
 _EQUIVALENT_KINDS = {SHUTTING_DOWN: _OFFLINE, "no-leader": "no-quorum"}
+FAILED_ATTEMPTS = frozenset(
+    {
+        "backup-failing",
+        "backup-not-copied",
+        "run-failed",
+        "state-backup-check-failed",
+        "state-backup-failing",
+        "volume-backup-failed",
+        "volume-backup-overdue",
+        "volume-backup-pruning-failed",
+        "volume-backup-unverified",
+    }
+)
+"""The kinds of problems that outlast their cause, because only the next successful run or backup clears them."""
 
 
 @dataclass(slots=True)
@@ -65,6 +80,16 @@ def list_namespaces(group: ProblemGroup) -> set[str]:
     return {name.partition("/")[0] for name in names}
 
 
+def list_disrupted_namespaces(outage: ProblemGroup) -> set[str]:
+    """Return the namespaces in which an outage currently leaves a workload without any ready replica."""
+    unavailable = (problem for problem in outage.related if problem.causes and problem.severity == CRITICAL)
+    return {problem.subject.partition("/")[0] for problem in unavailable}
+
+
+def is_workload_problem_in(problem: ClusterProblem, namespaces: set[str]) -> bool:
+    return problem.kind in WORKLOAD_KINDS and problem.subject.partition("/")[0] in namespaces
+
+
 def may_result_from(problem: ClusterProblem, outage: NotifiedProblem) -> bool:
     """Return whether a node's outage may explain a problem that does not name the outage as its cause.
 
@@ -72,5 +97,7 @@ def may_result_from(problem: ClusterProblem, outage: NotifiedProblem) -> bool:
     """
     if is_outage(key_of(problem)):
         return False
+    if problem.kind in FAILED_ATTEMPTS or problem.kind == "tasks-unplaced":
+        return True  # any node may store or verify the backups of a namespace, or have room for its tasks
     namespace, separator, _ = problem.subject.partition("/")
     return namespace in outage.namespaces if separator else outage_key_of(key_of(problem)) == outage.key

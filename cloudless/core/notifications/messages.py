@@ -21,11 +21,16 @@ _FIX_LENGTH_MAX = 600
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
-    """The contents of one notification. `failing_since_ms` is set if the previous delivery failed."""
+    """The contents of one notification.
+
+    `residual` lists the failed attempts that remain after a resolved outage. `failing_since_ms` is set if the previous
+    delivery failed.
+    """
 
     new: tuple[ProblemGroup, ...] = ()
     reminders: tuple[ProblemGroup, ...] = ()
     resolved: tuple[NotifiedProblem, ...] = ()
+    residual: tuple[ProblemGroup, ...] = ()
     events: tuple[str, ...] = ()
     failing_since_ms: int = 0
 
@@ -51,6 +56,7 @@ def format_report(report: Report, origin: str) -> Message:
         *_describe_groups(report.reminders, "Reminder"),
         *([f"Resolved: {problem.summary}"] for problem in report.resolved[:PROBLEMS_SHOWN_MAX]),
         *([line] for line in _count_omitted(report.resolved, "Resolved")),
+        *_describe_groups(report.residual, "Remaining"),
     ]
     if report.failing_since_ms:
         since = format_time(report.failing_since_ms)

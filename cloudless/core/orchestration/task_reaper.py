@@ -22,7 +22,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from cloudless.core import keys
-from cloudless.core.model import RolloutPhase, WorkloadMode, WorkloadRecord
+from cloudless.core.model import NotificationDestination, NotificationStatus, RolloutPhase, WorkloadMode, WorkloadRecord
+from cloudless.core.model.event import DATA_LOSS_EVENTS
 from cloudless.core.orchestration.node_downtime import REMOVED_S, node_downtime_s
 from cloudless.core.orchestration.restart_backoff import TRACKED_EXITS_MAX
 from cloudless.core.orchestration.revisions import find_rollout
@@ -35,6 +36,7 @@ from cloudless.core.volumes.drive_fencing import may_write
 
 Ref = tuple[str, str]
 EVENTS_PER_CHANGE = 200
+DATA_LOSS_RETENTION_MS = 2 * 3_600_000
 RECENT_MS = 600_000
 """How long an exit counts toward the backoff. This is ten times the maximum backoff."""
 
@@ -62,14 +64,31 @@ def find_workload_refs(view: View) -> set[Ref]:
     return {(task.desired.namespace, task.desired.workload) for task in view.tasks.values()}
 
 
-def plan_event_reap(view: View, keep: int = 5_000) -> tuple[Change, ...]:
-    """Plan the deletion of all but the newest `keep` events.
+def plan_event_reap(view: View, now_ms: int, keep: int = 5_000) -> tuple[Change, ...]:
+    """Plan the deletion of all but the newest `keep` events, and of old data loss events, which have no lease.
 
-    A busy cluster produces too many events to keep all of them until their lease expires.
+    A busy cluster produces too many events to keep all of them until their lease expires. Other events never push out
+    a data loss event that a notification destination has yet to queue.
     """
-    surplus = sorted(view.events)[: max(0, len(view.events) - keep)]
+    losses = {event_id for event_id, event in view.events.items() if event.kind in DATA_LOSS_EVENTS}
+    queued = _select_queued_events(view, losses)
+    expired = {event_id for event_id in queued if abs(now_ms - view.events[event_id].at_ms) > DATA_LOSS_RETENTION_MS}
+    unqueued = losses - queued
+    remaining = [*sorted(view.events.keys() - unqueued - expired), *sorted(unqueued)]
+    surplus = [*sorted(expired), *remaining[: max(0, len(remaining) - keep)]]
     batches = (tuple(surplus[start : start + EVENTS_PER_CHANGE]) for start in range(0, len(surplus), EVENTS_PER_CHANGE))
     return tuple(Change(deletes=tuple(map(keys.event, batch)), reason="delete old events") for batch in batches)
+
+
+def _select_queued_events(view: View, event_ids: set[str]) -> set[str]:
+    """Return the events that every notification destination has queued or received."""
+    for name, destination in view.entries_of(keys.Kind.NOTIFICATION_DESTINATION).items():
+        if isinstance(destination.record, NotificationDestination) and not destination.record.heartbeat:
+            status = view.entries_of(keys.Kind.NOTIFICATION_STATUS).get(name)
+            if status is None or not isinstance(status.record, NotificationStatus):
+                return set()
+            event_ids = event_ids.intersection(status.record.event_ids)
+    return event_ids
 
 
 def _reap_workload(view: View, namespace: str, name: str, now_ms: int, keep: int) -> list[Change]:

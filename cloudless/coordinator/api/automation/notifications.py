@@ -12,6 +12,7 @@ from cloudless.coordinator.api.state_access import WriteDecision, deadline_s, se
 from cloudless.coordinator.identity.secret_encryption import decrypt_destination_url, encrypt_destination_url
 from cloudless.core import keys
 from cloudless.core.model import NotificationDestination
+from cloudless.core.notifications.data_loss_events import build_initial_status
 from cloudless.core.notifications.destinations import (
     DESTINATIONS_MAX,
     LEVEL,
@@ -50,8 +51,11 @@ class NotificationHandlers:
             destination = replace(existing or self._build_destination(request), service=service)
             sealed = encrypt_destination_url(self._issuer.get_cluster_key(), destination, request.url)
             event = self._access.event("DestinationSet", f"destination/{name}", f"the service is {service}")
+            puts = [PutRecord(keys.notification_destination(name), sealed), event]
+            if existing is None and not request.heartbeat:
+                puts.append(PutRecord(keys.notification_status(name), build_initial_status(view.events.values())))
             change = Change(
-                puts=(PutRecord(keys.notification_destination(name), sealed), event),
+                puts=tuple(puts),
                 preconditions=(self._require_unchanged(name),),
                 reason=f"set the notification destination {name}",
             )

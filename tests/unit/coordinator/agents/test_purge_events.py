@@ -1,11 +1,8 @@
 """An early purge of a deleted volume is recorded exactly once, without the leader's controllers."""
 
-import pytest
-
 from cloudless.coordinator.agents.admission import AgentAdmission
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.agents.volume_purge_events import PurgeEvents
-from cloudless.coordinator.state.expiry_leases import RollingLease
 from cloudless.core.model import HeldVolume, Severity, TrashedVolume
 from tests.harness.builders import build_node
 from tests.harness.virtual_time import virtually
@@ -23,11 +20,9 @@ def build_info(purged, retained=0):
     return build_node("n1", trash=tuple(trash))
 
 
-@pytest.mark.parametrize("loses_lease", [False, True])
 @virtually
-async def test_each_purge_is_recorded_with_the_report_of_its_node(loses_lease):
+async def test_each_purge_is_recorded_with_the_report_of_its_node():
     async with leading() as cluster:
-        lease = RollingLease(cluster.store, CLOCK)
         admission = AgentAdmission(
             cluster.replica,
             cluster.committer,
@@ -36,10 +31,8 @@ async def test_each_purge_is_recorded_with_the_report_of_its_node(loses_lease):
             max_concurrent=1,
             min_period_s=1.0,
             require_capacity=lambda: None,
-            purge_events=PurgeEvents("c1", lease, CLOCK),
+            purge_events=PurgeEvents("c1", CLOCK),
         )
-        if loses_lease:
-            await cluster.store.revoke(await lease.current(), timeout_s=5)
         for purged, retained in ((0, 2), (1, 1), (1, 2), (100, 0), (100, 0)):
             await admission.enroll(build_info(purged, retained))
             await CLOCK.sleep(1)

@@ -16,8 +16,8 @@ from cloudless.coordinator.problems.monitor import ProblemMonitor
 from cloudless.core import keys
 from cloudless.core.identity.authorization import Caller
 from cloudless.core.identity.key_rotation import keys_in_use
-from cloudless.core.model import ClusterRecord, NotificationStatus, Role
-from cloudless.core.notifications.destinations import DESTINATIONS_MAX
+from cloudless.core.model import ClusterRecord, EventRecord, NotificationStatus, Role
+from cloudless.core.notifications.destinations import DESTINATIONS_MAX, status_of
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Unavailable
 from cloudless.rpc.v1 import notification_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -158,3 +158,11 @@ async def test_a_key_rotation_re_encrypts_the_urls(tmp_path):
         await api.put(put.key, put.record)
         assert key.name in keys_in_use(view)
         assert plan_secret_reencryption(view, issuer, key) is None
+
+
+async def test_a_new_destination_skips_the_existing_events_but_a_new_url_does_not(tmp_path):
+    async with serving_api(tmp_path) as api:
+        for name in ("before", "after"):
+            await api.put(keys.event(name), EventRecord(id=name, at_ms=1, kind="VolumeDeleted", subject="", message=""))
+            await api.set(url=f"json://localhost/{name}", heartbeat=False)
+        assert status_of(api.service.view, "ops").event_ids == ("before",)

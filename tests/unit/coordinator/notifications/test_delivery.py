@@ -198,3 +198,13 @@ async def test_a_destination_that_is_deleted_during_a_delivery_leaves_no_status(
         await cluster.memory.txn(Txn(then=(Delete(keys.notification_destination("ops")),)), timeout_s=1)
         await cluster.settle()
         assert not cluster.service.view.entries_of(keys.Kind.NOTIFICATION_STATUS)
+
+
+@virtually
+async def test_a_leader_that_keeps_changing_does_not_silence_the_notifications(tmp_path):
+    async with notifying(tmp_path, "ops") as cluster:
+        cluster.shop.cut_power("h1")
+        for leader_id in ("h2", "h3") * 5:
+            cluster.observe(leader_id=leader_id)
+            await CLOCK.sleep(23)
+        assert cluster.received["ops"] == [OFFLINE]

@@ -6,7 +6,8 @@ import pytest
 
 from cloudless.core.cluster_problem import CRITICAL, ERROR, WARNING
 from cloudless.core.model import EventRecord, NotificationStatus, NotifiedProblem
-from cloudless.core.notifications.data_loss_events import PENDING_EVENTS_MAX, queue_events
+from cloudless.core.notifications.data_loss_events import PENDING_EVENTS_MAX, build_initial_status, queue_events
+from cloudless.core.notifications.grouping import FAILED_ATTEMPTS
 from cloudless.core.notifications.markup import disable_markup
 from cloudless.core.notifications.messages import format_report
 from cloudless.core.notifications.planner import NAMESPACED_PROBLEMS_MAX, NotificationPlanner
@@ -20,6 +21,7 @@ def problem(kind, subject, severity=ERROR, **fields):
 
 OFFLINE = problem("node-offline", "h1", workloads=["shop/db"])
 CRASH = problem("workload-crash-looping", "shop/web")
+FAILED_RUN = problem("run-failed", "shop/report")
 
 
 class Destination:
@@ -32,9 +34,8 @@ class Destination:
         for _ in range(duration_s // step_s):
             self.now_s += step_s
             self.planner.update(self.status, problems, self.now_s)
-            report, delivered = self.planner.plan(self.now_s * 1000, is_leader=is_leader)
+            report, self.status = self.planner.plan(self.now_s * 1000, is_leader=is_leader)
             if not report.is_empty:
-                self.status = delivered
                 self.messages.append(format_report(report, "Sent by h2."))
         return [message.title.removeprefix("cloudless: ") for message in self.messages[count:]]
 
@@ -90,6 +91,47 @@ def test_a_workload_that_does_not_recover_with_its_node_is_sent_before_the_all_c
     assert ops.run(600, CRASH) == [f"Error: {CRASH.message}", "Resolved: node-offline h1"]
 
 
+def test_a_long_power_cut_of_a_host_with_a_database_jobs_and_backups_is_one_message_and_one_all_clear(ops):
+    coordinator = problem("coordinator-down", "h1")
+    database = problem("workload-waiting", "shop/db", CRITICAL)
+    backups = [problem("volume-backup-failed", "blog/data"), problem("volume-backup-overdue", "shop/db-data")]
+
+    def outage(*consequences):
+        return [OFFLINE, *(replace(other, causes=(OFFLINE.id,)) for other in (coordinator, database, *consequences))]
+
+    assert ops.run(30, coordinator) + ops.run(300, *outage()) == ["Critical: node-offline h1"]
+    assert ops.run(7200, *outage(*backups), CRASH, FAILED_RUN) == []
+    assert ops.run(280, database, CRASH, FAILED_RUN, *backups) == []
+    assert ops.run(1800, FAILED_RUN, *backups) == ["Resolved: node-offline h1"]
+    assert ops.messages[-1].body.count("Remaining: ") == 3
+    assert ops.run(3600, FAILED_RUN) + ops.run(200) == []
+    assert ops.status.problems == ()
+
+
+@pytest.mark.parametrize(("message", "label"), [("the next run failed", "Error"), (FAILED_RUN.message, "Reminder")])
+def test_a_failure_that_repeats_or_persists_after_an_outage_gets_its_own_messages(ops, message, label):
+    assert len(ops.run(100, OFFLINE, FAILED_RUN) + ops.run(200, FAILED_RUN)) == 2
+    assert ops.run(12 * 3600, replace(FAILED_RUN, message=message), step_s=60) == [f"{label}: {message}"]
+    assert ops.run(100) == [f"Resolved: {message}"]
+
+
+def test_an_unavailable_database_hides_neither_damaged_backups_nor_other_namespaces(ops):
+    outage = OFFLINE, problem("workload-waiting", "shop/db", CRITICAL, causes=[OFFLINE.id])
+    ops.run(100, *outage)
+    others = problem("workload-failed", "blog/web"), problem("volume-backup-damaged", "shop/db-data")
+    assert ops.run(400, *outage, *others) == [f"Error: {other.message}" for other in others]
+
+
+def test_the_kinds_of_failed_attempts_exist():
+    assert FAILED_ATTEMPTS.issubset(KINDS)
+
+
+def test_problems_that_end_at_about_the_same_time_share_one_all_clear(ops):
+    other = problem("workload-degraded", "blog/web")
+    ops.run(100, OFFLINE, other)
+    assert ops.run(40, other) + ops.run(200) == ["Resolved: node-offline h1 (and 1 more)"]
+
+
 def test_a_problem_is_not_resolved_while_its_state_is_unknown(ops):
     ops.run(100, problem("disk-pressure", "h1"))
     assert ops.run(600, OFFLINE) == ["Error: node-offline h1"]
@@ -106,11 +148,12 @@ def test_many_problems_are_one_short_message_and_cannot_hide_an_outage(ops):
 
 def test_every_new_event_is_sent_once_even_if_the_queue_was_full(ops):
     events = [
-        EventRecord(id=f"{number:04}", at_ms=number, kind="VolumeDeleted", subject=f"volume/a/v{number}", message="")
+        EventRecord(id=f"{number:04}", at_ms=0, kind="VolumeDeleted", subject=f"volume/a/v{number}", message="")
         for number in range(PENDING_EVENTS_MAX + 20)
     ]
+    ops.status = build_initial_status(events[:5])
     for _ in range(3):
-        ops.status = queue_events(ops.status, events, since_ms=5)
+        ops.status = queue_events(ops.status, events)
         ops.run(200)
     sent = [word for message in ops.messages for word in message.body.split() if word.startswith("volume/")]
     assert sent == [event.subject for event in events[5:]]

@@ -2,7 +2,6 @@
 
 import re
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
@@ -11,7 +10,6 @@ from cloudless.coordinator.api.storage.data_loss_warnings import (
     find_scale_warnings,
     find_spec_warnings,
 )
-from cloudless.coordinator.controllers.event_messages import describe_transition
 from cloudless.core import keys
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
 from cloudless.core.model import (
@@ -27,8 +25,10 @@ from cloudless.core.model import (
 from cloudless.core.orchestration.node_downtime import runtime_key
 from cloudless.core.orchestration.rebalance import may_move
 from cloudless.core.orchestration.volumes.move_requests import plan_volume_move
+from cloudless.core.plan import Change, PutRecord
 from cloudless.core.problems.problem_list import find_suspects, find_workload_problems
 from cloudless.core.tasks.node_features import FIELDS_OF_0_4
+from cloudless.core.volumes.displacement_events import add_displacement_events
 from cloudless.core.volumes.image_volumes import keeps_image_volumes
 from cloudless.core.volumes.status import list_volumes
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -312,15 +312,19 @@ def test_the_volume_moves_with_the_claims_but_not_to_an_older_agent():
 
 def test_the_replacement_of_the_volume_is_an_event():
     stage, node = deploy_with_data()
-    before = stage.volume(NAME)
+    before, view, key = stage.volume(NAME), stage.cluster.machine, keys.volume("default", NAME)
+
+    def list_events(volume):
+        return [put.record for put in add_displacement_events(view, Change(puts=(PutRecord(key, volume),)), 5).puts[1:]]
+
     stage.silence(node)
     stage.go_on()
     after = stage.volume(NAME)
-    ((kind, subject, message, _),) = describe_transition(SimpleNamespace(before=before, after=after))
-    assert (kind, subject) == ("VolumeReplaced", f"volume/default/{NAME}")
-    assert f"the data on node {node} and starts on node {after.node_id} with an empty volume" in message
-    adopted = replace(after, id=before.id, node_id=node)
-    assert list(describe_transition(SimpleNamespace(before=after, after=adopted))) == []
+    assert list_events(after) == list_events(replace(after, id=before.id, node_id=node)) == []
+    stage.cluster.put(key, before)
+    (event,) = list_events(after)
+    assert (event.kind, event.subject) == ("VolumeReplaced", f"volume/default/{NAME}")
+    assert f"the data on node {node} and starts on node {after.node_id} with an empty volume" in event.message
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,53 @@
+"""Add an event to each change of the leader that displaces a volume's data, so that a crash cannot lose the event."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from cloudless.core import keys
+from cloudless.core.model import EventRecord, Severity, VolumeRecord
+from cloudless.core.plan import Change, PutRecord
+from cloudless.core.state.cluster_view import View
+from cloudless.core.volumes.volume_lookup import find_volume
+
+
+def add_displacement_events(view: View, change: Change, now_ms: int) -> Change:
+    """Return the change with its events. Its preconditions ensure that it overwrites the volume records in `view`."""
+    events = [
+        PutRecord(keys.event(event.id), event)
+        for put in change.puts
+        if isinstance(put.record, VolumeRecord) and (event := _build_event(view, put.record, now_ms))
+    ]
+    return replace(change, puts=(*change.puts, *events)) if events else change
+
+
+def _build_event(view: View, volume: VolumeRecord, now_ms: int) -> EventRecord | None:
+    stored = find_volume(view, volume.namespace, volume.name)
+    if stored is None or stored.record.id == volume.id or not (description := _describe(stored.record, volume)):
+        return None
+    kind, message, severity = description
+    leader = next(iter(view.candidates()), None)
+    return EventRecord(
+        id=f"{now_ms:013d}-{volume.id}",
+        at_ms=now_ms,
+        kind=kind,
+        subject=f"volume/{volume.namespace}/{volume.name}",
+        message=message,
+        severity=severity,
+        source=leader.record.coordinator_id if leader else "",
+        term=leader.term if leader else 0,
+    )
+
+
+def _describe(before: VolumeRecord, after: VolumeRecord) -> tuple[str, str, Severity] | None:
+    if after.restore is not None and after.restore.id == after.id:
+        message = f"restored from backup {after.restore.source.snapshot_id[:8]} on node {after.node_id}"
+        previous = f"; the previous data on node {before.node_id} was not deleted" if before.node_id else ""
+        return "VolumeRestored", message + previous, Severity.INFO
+    if before.node_id and after.replaced_id == before.id:
+        message = (
+            f"the task cannot use the data on node {before.node_id} and starts on node {after.node_id} with an empty "
+            "volume; the previous data is kept, and you can restore it with `cloudless volume adopt`"
+        )
+        return "VolumeReplaced", message, Severity.WARNING
+    return None
