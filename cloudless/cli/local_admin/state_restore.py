@@ -45,7 +45,7 @@ class StateRestoreRequest:
 def fetch_state(source: RecoverySource, directory: Path) -> DownloadedState:
     click.echo(f"reading the cluster state from {source.target.url}", err=True)
     state = asyncio.run(download_newest_state(source, directory, lambda text: click.echo(f"warning: {text}", err=True)))
-    click.echo(f"the cluster state of {format_time(state.manifest.created_at_ms)} is intact", err=True)
+    click.echo(f"the cluster state saved at {format_time(state.manifest.created_at_ms)} is intact", err=True)
     return state
 
 

@@ -13,6 +13,7 @@ import click
 from cloudless.adapters.restic.binary_lookup import find_restic
 from cloudless.adapters.restic.ssh import scan_host_keys
 from cloudless.cli.local_admin.state_restore import fetch_state
+from cloudless.core.text.encodings import decode_key_file
 from cloudless.core.volume_backups.targets import find_ssh_server, is_directory, is_s3, parse_target, validate_target
 from cloudless.errors import InvalidSpec, Problem, ToolMissing
 from cloudless.etcd.progress import report_to_stderr
@@ -60,6 +61,8 @@ def _report_postponed(reason: str) -> None:
 
 def _read_text(path: Path, origin: str) -> str:
     try:
-        return path.read_text(encoding="utf-8-sig", errors="replace")
+        return decode_key_file(path.read_bytes())
+    except ValueError as error:
+        raise InvalidSpec([Problem(origin, f"{path} {error}")]) from error
     except OSError as error:
         raise InvalidSpec([Problem(origin, f"cannot read {path}: {error.strerror}")]) from error

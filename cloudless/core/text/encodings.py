@@ -37,3 +37,11 @@ def decode_text(raw: bytes) -> str:
             raise ValueError("contains truncated or invalid UTF-16; save it as UTF-8") from error
         line = raw.count(b"\n", 0, error.start) + 1
         raise ValueError(f"is not UTF-8 text (line {line}, byte {error.start}); save it as UTF-8") from error
+
+
+def decode_key_file(raw: bytes) -> str:
+    """Decode a file with keys or certificates. Raises ValueError.
+
+    Line endings are normalized and lines are stripped, because OpenSSH rejects a key that an editor has reformatted.
+    """
+    return "".join(f"{line.strip()}\n" for line in decode_text(raw).strip().splitlines())

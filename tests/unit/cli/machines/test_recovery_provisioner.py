@@ -1,6 +1,6 @@
 """`node add --restore` uses only empty hosts, can be repeated, and keeps secrets out of command lines."""
 
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -74,3 +74,12 @@ def test_a_missing_key_or_credential_is_reported(tmp_path, key, error):
     (tmp_path / "key").write_text(key)
     with pytest.raises(InvalidSpec, match=error):
         read_source(URL, tmp_path / "key", {})
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_key_files_may_be_saved_by_any_editor(tmp_path, monkeypatch, encoding):
+    monkeypatch.setattr("cloudless.cli.machines.recovery_source.scan_host_keys", AsyncMock(return_value="host key"))
+    (tmp_path / "key").write_text("recovery-key\r\n", encoding)
+    (tmp_path / "ssh").write_text("\r\n  PRIVATE KEY \r\n  data", encoding)
+    source = read_source("sftp://user@host/path", tmp_path / "key", {"SFTP_KEY_FILE": str(tmp_path / "ssh")})
+    assert (source.recovery_key, source.credentials.ssh_private_key) == ("recovery-key", "PRIVATE KEY\ndata\n")
