@@ -15,6 +15,7 @@ from cloudless.core.compose.names import NAME_ANNOTATION
 from cloudless.core.compose.plan.project_workloads import get_service_name, is_stopped
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
+from cloudless.core.volumes.names import parse_name
 from cloudless.errors import CloudlessError, Denied, InvalidSpec
 from cloudless.rpc.v1.cluster_pb2 import GetStatusRequest
 from cloudless.rpc.v1.network_pb2 import Exposure
@@ -85,16 +86,28 @@ def list_statuses(client: Client, namespace: str, workloads: Iterable[Workload])
     return [_read_status(client, workload, tasks) for workload in workloads]
 
 
-def list_problems(client: Client, namespace: str, workloads: Iterable[Workload]) -> list[ClusterProblem]:
-    """Return the cluster problems that affect the workloads, and their causes."""
+def list_problems(client: Client, namespace: str, workloads: Sequence[Workload]) -> list[ClusterProblem]:
+    """Return the cluster problems that affect the workloads or their volumes, and their causes."""
     try:
         problems = client.call(GET_STATUS, GetStatusRequest(namespace=namespace)).cluster_problems
     except CloudlessError:  # The tasks are still worth listing.
         return []
     names = {f"{namespace}/{workload.record.name}" for workload in workloads}
-    selected = [problem for problem in problems if not names.isdisjoint(problem.workloads)]
+    selected = [
+        problem
+        for problem in problems
+        if not names.isdisjoint(problem.workloads)
+        or any(_uses_volume(workload, volume) for workload in workloads for volume in problem.volumes)
+    ]
     ids = {problem_id for problem in selected for problem_id in (problem.id, *problem.causes)}
     return [problem for problem in problems if problem.id in ids]
+
+
+def _uses_volume(workload: Workload, qualified_name: str) -> bool:
+    namespace, _, name = qualified_name.partition("/")
+    record, parsed = workload.record, parse_name(name)
+    is_mounted = parsed.workload == record.name if parsed else any(mount.claim == name for mount in record.spec.volumes)
+    return namespace == record.namespace and is_mounted
 
 
 def list_addresses(exposure: Exposure, tasks: Iterable[Task]) -> tuple[str, ...]:

@@ -73,7 +73,7 @@ def plan_restores(view: View, free_bytes: Mapping[str, int] = UNMEASURED) -> Res
         elif missing:
             downloads += missing
         elif restore.phase is RestorePhase.DOWNLOADING:
-            changes.append(_begin_switch(view, volumes))
+            changes.append(_start_switch(view, volumes))
         elif not any(_is_in_use(view, volume.record) for volume in volumes):
             changes.append(_switch_volumes(view, volumes))
     return RestorePlan((*changes, *filter(None, [assignment])), tuple(downloads))
@@ -121,7 +121,7 @@ def _assign_node(view: View, volumes: Sequence[StoredVolume], free_bytes: Mappin
     return _update_restores(volumes, reason, node_id=node.id, agent_id=node.agent_id, message="")
 
 
-def _begin_switch(view: View, volumes: Sequence[StoredVolume]) -> Change:
+def _start_switch(view: View, volumes: Sequence[StoredVolume]) -> Change:
     node = view.nodes[get_restore(volumes[0]).node_id]
     if not node.schedulable and any(_is_in_use(view, volume.record) for volume in volumes):
         error = f"node {node.id} was cordoned or drained during the restore, so the tasks would not start again"
