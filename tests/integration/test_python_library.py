@@ -1,6 +1,6 @@
 """Run every example of the client library's guide on a cluster of three coordinators with TLS.
 
-The examples depend on each other, so they run in the order of the guide. The last example removes what they created.
+The examples depend on each other, so they run in the order of the guide. They delete all of their workloads.
 """
 
 import os
@@ -18,6 +18,7 @@ from tests.docker_engine import IMAGE, find_lack
 from tests.integration.cluster import COORDINATORS, LocalCluster
 from tests.integration.trusted import Trusted
 from tests.python_examples import FILES, list_examples
+from tests.restic_binary import needs_restic
 from tests.waiting import DEADLINE_S
 
 pytestmark = [
@@ -88,6 +89,7 @@ def run_example(cluster, docker_daemon, tmp_path, monkeypatch):
     return run
 
 
+@needs_restic
 def test_all_examples_and_open_streams_continue_when_the_leader_fails(cluster, run_example):
     """The leader is killed while the first example waits for its rollout. Every program tries that leader first."""
     leader = cluster.leader()

@@ -13,12 +13,12 @@ import click
 
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.output.formats import show_result
+from cloudless.client.operations.volume_backups.backups import KEY_PENDING_WARNING
 from cloudless.client.operations.volume_backups.targets import confirm_recovery_key, fetch_recovery_key
 from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import BackupError, Denied
 
-PENDING_WARNING = "the recovery key has not been saved yet; an admin must run `cloudless backup key`"
 _ADVICE = (
     "Store the recovery key outside the cluster now, for example in a password manager. It is not shown again. "
     "If you lose the cluster, you cannot restore any backup without the key."
@@ -49,7 +49,7 @@ def show_result_with_key(
         click.echo(f"The recovery key was written to {key_file}. {_ADVICE}" if key_file else _ADVICE, err=True)
         confirm_recovery_key(client, key)
     elif is_pending:
-        warn(PENDING_WARNING)
+        warn(KEY_PENDING_WARNING)
     elif key_file is not None:
         warn(f"{key_file} was not written, because an admin has already received the recovery key")
 

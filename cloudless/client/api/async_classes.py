@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from os import PathLike
 from typing import Self
 
 from cloudless.client.api.async_bridge import AsyncStream, run_in_thread
+from cloudless.client.api.backups import Backup, Backups
 from cloudless.client.api.cluster import Cluster
 from cloudless.client.api.compose import Compose
 from cloudless.client.api.compose_results import (
@@ -23,10 +25,81 @@ from cloudless.client.api.images import Image, Images
 from cloudless.client.api.logs import LogLine
 from cloudless.client.api.nodes import Node, Nodes
 from cloudless.client.api.routes import Route, Routes
+from cloudless.client.api.runs import Run, Runs
 from cloudless.client.api.secrets import Secret, Secrets
 from cloudless.client.api.tasks import ExecResult, Task, Tasks
 from cloudless.client.api.volumes import Volume, Volumes
 from cloudless.client.api.workloads import Rollout, Workload, WorkloadChange, Workloads
+
+
+class AsyncBackups:
+    """The asyncio variant of `Backups`."""
+
+    def __init__(self, blocking: Backups) -> None:
+        self._blocking = blocking
+
+    async def list(self, name: str | None = None, *, namespace: str | None = None) -> tuple[Backup, ...]:
+        """Return the backups of one volume or of all volumes, including deleted volumes, sorted by volume and time."""
+        return await run_in_thread(lambda: self._blocking.list(name, namespace=namespace))
+
+    async def run(self, name: str, *, namespace: str | None = None, timeout: float = 3600.0) -> Backup:
+        """Back up a volume now, and wait until the backup is stored. The method does not wait for its verification.
+
+        Raises:
+            NotFound: The volume does not exist.
+            Conflict: There is no target and no other node, or the volume is being moved or restored.
+            BackupError: The backup failed.
+            WaitTimeout: The backup has not finished after `timeout`. It continues.
+        """
+        return await run_in_thread(lambda: self._blocking.run(name, namespace=namespace, timeout=timeout))
+
+    async def restore(
+        self,
+        name: str,
+        *,
+        namespace: str | None = None,
+        backup_id: str | None = None,
+        at: datetime | None = None,
+        new_name: str | None = None,
+        node_id: str | None = None,
+        only: bool = False,
+        again: bool = False,
+        timeout: float = 3600.0,
+    ) -> tuple[Volume, ...]:
+        """Restore a volume from a backup, and return it, followed by the volumes that were restored together with it.
+
+        The volume's tasks restart with the restored data, and the previous data is kept as a copy. Repeating the call
+        has no further effect. With a `timeout` of 0, the method does not wait.
+
+        Args:
+            backup_id: Restore this backup. Default: the newest good backup.
+            at: Restore the newest good backup up to this time, which must have a time zone.
+            new_name: Restore the backup as a new volume in the same namespace, and leave the original unchanged.
+            node_id: Restore the volume on this node. Default: chosen automatically.
+            only: Do not restore the volumes that were backed up together with this volume.
+            again: Restore the backup even if the volume was last restored from the same backup.
+
+        Raises:
+            InvalidSpec: An argument is empty, `at` has no time zone, or both `at` and `backup_id` are set.
+            NotFound: The volume has no matching backup.
+            AlreadyExists: A volume named `new_name` already exists.
+            Conflict: The backup is unusable or ambiguous, no node is suitable, or the restore was canceled.
+            BackupError: The restore failed, and the volume is unchanged.
+            WaitTimeout: The restore has not finished after `timeout`. It continues.
+        """
+        return await run_in_thread(
+            lambda: self._blocking.restore(
+                name,
+                namespace=namespace,
+                backup_id=backup_id,
+                at=at,
+                new_name=new_name,
+                node_id=node_id,
+                only=only,
+                again=again,
+                timeout=timeout,
+            )
+        )
 
 
 class AsyncCluster:
@@ -39,6 +112,11 @@ class AsyncCluster:
     def workloads(self) -> AsyncWorkloads:
         """The workloads."""
         return AsyncWorkloads(self._blocking.workloads)
+
+    @property
+    def runs(self) -> AsyncRuns:
+        """The scheduled, manual and pre-deploy runs of workloads."""
+        return AsyncRuns(self._blocking.runs)
 
     @property
     def tasks(self) -> AsyncTasks:
@@ -54,6 +132,11 @@ class AsyncCluster:
     def volumes(self) -> AsyncVolumes:
         """The persistent volumes."""
         return AsyncVolumes(self._blocking.volumes)
+
+    @property
+    def backups(self) -> AsyncBackups:
+        """The backups of volumes."""
+        return AsyncBackups(self._blocking.backups)
 
     @property
     def secrets(self) -> AsyncSecrets:
@@ -433,6 +516,44 @@ class AsyncRoutes:
     async def list(self, *, namespace: str | None = None) -> tuple[Route, ...]:
         """Return the routes."""
         return await run_in_thread(lambda: self._blocking.list(namespace=namespace))
+
+
+class AsyncRuns:
+    """The asyncio variant of `Runs`."""
+
+    def __init__(self, blocking: Runs) -> None:
+        self._blocking = blocking
+
+    async def start(self, name: str, args: Sequence[str] = (), *, namespace: str | None = None) -> Run:
+        """Run a workload once, now. The method does not wait for the run.
+
+        Args:
+            args: Replace the workload's `args` for this run. Its `command` or the image's entrypoint is kept.
+
+        Raises:
+            NotFound: The workload does not exist.
+            Conflict: The run may not overlap with an active run, or a replica is using an exclusive volume.
+            InvalidSpec: `args` is a single string, or is too long.
+        """
+        return await run_in_thread(lambda: self._blocking.start(name, args, namespace=namespace))
+
+    async def wait(self, run: Run, *, timeout: float = 3600.0) -> Run:
+        """Wait until a run has succeeded, and return its final state.
+
+        Raises:
+            RolloutFailed: The run failed, timed out, or was stopped or skipped. `list` returns its exit code.
+            NotFound: The workload was deleted, or its history no longer contains the run.
+            WaitTimeout: The run has not ended after `timeout`. It continues.
+        """
+        return await run_in_thread(lambda: self._blocking.wait(run, timeout=timeout))
+
+    async def list(self, name: str, *, namespace: str | None = None) -> tuple[Run, ...]:
+        """Return the recent runs of a workload, oldest first.
+
+        Raises:
+            NotFound: The workload does not exist.
+        """
+        return await run_in_thread(lambda: self._blocking.list(name, namespace=namespace))
 
 
 class AsyncSecrets:

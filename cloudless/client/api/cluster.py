@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import Self
 
+from cloudless.client.api.backups import Backups
 from cloudless.client.api.compose import Compose
 from cloudless.client.api.events import Events
 from cloudless.client.api.images import Images
 from cloudless.client.api.nodes import Nodes
 from cloudless.client.api.routes import Routes
+from cloudless.client.api.runs import Runs
 from cloudless.client.api.secrets import Secrets
 from cloudless.client.api.session import SessionBound
 from cloudless.client.api.tasks import Tasks
@@ -28,6 +30,11 @@ class Cluster(SessionBound):
         return Workloads(self._session)
 
     @property
+    def runs(self) -> Runs:
+        """The scheduled, manual and pre-deploy runs of workloads."""
+        return Runs(self._session)
+
+    @property
     def tasks(self) -> Tasks:
         """The tasks."""
         return Tasks(self._session)
@@ -41,6 +48,11 @@ class Cluster(SessionBound):
     def volumes(self) -> Volumes:
         """The persistent volumes."""
         return Volumes(self._session)
+
+    @property
+    def backups(self) -> Backups:
+        """The backups of volumes."""
+        return Backups(self._session)
 
     @property
     def secrets(self) -> Secrets:

@@ -2,6 +2,7 @@
 
 from cloudless.client.api.async_bridge import AsyncStream
 from cloudless.client.api.async_classes import (
+    AsyncBackups,
     AsyncCluster,
     AsyncCompose,
     AsyncEvents,
@@ -9,11 +10,13 @@ from cloudless.client.api.async_classes import (
     AsyncNodes,
     AsyncRollout,
     AsyncRoutes,
+    AsyncRuns,
     AsyncSecrets,
     AsyncTasks,
     AsyncVolumes,
     AsyncWorkloads,
 )
+from cloudless.client.api.backups import Backup, Backups
 from cloudless.client.api.cluster import Cluster
 from cloudless.client.api.compose import Compose
 from cloudless.client.api.compose_results import (
@@ -31,6 +34,7 @@ from cloudless.client.api.images import Image, Images
 from cloudless.client.api.logs import LogLine
 from cloudless.client.api.nodes import Node, Nodes
 from cloudless.client.api.routes import Route, Routes
+from cloudless.client.api.runs import Run, Runs
 from cloudless.client.api.secrets import Secret, Secrets
 from cloudless.client.api.stream import Stream
 from cloudless.client.api.tasks import ExecResult, Task, Tasks
@@ -41,9 +45,11 @@ from cloudless.client.progress import ProgressEvent, ProgressKind
 __all__ = [  # noqa: RUF022
     "connect", "connect_async", "Cluster", "AsyncCluster",
     "Workloads", "AsyncWorkloads", "Workload", "Rollout", "AsyncRollout", "WorkloadChange", "LogLine",
+    "Runs", "AsyncRuns", "Run",
     "Tasks", "AsyncTasks", "Task", "ExecResult",
     "Nodes", "AsyncNodes", "Node",
     "Volumes", "AsyncVolumes", "Volume",
+    "Backups", "AsyncBackups", "Backup",
     "Secrets", "AsyncSecrets", "Secret",
     "Images", "AsyncImages", "Image",
     "Routes", "AsyncRoutes", "Route",

@@ -44,7 +44,7 @@ class Volumes(SessionBound):
         list_volumes = volume_lookup.list_deleted if deleted else volume_lookup.list_volumes
         with self._session.operation() as client:
             volumes = list_volumes(client, self._session.select_namespace(namespace))
-        return tuple(_to_volume(volume) for volume in volumes if volume.state != COPY)
+        return tuple(to_volume(volume) for volume in volumes if volume.state != COPY)
 
     def get(self, name: str, *, namespace: str | None = None) -> Volume:
         """Return one volume.
@@ -53,7 +53,7 @@ class Volumes(SessionBound):
             NotFound: The volume does not exist.
         """
         with self._session.operation() as client:
-            return _to_volume(_get_volume(client, *self._session.split_name(name, namespace)))
+            return to_volume(_get_volume(client, *self._session.split_name(name, namespace)))
 
     def move(self, name: str, node_id: str, *, namespace: str | None = None, timeout: float = 3600.0) -> Volume:
         """Move a volume to another node, and wait until the data is there. Its task is stopped during the move.
@@ -69,7 +69,7 @@ class Volumes(SessionBound):
             volume_move.move_volume(client, namespace, name, node_id)
             if timeout:
                 volume_move.wait_moved(client, namespace, name, node_id, timeout)
-            return _to_volume(_get_volume(client, namespace, name))
+            return to_volume(_get_volume(client, namespace, name))
 
     def delete(self, name: str, *, namespace: str | None = None, force: bool = False) -> None:
         """Delete a volume that no task uses.
@@ -104,7 +104,7 @@ class Volumes(SessionBound):
             NotFound: The trash does not contain the volume.
         """
         with self._session.operation() as client:
-            return _to_volume(volume_lifecycle.undelete_volume(client, *self._session.split_name(name, namespace)))
+            return to_volume(volume_lifecycle.undelete_volume(client, *self._session.split_name(name, namespace)))
 
 
 def _get_volume(client: Client, namespace: str, name: str) -> volume_pb2.PersistentVolume:
@@ -117,7 +117,7 @@ def _get_volume(client: Client, namespace: str, name: str) -> volume_pb2.Persist
     return response.volume
 
 
-def _to_volume(volume: volume_pb2.PersistentVolume) -> Volume:
+def to_volume(volume: volume_pb2.PersistentVolume) -> Volume:
     return Volume(
         namespace=volume.namespace,
         name=volume.name,

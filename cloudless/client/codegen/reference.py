@@ -56,7 +56,8 @@ EXCEPTIONS: dict[type[errors.CloudlessError], str] = {
     errors.NoSpace: "The cluster store is full, and rejects changes until space is freed.",
     errors.WaitTimeout: "A method stopped waiting after its `timeout`. The change itself continues in the cluster.",
     errors.PermanentError: "A task terminated instead of restarting.",
-    errors.RolloutFailed: "The rollout failed, was rolled back, or was superseded by another change.",
+    errors.RolloutFailed: "A rollout or a run failed, or a rollout was rolled back or superseded by another change.",
+    errors.BackupError: "The backup or the restore of a volume failed.",
 }
 """The exceptions that are part of the compatibility promise."""
 

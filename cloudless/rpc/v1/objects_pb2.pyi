@@ -2110,6 +2110,7 @@ class BackupRepository(_message.Message):
     NEEDS_REPAIR_FIELD_NUMBER: _builtins.int
     DELETING_FIELD_NUMBER: _builtins.int
     CHECKED_AT_MS_FIELD_NUMBER: _builtins.int
+    LOCKED_UNTIL_MS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     id: _builtins.str
     target: _builtins.str
@@ -2122,6 +2123,8 @@ class BackupRepository(_message.Message):
     needs_repair: _builtins.bool
     deleting: _builtins.bool
     checked_at_ms: _builtins.int
+    locked_until_ms: _builtins.int
+    """The time by which the last lock that blocked an operation expires, if its host has failed."""
     @_builtins.property
     def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeSnapshot]: ...
     @_builtins.property
@@ -2149,10 +2152,11 @@ class BackupRepository(_message.Message):
         needs_repair: _builtins.bool = ...,
         deleting: _builtins.bool = ...,
         checked_at_ms: _builtins.int = ...,
+        locked_until_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "pruning", b"pruning", "verification", b"verification"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "checked_at_ms", b"checked_at_ms", "created_at_ms", b"created_at_ms", "damage", b"damage", "damaged_at_ms", b"damaged_at_ms", "deleting", b"deleting", "id", b"id", "namespace", b"namespace", "needs_repair", b"needs_repair", "pruning", b"pruning", "snapshots", b"snapshots", "storage_agent_id", b"storage_agent_id", "target", b"target", "verification", b"verification", "volume", b"volume", "volume_id", b"volume_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "checked_at_ms", b"checked_at_ms", "created_at_ms", b"created_at_ms", "damage", b"damage", "damaged_at_ms", b"damaged_at_ms", "deleting", b"deleting", "id", b"id", "locked_until_ms", b"locked_until_ms", "namespace", b"namespace", "needs_repair", b"needs_repair", "pruning", b"pruning", "snapshots", b"snapshots", "storage_agent_id", b"storage_agent_id", "target", b"target", "verification", b"verification", "volume", b"volume", "volume_id", b"volume_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -31,19 +31,16 @@ def verify(volume: str, wait: bool, wait_timeout: float, request_id: str) -> Non
 
 
 def _run(volume: str, timeout_s: float | None, request_id: str, *, is_verification: bool) -> None:
-    from cloudless.cli.interaction.recovery_key import PENDING_WARNING
     from cloudless.cli.output.formats import show_done, show_list, show_plain
     from cloudless.cli.output.volume_backup_views import BACKUPS
     from cloudless.client.operations.volume_backups.backups import request_run, wait_for_run
-    from cloudless.client.progress import report, warn
+    from cloudless.client.progress import report
     from cloudless.core.text.qualified_names import qualified
 
     options = current()
     namespace, name = options.target(volume)
     with options.client() as client:
         response = request_run(client, namespace, name, verify=is_verification, request_id=request_id)
-        if response.recovery_key_pending:
-            warn(PENDING_WARNING)
         if timeout_s is None:
             full_name = qualified(namespace, name)
             show_done(options, "volume", full_name, f"{'verification' if is_verification else 'backup'} requested")

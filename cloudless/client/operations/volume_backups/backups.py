@@ -12,6 +12,8 @@ from cloudless.errors import BackupError, BackupVerificationFailed, Conflict
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
 
+KEY_PENDING_WARNING = "the recovery key has not been saved yet; an admin must run `cloudless backup key`"
+
 
 def list_backups(
     client: Client, namespace: str, volume: str = "", *, read: ReadOptions | None = None
@@ -26,7 +28,10 @@ def request_run(
     """Request a backup, or a verification of the newest backup."""
     options = WriteOptions(request_id=request_id)
     request = pb.RunVolumeBackupRequest(options=options, namespace=namespace, volume=volume, verify=verify)
-    return client.call(rpc.RUN_VOLUME_BACKUP, request)
+    response = client.call(rpc.RUN_VOLUME_BACKUP, request)
+    if response.recovery_key_pending:
+        warn(KEY_PENDING_WARNING)
+    return response
 
 
 def wait_for_run(

@@ -1,0 +1,144 @@
+"""The public API for the backups of volumes."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+
+from cloudless.client.api.session import SessionBound
+from cloudless.client.api.timestamps import to_datetime, to_milliseconds
+from cloudless.client.api.volumes import Volume, to_volume
+from cloudless.client.operations.volume_backups import backups, restores
+from cloudless.client.operations.volume_backups.backup_rows import BackupRow, list_backup_rows
+from cloudless.client.progress import warn
+from cloudless.errors import InvalidSpec, Problem
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Backup:
+    """One backup of a volume.
+
+    Attributes:
+        id: The ID of the backup.
+        namespace: The namespace of the volume.
+        volume: The name of the volume.
+        state: `VERIFIED`, `UNVERIFIED`, `CHECK_FAILED`, `DAMAGED`, `DELETING` or `LOST`.
+        current: False if the volume was deleted, replaced or restored after the backup, or if the backup is lost.
+        target: The name of the backup target, or `node:NAME` if a node stores the backup.
+        target_warning: The reason why a recovery of the whole cluster from the target would be incomplete, or `None`.
+        size_bytes: The total size of the files.
+        captured_at: The time at which the data was captured.
+        verified_at: The time of the last successful verification, or `None`.
+    """
+
+    id: str
+    namespace: str
+    volume: str
+    state: str
+    current: bool
+    target: str
+    target_warning: str | None
+    size_bytes: int
+    captured_at: datetime
+    verified_at: datetime | None
+
+
+class Backups(SessionBound):
+    """The backups of volumes. A `name` argument is the name of a volume. Targets and schedules require the CLI."""
+
+    def list(self, name: str | None = None, *, namespace: str | None = None) -> tuple[Backup, ...]:
+        """Return the backups of one volume or of all volumes, including deleted volumes, sorted by volume and time."""
+        with self._session.operation() as client:
+            if name:
+                response = backups.list_backups(client, *self._session.split_name(name, namespace))
+            else:
+                response = backups.list_backups(client, self._session.select_namespace(namespace))
+        return tuple(map(_to_backup, list_backup_rows(response)))
+
+    def run(self, name: str, *, namespace: str | None = None, timeout: float = 3600.0) -> Backup:
+        """Back up a volume now, and wait until the backup is stored. The method does not wait for its verification.
+
+        Raises:
+            NotFound: The volume does not exist.
+            Conflict: There is no target and no other node, or the volume is being moved or restored.
+            BackupError: The backup failed.
+            WaitTimeout: The backup has not finished after `timeout`. It continues.
+        """
+        with self._session.operation() as client:
+            namespace, name = self._session.split_name(name, namespace)
+            requested = backups.request_run(client, namespace, name)
+            return _to_backup(backups.wait_for_run(client, namespace, name, requested, timeout, verify=False))
+
+    def restore(
+        self,
+        name: str,
+        *,
+        namespace: str | None = None,
+        backup_id: str | None = None,
+        at: datetime | None = None,
+        new_name: str | None = None,
+        node_id: str | None = None,
+        only: bool = False,
+        again: bool = False,
+        timeout: float = 3600.0,
+    ) -> tuple[Volume, ...]:
+        """Restore a volume from a backup, and return it, followed by the volumes that were restored together with it.
+
+        The volume's tasks restart with the restored data, and the previous data is kept as a copy. Repeating the call
+        has no further effect. With a `timeout` of 0, the method does not wait.
+
+        Args:
+            backup_id: Restore this backup. Default: the newest good backup.
+            at: Restore the newest good backup up to this time, which must have a time zone.
+            new_name: Restore the backup as a new volume in the same namespace, and leave the original unchanged.
+            node_id: Restore the volume on this node. Default: chosen automatically.
+            only: Do not restore the volumes that were backed up together with this volume.
+            again: Restore the backup even if the volume was last restored from the same backup.
+
+        Raises:
+            InvalidSpec: An argument is empty, `at` has no time zone, or both `at` and `backup_id` are set.
+            NotFound: The volume has no matching backup.
+            AlreadyExists: A volume named `new_name` already exists.
+            Conflict: The backup is unusable or ambiguous, no node is suitable, or the restore was canceled.
+            BackupError: The restore failed, and the volume is unchanged.
+            WaitTimeout: The restore has not finished after `timeout`. It continues.
+        """
+        selection = _parse_selection(backup_id, at, new_name) | {"node_id": node_id, "only": only, "again": again}
+        with self._session.operation() as client:
+            namespace, name = self._session.split_name(name, namespace)
+            response = restores.start_restore(client, namespace, name, selection)
+            for warning in response.warnings:
+                warn(warning)
+            name, volumes = new_name or name, [*response.volumes]
+            restores.require_not_aborted(name, volumes)
+            if timeout:
+                volumes = restores.wait_restored(client, namespace, name, response.order, timeout)
+        return tuple(map(to_volume, sorted(volumes, key=lambda volume: volume.name != name)))
+
+
+def _parse_selection(backup_id: str | None, at: datetime | None, new_name: str | None) -> dict[str, object]:
+    """Reject empty strings, which would replace the volume's data with the newest backup."""
+    texts = {"backup_id": backup_id, "new_name": new_name}
+    problems = [Problem(argument, "must not be empty") for argument, text in texts.items() if text == ""]
+    if at is not None and at.utcoffset() is None:
+        problems.append(Problem("at", "must have a time zone, such as datetime.UTC"))
+    if at is not None and backup_id:
+        problems.append(Problem("at", "cannot be combined with backup_id"))
+    if problems:
+        raise InvalidSpec(problems)
+    return {"id": backup_id, "new_name": new_name, "at_ms": 0 if at is None else max(1, to_milliseconds(at))}
+
+
+def _to_backup(row: BackupRow) -> Backup:
+    return Backup(
+        id=row.snapshot.id,
+        namespace=row.repository.namespace,
+        volume=row.repository.volume,
+        state=row.state,
+        current=row.data == "current",
+        target=row.repository.target,
+        target_warning=row.target_warning or None,
+        size_bytes=row.snapshot.size_bytes,
+        captured_at=to_datetime(row.snapshot.captured_at_ms),
+        verified_at=to_datetime(row.snapshot.verified_at_ms) if row.snapshot.verified_at_ms else None,
+    )
