@@ -10,6 +10,7 @@ import click
 
 from cloudless.cli.options.secret_input import read_value
 from cloudless.cli.options.unsupported_options import is_given
+from cloudless.core.text.encodings import decode_key_file
 
 FILE_BYTES_MAX = 64 << 10
 _SCHEMES = {
@@ -56,6 +57,6 @@ def _read_s3_credentials(prefix: str, *, is_required: bool) -> dict[str, str] | 
 
 def _read_text(file: str | None) -> str:
     try:
-        return read_value("", file, FILE_BYTES_MAX).decode() if file else ""
-    except UnicodeDecodeError as error:
-        raise click.UsageError(f"cannot read {file}: it is not a text file") from error
+        return decode_key_file(read_value("", file, FILE_BYTES_MAX)) if file else ""
+    except ValueError as error:
+        raise click.UsageError(f"{file} {error}") from error

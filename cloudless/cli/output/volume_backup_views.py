@@ -88,16 +88,24 @@ def _format_activity(info: pb.BackupRepositoryInfo) -> str:
     for noun, operation in operations:
         if operation.phase:
             percent = f" {100 * operation.done_bytes // operation.total_bytes}%" if operation.total_bytes else ""
-            return f"{noun}: {operation.phase}{percent}"
+            return f"{noun}: {operation.phase}{percent}{' (last attempt failed)' if operation.error else ''}"
     notes = [f"{noun} failed" for noun, operation in operations if operation.error]
     notes += ["damaged"] if _is_damaged(repository) else []
     notes += [f"{noun} queued" for noun, operation in operations if operation.requested > operation.completed]
-    return ", ".join(notes) or ("ok" if repository.snapshots else "no backup yet")
+    return ", ".join(notes) or (
+        "ok" if repository.snapshots else "no backup yet" if info.state == "ACTIVE" else "empty"
+    )
 
 
 def _format_newest(info: pb.BackupRepositoryInfo, time_field: str, *states: str) -> str:
     selected = (snapshot for snapshot in info.repository.snapshots if build_row(info, snapshot).state in states)
     return format_age(max((getattr(snapshot, time_field) for snapshot in selected), default=0), now_ms())
+
+
+def _format_next(info: pb.BackupRepositoryInfo) -> str:
+    if not info.next_backup_at_ms:
+        return "-"
+    return format_backup_time(info.next_backup_at_ms) if info.next_backup_at_ms > now_ms() else "due"
 
 
 def _to_document(row: BackupRow) -> dict[str, Any]:
@@ -145,7 +153,7 @@ REPOSITORIES: Listing[pb.BackupRepositoryInfo] = Listing(
         Column("BACKUPS", lambda info: str(len(info.repository.snapshots))),
         Column("LAST", lambda info: _format_newest(info, "captured_at_ms", "VERIFIED", "UNVERIFIED", "CHECK_FAILED")),
         Column("VERIFIED", lambda info: _format_newest(info, "verified_at_ms", "VERIFIED")),
-        Column("NEXT", lambda info: format_backup_time(info.next_backup_at_ms) if info.next_backup_at_ms else "-"),
+        Column("NEXT", _format_next),
         Column("STATUS", _format_activity),
         Column("PATH", lambda info: info.path, wide=True),
     ],

@@ -10,6 +10,7 @@ from cloudless.core.model import BackupRepository, VolumeSnapshot
 from cloudless.core.state import View
 from cloudless.core.volume_backups import catalog, transitions
 from cloudless.core.volume_backups.commands import get_command_workload
+from cloudless.core.volume_backups.planner import SAVING_STATE_PHASE
 from cloudless.core.volumes.restore_state import is_data_available
 from cloudless.errors import BackupError, RepositoryMissing
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
@@ -34,7 +35,7 @@ async def back_up(context: JobContext) -> None:
     await _record_snapshots(context, request.run_id, result, started_at_ms)
     for target in sorted({record.target for record in job.repositories if not catalog.find_storage_node(record)}):
         if dependencies.save_state is not None:
-            await context.start_phase("saving cluster state", job.node_id)
+            await context.start_phase(SAVING_STATE_PHASE, job.node_id)
             await dependencies.save_state(target, context.committer)
 
 

@@ -92,6 +92,8 @@ async def _run_job(context: JobContext) -> None:
     async with AsyncExitStack() as locks:
         for record in sorted(records, key=repository_key):
             await locks.enter_async_context(context.dependencies.repositories.lock(record))
+        names = ", ".join(f"{record.namespace}/{record.volume}" for record in records)
+        logger.info("starting the {} of volume {}", operation.value, names)
         error = await _attempt(context)
         for record in records:
             # The message is not logged, because it can quote the output of a user's command.

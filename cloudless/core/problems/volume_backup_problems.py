@@ -31,7 +31,11 @@ def find_volume_backup_problems(view: View, now_ms: int, may_see: Callable[[str]
     problems += [_report_no_destination(view, a) for a in assignments if a.policy.enabled and a.repository is None]
     problems += [problem for entry in assignments for problem in _find_blocking_deletion(view, entry)]
     for repository in sorted(catalog.list_repositories(view), key=lambda other: other.created_at_ms):
-        if may_see(repository.namespace) and not catalog.is_lost(view, repository):
+        if not may_see(repository.namespace):
+            continue
+        if catalog.is_lost(view, repository):
+            problems += _find_unreplaced_loss(view, repository)
+        else:
             policy = active.get(catalog.repository_key(repository))
             problems += _RepositoryAnalysis(view, repository, policy, now_ms).find_problems()
     return list({problem.id: problem for problem in problems}.values())
@@ -82,6 +86,27 @@ def _find_blocking_deletion(view: View, assignment: placement.Assignment) -> Ite
             causes=[f"node-offline/{node_id}" for node_id in placement.list_offline_nodes(view, repository)],
             volumes=[subject],
         )
+
+
+def _find_unreplaced_loss(view: View, lost: BackupRepository) -> Iterator[ClusterProblem]:
+    """Report the backups on a node that has lost its disk, until the same data has another backup."""
+    storage = catalog.find_storage_node(lost)
+    if storage is None or storage.node_id not in view.nodes or lost.deleting or not lost.snapshots:
+        return
+    related = catalog.list_repositories(view, lost.namespace, lost.volume)
+    if any(other.volume_id == lost.volume_id and catalog.list_restorable(view, other) for other in related):
+        return
+    subject, name = f"{lost.namespace}/{lost.volume}", qualified(lost.namespace, lost.volume)
+    renewal = (
+        f"Create a new backup with `cloudless backup run {name}`. " if catalog.find_source_volume(view, lost) else ""
+    )
+    yield build_problem(
+        "volume-backup-damaged",
+        subject,
+        f"the backups of volume {name} are lost, because node {storage.node_id} no longer has their disk",
+        f"{renewal}If the disk is gone permanently, run `cloudless backup delete {name} --id {lost.id}`.",
+        volumes=[subject],
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,7 +38,7 @@ def _require_authorized(view: View, policy: BackupPolicy, workload: WorkloadReco
     if find_privileges(workload.spec) or any(find_privileges(task.desired.spec) for task in tasks if not task.ended):
         raise Denied(
             f"the backup commands of volume {policy.volume} cannot run in the privileged workload {workload.name}, "
-            "because their author is restricted to namespaces",
+            "because the user who set them is bound to namespaces",
             hint="an admin must set all commands of the volume in one `cloudless backup enable`",
         )
 

@@ -23,6 +23,8 @@ from cloudless.core.volumes.volume_lookup import find_move
 
 CONCURRENCY = {Operation.BACKUP: 4, Operation.VERIFICATION: 2, Operation.PRUNING: 1}
 """The maximum number of jobs of each kind. In addition, each node creates one backup at a time."""
+SAVING_STATE_PHASE = "saving cluster state and images"
+"""The last phase of a backup. It can wait for the upload of large images, so it does not count toward these limits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,9 +112,9 @@ def plan_jobs(view: View, running: Sequence[Job], now_ms: int) -> list[Job]:
     for repository, operation in due:
         volume = catalog.find_source_volume(view, repository) if operation is Operation.BACKUP else None
         job = Job(operation, (repository,), volume.node_id if volume is not None else "")
-        if _has_capacity(job, jobs):
+        if _has_capacity(view, job, jobs):
             job = _add_companions(view, job, active) if volume is not None else job
-            if _has_capacity(job, jobs) and not is_obsolete(view, job):
+            if _has_capacity(view, job, jobs) and not is_obsolete(view, job):
                 jobs.append(job)
     return jobs[len(running) :]
 
@@ -122,10 +124,18 @@ def _rank_operation(repository: BackupRepository, operation: Operation) -> tuple
     return not is_requested(status), operation is Operation.BACKUP, status.finished_at_ms
 
 
-def _has_capacity(job: Job, running: Sequence[Job]) -> bool:
-    if any(job.keys & other.keys or (job.node_id and job.node_id == other.node_id) for other in running):
+def _has_capacity(view: View, job: Job, running: Sequence[Job]) -> bool:
+    if any(job.keys & other.keys for other in running):
         return False
-    return sum(other.operation is job.operation for other in running) < CONCURRENCY[job.operation]
+    nodes = [
+        other.node_id for other in running if other.operation is job.operation and not _is_saving_state(view, other)
+    ]
+    return len(nodes) < CONCURRENCY[job.operation] and not (job.node_id and job.node_id in nodes)
+
+
+def _is_saving_state(view: View, job: Job) -> bool:
+    repository = catalog.find_repository(view, job.repositories[0].namespace, job.repositories[0].id)
+    return repository is not None and get_status(repository, job.operation).phase == SAVING_STATE_PHASE
 
 
 def _add_companions(view: View, job: Job, active: Mapping[str, BackupPolicy]) -> Job:

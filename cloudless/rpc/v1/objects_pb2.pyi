@@ -5849,10 +5849,12 @@ class NotifiedProblem(_message.Message):
     NOTIFIED_AT_MS_FIELD_NUMBER: _builtins.int
     NAMESPACES_FIELD_NUMBER: _builtins.int
     INCLUDED_FIELD_NUMBER: _builtins.int
+    RESIDUAL_FIELD_NUMBER: _builtins.int
     key: _builtins.str
     summary: _builtins.str
     severity: _builtins.str
     notified_at_ms: _builtins.int
+    residual: _builtins.bool
     @_builtins.property
     def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -5866,10 +5868,11 @@ class NotifiedProblem(_message.Message):
         notified_at_ms: _builtins.int = ...,
         namespaces: _abc.Iterable[_builtins.str] | None = ...,
         included: _abc.Iterable[_builtins.str] | None = ...,
+        residual: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["included", b"included", "key", b"key", "namespaces", b"namespaces", "notified_at_ms", b"notified_at_ms", "severity", b"severity", "summary", b"summary"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["included", b"included", "key", b"key", "namespaces", b"namespaces", "notified_at_ms", b"notified_at_ms", "residual", b"residual", "severity", b"severity", "summary", b"summary"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -186,3 +186,18 @@ def test_the_status_shows_only_current_failures(coordinator, run, state, fields,
     repository = {"snapshots": [{"id": "abc", "verified_at_ms": 2}], **fields}
     answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=[{"repository": repository, "state": state}])
     assert run("backup status").stdout.rstrip().endswith(status)
+
+
+def test_a_key_file_from_a_windows_editor_is_normalized(coordinator, run, tmp_path):
+    answer(coordinator, rpc.SET_BACKUP_TARGET)
+    (tmp_path / "key").write_bytes("first \r\nlast".encode("utf-16"))
+    run("backup target add offsite sftp://user@example.test/backups --ssh-key-file key")
+    assert sent(coordinator, rpc.SET_BACKUP_TARGET)[0].credentials.ssh_private_key == "first\nlast\n"
+
+
+def test_a_waiting_backup_shows_its_reason_and_the_previous_error(coordinator, run):
+    answer(coordinator, rpc.RUN_VOLUME_BACKUP, request_number=1)
+    repository = {"backup": {"error": "the dump failed"}, "pruning": {"phase": "pruning"}}
+    answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=[{"repository": repository}])
+    text = run("backup run data --wait --wait-timeout 0.01").stderr
+    assert (text.count("the dump failed"), "behind the pruning" in text) == (1, True)

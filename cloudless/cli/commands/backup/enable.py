@@ -25,7 +25,11 @@ _all_option = click.option(
 @click.command(cls=Command)
 @click.argument("volume", type=VOLUME, required=False)
 @_all_option
-@click.option("--target", metavar="NAME", help="Default: the oldest target, or another node if there is no target.")
+@click.option(
+    "--target",
+    metavar="NAME",
+    help="Target that stores the backups. Default: the oldest target, or another node if there is no target.",
+)
 @click.option("--schedule", metavar="CRON", help="Cron expression. Default: '0 3 * * *'.")
 @click.option("--time-zone", metavar="ZONE", help="Time zone of the schedule, such as Europe/Berlin. Default: UTC.")
 @click.option("--keep-last", type=_COUNT, metavar="N", help="Keep the N newest backups. Default: 3.")
@@ -42,7 +46,7 @@ _all_option = click.option(
     "--freeze-timeout",
     "freeze_timeout_s",
     type=Duration(),
-    help="Fail the backup if it would freeze the volume's tasks for longer. Default: 10s.",
+    help="Fail the backup if it would freeze the volume's tasks for longer than this. Default: 10s.",
 )
 @click.option(
     "--dump-command",

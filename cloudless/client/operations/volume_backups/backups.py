@@ -39,6 +39,7 @@ def wait_for_run(
 ) -> BackupRow:
     """Wait for `request_run`, and return the new or verified backup. Raises BackupError, Conflict or WaitTimeout."""
     noun = "verification" if verify else "backup"
+    reported_errors: set[str] = set()
 
     def poll() -> tuple[bool, pb.BackupRepositoryInfo, str]:
         listed, requested = list_backups(client, namespace, volume).repositories, (run.repository_id, run.target)
@@ -47,8 +48,11 @@ def wait_for_run(
             raise Conflict(f"the {noun} of volume {volume} did not finish, because its repository was deleted")
         operation = matches[0].repository.verification if verify else matches[0].repository.backup
         if operation.completed < run.request_number:
+            if operation.error and operation.error not in reported_errors:
+                reported_errors.add(operation.error)
+                warn(f"an earlier {noun} of volume {volume} failed: {operation.error}")
             location = f" on node {operation.node_id}" if operation.node_id else ""
-            action = operation.phase + location if operation.phase else f"the {noun} is queued"
+            action = operation.phase + location if operation.phase else _explain_queued(matches[0], noun)
             return False, matches[0], report_transfer(action, operation.done_bytes, operation.total_bytes)
         if operation.error:
             error_type = BackupVerificationFailed if verify else BackupError
@@ -62,6 +66,13 @@ def wait_for_run(
     if not (snapshots := info.repository.snapshots):
         raise Conflict(f"the {noun} of volume {volume} has finished, but the backup has since been deleted")
     return build_row(info, max(snapshots, key=lambda other: other.verified_at_ms if verify else other.captured_at_ms))
+
+
+def _explain_queued(info: pb.BackupRepositoryInfo, noun: str) -> str:
+    for other in ("backup", "verification", "pruning"):
+        if getattr(info.repository, other).phase:
+            return f"the {noun} is queued behind the {other} of this volume"
+    return f"the {noun} is queued until the leader has a free slot for it"
 
 
 def delete_backups(

@@ -65,7 +65,9 @@ def wait_restored(client: Client, namespace: str, name: str, order: str, timeout
 def _report_progress(volumes: list[PersistentVolume]) -> str:
     restores = [volume.restore for volume in volumes]
     if restores[0].phase == RESTORE_PHASE_SWITCHING:
-        return report_transfer("stopping the tasks that use the current data", 0, 0)
+        is_in_use = any(volume.task_ids for volume in volumes)
+        action = "stopping the tasks that use the current data" if is_in_use else "switching to the restored data"
+        return report_transfer(action, 0, 0)
     if message := next((restore.message for restore in restores if restore.message), ""):
         return report_transfer(message, 0, 0)
     return report_transfer(

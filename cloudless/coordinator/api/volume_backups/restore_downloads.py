@@ -41,7 +41,7 @@ class RestoreDownloads:
         )
         lock = self._repositories.lock(repository)
         if lock.locked():
-            on_progress(0, "waiting for another operation on the volume's backups")
+            on_progress(0, "another operation is using the volume's backups")
         async with (
             lock,
             self._repositories.grant_snapshot(repository, snapshot, restore.node_id) as source,

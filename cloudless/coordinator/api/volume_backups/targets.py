@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import fields, replace
 from functools import partial
 from typing import Any
@@ -47,7 +48,7 @@ class TargetHandlers:
         await self._access.write(common_pb2.WriteOptions(), b"", partial(self._decide_key, target), context)
         if (server := find_ssh_server(target.url)) is not None and not target.ssh_known_hosts:
             target = replace(target, ssh_known_hosts=await scan_host_keys(*server))
-        warnings = await self._test(target, credentials, pruning)
+        warnings = [*await self._test(target, credentials, pruning), *_list_side_effects(view, target)]
 
         def decide(view: View) -> WriteDecision:
             _require_acceptable(view, target)
@@ -157,6 +158,14 @@ def _parse_request(
     if problems:
         raise InvalidSpec(problems)
     return target, credentials, pruning
+
+
+def _list_side_effects(view: View, target: BackupTargetRecord) -> Iterator[str]:
+    if not catalog.list_targets(view) and any(map(catalog.find_storage_node, catalog.list_repositories(view))):
+        yield (
+            f"all new backups are now stored in target {target.name} instead of on nodes, and use the same recovery "
+            "key; the backups on nodes are kept until you remove them with `cloudless backup delete`"
+        )
 
 
 def _parse_credentials(message: pb.BackupTargetCredentials) -> TargetCredentials:

@@ -131,7 +131,7 @@ def select_newest(view: View, namespace: str, name: str, at_ms: int = 0) -> tupl
         if not reason:
             return backup, skipped[:CHOICES_MAX]
         skipped.append(f"{backup.label} was skipped because {reason}")
-    raise Conflict(f"volume {name} has no good backup: {skipped[0]}", hint=f"{hint}, and select a backup with --id")
+    raise Conflict(f"volume {name} has no usable backup: {skipped[0]}", hint=f"{hint}, and select a backup with --id")
 
 
 def _select_history(view: View, namespace: str, name: str, backups: Sequence[Backup]) -> list[Backup]:

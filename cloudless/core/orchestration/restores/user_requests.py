@@ -69,7 +69,7 @@ def decide_restore(
         backups |= _select_companions(view, backup)
     if record and record.restore and all(_is_restored(view, options, *entry) for entry in backups.items()):
         notice = (
-            f"nothing was changed, because volume {record.name} was already restored at "
+            f"nothing was changed, because volume {record.name} was already restored by a request from "
             f"{format_backup_time(record.restore.ordered_at_ms)}"
         )
         advice = "; pass --again to replace its data again" if options.new_name == name else ""

@@ -125,9 +125,10 @@ class Rig:
         if step in self.faults:
             raise self.faults[step]
 
-    def lead(self):
+    def lead(self, save_state_s=0):
         async def save_state(target, committer):
             self.inject("save_state")
+            await CLOCK.sleep(save_state_s)
 
         async def remove(access):
             del self.storage[access.location]

@@ -268,8 +268,9 @@ async def test_another_node_stores_the_backups_until_it_loses_its_disk(tmp_path)
         await rig.settle()
         await rig.put(keys.node_info("n2"), build_node("n2", agent_id="new-disk"))
         assert not describe_volume(rig).HasField("last_backup_at_ms")
+        assert "n2 no longer has their disk" in rig.problems["damaged"].message
         await rig.settle()
-        assert await list_states(rig) == [("LOST", 1), ("ACTIVE", 1)]
+        assert (await list_states(rig), rig.problems) == ([("LOST", 1), ("ACTIVE", 1)], {})
         await rig.call("DisableVolumeBackups", namespace="default", volume="data")
         await rig.call("DeleteVolumeBackups", volume="data", all=True)
         await rig.settle()
@@ -345,3 +346,17 @@ async def test_deletion_that_blocks_new_backups_is_an_error(tmp_path):
         await rig.add_target()
         await rig.settle()
         assert (rig.problems, await list_states(rig)) == ({}, [("ACTIVE", 1)])
+
+
+@virtually
+async def test_slow_image_upload_does_not_delay_the_other_volumes(tmp_path):
+    async with backup_rig(tmp_path) as rig:
+        for number in range(5):
+            await rig.put_volume(f"other-{number}")
+        await rig.add_target()
+        await rig.enable("")
+        async with rig.lead(save_state_s=3_600):
+            await eventually(
+                lambda: sum(len(other.snapshots) for other in list_repositories(rig.view)) == 6, within_s=60
+            )
+            assert not rig.repository.backup.finished_at_ms
