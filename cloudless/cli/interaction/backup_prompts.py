@@ -37,13 +37,14 @@ def confirm_restore(plan: RestoreVolumeBackupResponse) -> None:
     confirm("\n".join([*lines, f"Restore {subject}?"]))
 
 
-def show_restore(client: Client, options: Options, volumes: Sequence[PersistentVolume]) -> None:
+def show_restore(client: Client, options: Options, volumes: Sequence[PersistentVolume], *, is_repeated: bool) -> None:
     """Print the state of a restore, and where the previous data of each volume is."""
     if options.output in ("json", "yaml", "name"):
         return show_list(options, VOLUMES, volumes)
     for volume in volumes:
         name = qualified(volume.namespace, volume.name)
-        verb = "is being restored" if volume.state == "RESTORING" else "was restored"
+        completed = "was already restored" if is_repeated else "was restored"
+        verb = "is being restored" if volume.state == "RESTORING" else completed
         show_done(options, "volume", name, f"{verb} from {_describe_source(volume)}")
         for copy in get_volume(client, volume.namespace, volume.name).copies if volume.restore.displaced_id else ():
             if copy.id == volume.restore.displaced_id:

@@ -50,7 +50,7 @@ def show_status(options: Options, response: GetStatusResponse) -> None:
                 ("etcd", f"{response.etcd_version}, {db_mb:.1f} MiB, raft term {response.etcd_raft_term}"),
                 ("features", response.feature_level),
                 ("space", _describe_space(response)),
-                ("backup", _describe_backup(response)),
+                ("state backup", _describe_backup(response)),
                 ("quarantine", "\n".join(f"{key}: {response.quarantine[key]}" for key in sorted(response.quarantine))),
                 ("answered by", header.coordinator_id),
             ],

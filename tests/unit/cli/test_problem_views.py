@@ -142,7 +142,7 @@ def test_the_status_lists_every_problem_with_its_fix_and_root_causes_first(serve
     assert all(f"fix: {problem['fix']}" in result.stdout for problem in served.problems.values())
     assert re.search(r"^health +degraded$", result.stdout, re.MULTILINE)
     assert re.search(r"^nodes +2 of 3 ready, 1 offline, 1 with a fault$", result.stdout, re.MULTILINE)
-    assert re.search(r"^backup +the backup from \S+ ago no longer exists$", result.stdout, re.MULTILINE)
+    assert re.search(r"^state backup +the backup from \S+ ago no longer exists$", result.stdout, re.MULTILINE)
 
 
 def test_the_earlier_json_keys_contain_the_messages_of_the_same_problems(served):

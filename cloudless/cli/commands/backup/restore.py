@@ -60,9 +60,10 @@ def restore(
                 response = restores.start_restore(client, namespace, name, selection, request_id=request_id)
         name, volumes = selection["new_name"] or name, list(response.volumes)
         restores.require_not_aborted(name, volumes)
+        is_repeated = response.unchanged and volumes[0].state != "RESTORING"
         if wait and volumes[0].state == "RESTORING":
             volumes = restores.wait_restored(client, namespace, name, response.order, wait_timeout)
-        show_restore(client, options, volumes)
+        show_restore(client, options, volumes, is_repeated=is_repeated)
 
 
 def _parse_selection(namespace: str, flags: dict[str, Any], request_id: str) -> dict[str, Any]:

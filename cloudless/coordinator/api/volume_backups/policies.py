@@ -116,7 +116,7 @@ def require_valid_names(namespace: str, volume: str | None) -> None:
     if not keys.NAME_PATTERN.fullmatch(namespace):
         problems.append(Problem("namespace", "must be the name of a namespace"))
     if volume is not None and not is_valid_name(volume):
-        problems.append(Problem("volume", "must be the name of a volume, as shown by `cloudless volume list`"))
+        problems.append(Problem("volume", "must be a name from `cloudless volume list`, such as shop/db-data"))
     if problems:
         raise InvalidSpec(problems)
 
