@@ -53,7 +53,7 @@ class AsyncClient:
         failed request may have taken effect.
         """
         request = with_request_id(method, request)
-        limits = build_limits(method, timeout_s or self.timeout_s)
+        limits = build_limits(method, timeout_s or self.timeout_s, request.ByteSize())
         attempts = Failover(self.addresses, limits, time.monotonic(), self._preferred)
         while True:
             call = self._channel(attempts.address).unary_unary(

@@ -8,6 +8,9 @@
                  ├──► no coordinator has responded for a while ──► raise Unavailable (is the cluster running?)
                  └──► otherwise try the next address, with exponential backoff after each full round
 
+An attempt has a short timeout, so that the client quickly skips a frozen coordinator. If a whole round ends without a
+response, the request may simply take longer than that, so the timeout doubles for the next round.
+
 A write uses the same request ID for all attempts, so it takes effect once even if several coordinators receive it.
 If any attempt of a write may have taken effect, the final error is CommitUncertain. The exception is a UserError from a
 coordinator, such as a conflict, which is the cluster's response to that request ID.
@@ -69,7 +72,7 @@ class Failure:
 class Limits:
     """The time limits for a call and its retries.
 
-    `timeout_s` limits all attempts together, and `attempt_s` limits a single attempt. `unreachable_s` is how long to
+    `timeout_s` limits all attempts together, and `attempt_s` limits the first attempt. `unreachable_s` is how long to
     keep trying while no coordinator responds. Every address is tried at least once regardless of `unreachable_s`,
     because a dead host can use up that time while the next host is available.
     """
@@ -98,6 +101,8 @@ class Failover:
         self._probe = probe or FallbackProbe()
         self._probe_deadline_s = math.inf
         self._limits = limits
+        self._attempt_s = limits.attempt_s
+        self._has_timed_out = False
         self._started_s = now_s
         self._index = first % len(self._addresses)
         self._steps = 0
@@ -124,7 +129,7 @@ class Failover:
     def attempt_timeout_s(self, now_s: float) -> float:
         """Return the timeout of the current RPC attempt, in seconds."""
         remaining_s = max(0.05, self._started_s + self._limits.timeout_s - now_s)
-        return min(self._limits.attempt_s, remaining_s) if self._limits.repeatable else remaining_s
+        return min(self._attempt_s, remaining_s) if self._limits.repeatable else remaining_s
 
     def exclude_time(self, duration_s: float) -> None:
         """Extend all time limits by a delay that no coordinator caused."""
@@ -153,6 +158,7 @@ class Failover:
             raise failure.error
         if failure.uncertain and not self._limits.repeatable:
             raise _build_uncertain_error(failure.error, failure.error)
+        self._has_timed_out |= failure.uncertain and not failure.answered
         waited_s = now_s - self._started_s
         if is_configured or self._last_failure is None:
             self._last_failure = failure
@@ -193,8 +199,14 @@ class Failover:
             rounds, rest = divmod(self._steps, len(self._addresses))
             if rest == 0:
                 delay_s = min(_MAX_BACKOFF_S, _INITIAL_BACKOFF_S * 2 ** (rounds - 1))
+                self._extend_attempt_timeout()
             if self.address in usable:
                 return delay_s
+
+    def _extend_attempt_timeout(self) -> None:
+        if self._has_timed_out and self._answered is None:
+            self._attempt_s *= 2
+        self._has_timed_out = False
 
 
 def _build_uncertain_error(cause: CloudlessError, last_error: CloudlessError) -> CommitUncertain:

@@ -39,6 +39,7 @@ Q = TypeVar("Q", bound=Message)
 A = TypeVar("A", bound=Message)
 
 _MESSAGE_BYTES_MAX = 64 * 1024**2
+LARGE_REQUEST_BYTES = 8_192
 CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.enable_http_proxy", 0),
     # gRPC's default backoff grows to two minutes, so a restarted coordinator could go unnoticed for that long.
@@ -76,8 +77,14 @@ def with_request_id(method: Method[Q, Any], request: Q) -> Q:
     return cast("Q", copy)
 
 
-def build_limits(method: Method[Any, Any], timeout_s: float) -> Limits:
-    return Limits(timeout_s=timeout_s, attempt_s=method.attempt_s, repeatable=method.repeatable, writes=method.writes)
+def build_limits(method: Method[Any, Any], timeout_s: float, request_bytes: int = 0) -> Limits:
+    """Return the time limits of a call.
+
+    A large request, such as the manifests of a project, takes longer to process. One coordinator may therefore use half
+    of the timeout, which still leaves time to try another coordinator.
+    """
+    attempt_s = max(method.attempt_s, timeout_s / 2) if request_bytes > LARGE_REQUEST_BYTES else method.attempt_s
+    return Limits(timeout_s=timeout_s, attempt_s=attempt_s, repeatable=method.repeatable, writes=method.writes)
 
 
 class KnownCoordinators(Protocol):
@@ -157,7 +164,7 @@ class Client:
         failed request may have taken effect.
         """
         request = with_request_id(method, request)
-        attempts = self._attempts(method, timeout_s or self.timeout_s)
+        attempts = self._attempts(method, timeout_s or self.timeout_s, request.ByteSize())
         while True:
             result = self._call_lightweight(method, request, attempts)
             status, response = result or self._call_grpc(method, request, attempts)
@@ -272,9 +279,10 @@ class Client:
         with self._lock:
             self._known.record_response(address, response.header.coordinator_id, coordinator_list)
 
-    def _attempts(self, method: Method[Any, Any], timeout_s: float) -> Failover:
+    def _attempts(self, method: Method[Any, Any], timeout_s: float, request_bytes: int = 0) -> Failover:
         self.before_call()
-        return Failover(self.addresses, build_limits(method, timeout_s), time.monotonic(), self._preferred)
+        limits = build_limits(method, timeout_s, request_bytes)
+        return Failover(self.addresses, limits, time.monotonic(), self._preferred)
 
     def _channel(self, address: str) -> grpc.Channel:
         cancellation.raise_if_canceled()

@@ -10,6 +10,8 @@ import pytest
 
 from cloudless.client.transport.failover import Failover, Failure, Limits
 from cloudless.client.transport.fallback_probe import FallbackProbe
+from cloudless.client.transport.rpc_catalog import PLAN_WORKLOAD
+from cloudless.client.transport.sync_client import build_limits
 from cloudless.errors import CommitUncertain, NoQuorum, NoSpace, NotFound, StoreTimeout, Unavailable
 
 ADDRESSES = ("a:1", "b:2", "c:3")
@@ -29,6 +31,24 @@ def test_every_address_is_tried_without_delay_before_the_backoff_grows() -> None
         pauses.append(failover.next_retry_delay(REFUSED, 100.1))
     assert asked == ["b:2", "c:3", "a:1"] * 2
     assert pauses == [0, 0, 0.05, 0, 0, 0.1]
+
+
+@pytest.mark.parametrize(
+    ("failures", "next_timeout_s"),
+    [([SILENT] * 3, 4), ([SILENT, REFUSED, REFUSED], 4), ([REFUSED] * 3, 2), ([SILENT, NO_QUORUM, NO_QUORUM], 2)],
+)
+def test_attempts_get_more_time_after_a_round_of_timeouts(failures: list[Failure], next_timeout_s: float) -> None:
+    failover = attempts()
+    for failure in failures:
+        assert failover.attempt_timeout_s(100.0) == 2
+        failover.next_retry_delay(failure, 100.0)
+    assert failover.attempt_timeout_s(100.0) == next_timeout_s
+
+
+@pytest.mark.parametrize(("size", "timeout_s", "attempt_s"), [(500, 60, 2), (50_000, 10, 5), (50_000, 60, 30)])
+@pytest.mark.parametrize("attempts_time_out", [True])
+def test_a_large_request_gets_half_of_the_timeout(size: int, timeout_s: float, attempt_s: float) -> None:
+    assert build_limits(PLAN_WORKLOAD, timeout_s, size).attempt_s == attempt_s
 
 
 def test_a_permanent_error_is_raised_immediately() -> None:
