@@ -76,7 +76,8 @@ def select_backup(view: View, volume: VolumeRecord, excluded_ids: Collection[str
     if backup.snapshot.method == DUMP_METHOD and not policy.restore_command:
         raise Conflict(
             "the backup is a dump, and the volume has no restore command",
-            hint=f"set one with `cloudless backup enable {name}`, then run `cloudless backup restore {name}`",
+            hint=f"run `cloudless backup enable {name} --restore-command COMMAND`, "
+            f"then run `cloudless backup restore {name}`",
         )
     return backup
 
