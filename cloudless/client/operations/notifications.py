@@ -16,11 +16,15 @@ from cloudless.errors import Conflict, MethodNotAllowed, Unavailable
 from cloudless.rpc.v1 import notification_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 
+APPRISE_TIMEOUT_S = 40.0
+"""The timeout of a call that runs Apprise. It leaves the coordinator as much time as a real delivery has."""
+
 
 def set_destination(client: Client, name: str, url: str, *, heartbeat: bool = False) -> bool:
     """Add a destination or replace its URL. Return whether the destination already existed."""
     with _explain_old_coordinator():
-        return client.call(SET_DESTINATION, pb.SetDestinationRequest(name=name, url=url, heartbeat=heartbeat)).replaced
+        request = pb.SetDestinationRequest(name=name, url=url, heartbeat=heartbeat)
+        return client.call(SET_DESTINATION, request, timeout_s=max(client.timeout_s, APPRISE_TIMEOUT_S)).replaced
 
 
 def list_destinations(client: Client, *, read: ReadOptions | None = None) -> list[pb.DestinationInfo]:
@@ -31,7 +35,8 @@ def list_destinations(client: Client, *, read: ReadOptions | None = None) -> lis
 def send_test_notification(client: Client, name: str, *, read: ReadOptions | None = None) -> None:
     """Make a coordinator send a test message or a heartbeat. Raises Unavailable if the delivery fails."""
     with _explain_old_coordinator():
-        response = client.call(TEST_DESTINATION, pb.TestDestinationRequest(name=name, read=read))
+        request = pb.TestDestinationRequest(name=name, read=read)
+        response = client.call(TEST_DESTINATION, request, timeout_s=max(client.timeout_s, APPRISE_TIMEOUT_S))
     if response.error:
         raise Unavailable(
             f"coordinator {response.header.coordinator_id} cannot send to the destination {name}: {response.error}",

@@ -1,8 +1,13 @@
 """The `notify` commands."""
 
+from unittest.mock import Mock
+
 import pytest
 
+from cloudless.adapters.notifications.process import TIMEOUT_S
+from cloudless.client.operations.notifications import send_test_notification
 from cloudless.client.transport import rpc_catalog
+from cloudless.coordinator.api.state_access import deadline_s
 from cloudless.rpc.v1 import notification_pb2 as pb
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 from tests.unit.cli.test_commands import run
@@ -38,6 +43,12 @@ def test_a_failed_test_is_an_error(coordinator):
     result = run(coordinator, "notify", "test", "ops")
     assert (result.exit_code, result.stdout) == (3, "")
     assert "cannot send to the destination ops: Connection refused" in result.stderr
+
+
+def test_a_test_may_take_as_long_as_a_real_delivery():
+    client = Mock(timeout_s=10, call=Mock(return_value=pb.TestDestinationResponse()))
+    send_test_notification(client, "ops")
+    assert deadline_s(Mock(time_remaining=lambda: client.call.call_args.kwargs["timeout_s"])) >= TIMEOUT_S
 
 
 def test_only_a_destination_whose_last_delivery_succeeded_is_listed_as_ok(coordinator):
