@@ -522,6 +522,12 @@ _ROWS: tuple[tuple[str, tuple[tuple[int, str, str], ...]], ...] = (
                 "`node add --replace` restores the coordinator and the node. The command gives up the volume only "
                 "with `--release-volumes`.",
             ),
+            (
+                82,
+                "The leader's host, which has a database, a route, a running job and stored backups, loses power",
+                "A webhook and an SMTP server each receive exactly one notification, and exactly one all-clear after "
+                "the host has restarted.",
+            ),
         ),
     ),
 )

@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import re
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from cloudless.coordinator.notifications.delivery_loop import PERIOD_S
 from tests.faults.hosts.cluster import IMAGE, SSH_OPTIONS, HostCluster
-from tests.faults.hosts.host import MEMORY_BYTES
+from tests.faults.hosts.host import GATEWAY, MEMORY_BYTES
 from tests.faults.hosts.incident import Incident
 from tests.faults.hosts.root_image import BUSYBOX_ARCHIVE
-from tests.faults.hosts.service import build_manifest
+from tests.faults.hosts.service import SITE, build_manifest
 from tests.faults.rig.scenario import Need, scenario
+from tests.notification_receivers import Mailbox, Webhook
 from tests.waiting import wait_until
 
 NEEDS = (Need.NETNS, Need.LOOP, Need.CGROUP, Need.HOSTS)
 BUDGET_S = 700
 RESET_WITHIN_S = 10
+NOTIFY_WITHIN_S = 300
 
 # The process allocates memory until only 50 MiB of the host's memory are free or reclaimable, and keeps it.
 _MEMORY_LEAK = f"""
@@ -191,3 +195,62 @@ def test_a_host_that_lost_its_disk_is_replaced_with_one_command(trial, cluster):
     status = cluster.find_status()
     assert status["nodesReady"] == status["nodesTotal"] == 3
     assert [member["memberRole"] for member in status["coordinators"]] == ["voter"] * 3
+
+
+def deploy_on_h1(cluster):
+    """Give h1 a database with a client, a route, the backups of another node, a running job and the leadership."""
+    cluster.cli("node", "drain", "h3", "-y")  # h1 and h2 then store each other's backups
+    volumes = [{"name": "data", "mountPath": "/data", "persistent": True}]
+    server = {
+        "command": ["httpd", "-f", "-p", "80"],
+        "ports": [{"name": "http", "containerPort": 80}],
+        "readinessProbe": {"tcp": {"port": "http"}},
+    }
+    apply_workload(cluster, "db", "h1", volumes=volumes, **server)
+    apply_workload(cluster, "web", "h1", ingress=[{"host": SITE, "tls": "none"}], **server)
+    client = ["sh", "-c", "while nc -w 2 db 80 -e true; do date >/data/seen; sleep 1; done; exit 1"]
+    apply_workload(cluster, "app", "h2", command=client, volumes=volumes)
+    cluster.cli("backup", "enable", "--all")
+    for volume in ("db.data.0", "app.data.0"):
+        cluster.cli("backup", "run", volume, "--wait")
+    cluster.cli("node", "uncordon", "h3")
+    placement = {"nodeSelector": {"cloudless.io/node": "h1"}}
+    job = build_manifest("report", command=["sleep", "3600"], schedule={"cron": "@yearly"}, placement=placement)
+    cluster.cli("workload", "apply", "-f", "-", stdin=job)
+    cluster.cli("workload", "run", "report")
+    wait_until(lambda: find_running_tasks(cluster, "report"), period_s=1)
+    cluster.cli("cluster", "transfer-leader", "h1")
+
+
+def list_problem_ids(cluster):
+    return [problem["id"] for problem in cluster.find_status()["clusterProblems"]]
+
+
+@scenario(82, needs=NEEDS, budget_s=BUDGET_S + NOTIFY_WITHIN_S)
+def test_a_power_cut_sends_one_notification_and_one_all_clear(trial, cluster):
+    deploy_on_h1(cluster)
+    with Webhook(GATEWAY) as webhook, Mailbox(GATEWAY) as mailbox:
+
+        def expect_message(figure, number):
+            started_s = time.monotonic()
+            while min(len(webhook.messages), len(mailbox.messages)) < number:
+                assert time.monotonic() - started_s < NOTIFY_WITHIN_S, cluster.run("status").stdout
+                time.sleep(1)
+            trial.figure(figure, time.monotonic() - started_s)
+            trial.note(f"the webhook received {webhook.messages[-1]}")
+
+        cluster.cli("notify", "add", "hook", webhook.url)
+        cluster.cli("notify", "add", "mail", mailbox.url)
+        assert list_problem_ids(cluster) == []
+        cluster.hosts["h1"].cut_power()
+        expect_message("notification_s", 1)
+        assert cluster.run("backup", "run", "app.data.0", "--wait", "--wait-timeout", "10").returncode != 0
+        cluster.hosts["h1"].switch_on()
+        expect_message("all_clear_s", 2)
+        # The all-clear lists the only remaining problem, so no further message can be waiting for its delay.
+        assert list_problem_ids(cluster) == ["run-failed/default/report"]
+        time.sleep(2 * PERIOD_S)
+    for receiver in (webhook, mailbox):
+        assert receiver.titles == ["cloudless: Critical: node h1 is offline", "cloudless: Resolved: node h1 is offline"]
+        assert "default/db is waiting for h1" in receiver.messages[0]["message"]
+        assert "Remaining: run 1 of default/report failed" in receiver.messages[1]["message"]
