@@ -141,6 +141,7 @@ PLANTED: dict[str, Callable[[], Facts]] = {
     "node-failing": lambda: reported("runtime-down"),
     "node-warning": lambda: reported("disk-pressure", "warning"),
     "problems-omitted": lambda: Facts(cluster=replace(_whole(), problems_omitted=3)),
+    "data-at-risk": lambda: reported("volume-backup-failed", nodes=()),
     "problem-reported": lambda: reported("coordinator-down", nodes=()),
     "kernel-rules": lambda: reported("nftables-fault"),
     "name-server": lambda: reported("name-server-fault"),

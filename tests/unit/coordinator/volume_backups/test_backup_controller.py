@@ -6,6 +6,8 @@ from cloudless import errors
 from cloudless.coordinator.api.volume_backups.volume_ages import add_backup_times
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
+from cloudless.core.diagnosis.finding import Severity
+from cloudless.core.diagnosis.problem_rules import merge_problems
 from cloudless.core.model import ClusterRecord, HeldVolume, RestoreSource, VolumeMove, VolumeRestore
 from cloudless.core.problems.problem_list import select_for_namespace
 from cloudless.core.text.backup_labels import format_backup_time
@@ -135,6 +137,7 @@ async def test_dead_node_is_the_cause_of_its_backup_problems(tmp_path):
         assert rig.problems["failed"].causes == ("node-offline/n1",)
         problems = list(rig.problems.values())
         assert [select_for_namespace(problems, namespace) for namespace in ("default", "shop")] == [problems, []]
+        assert [finding.severity for finding in merge_problems(problems, [])] == [Severity.TROUBLE]
         await rig.set_online("n1", True)
         await rig.settle()
         assert not rig.problems
