@@ -250,31 +250,16 @@ async def test_a_group_is_kept_over_the_agents_lives_and_goes_with_its_task(limi
 @pytest.mark.root
 async def test_groups_of_tasks_that_are_no_more_are_collected_with_what_is_in_them(limiting: Rig) -> None:
     stray = subprocess.Popen(["sleep", "600"])
-    group = _let_in(limiting, "gone", stray.pid)
+    limiting.executor.groups.attach("gone", stray.pid, Limits(), Resources())
+    group = limiting.executor.groups.find("gone")
     limiting.restart()
     assert await limiting.executor.adopt() == ()
     assert await asyncio.to_thread(stray.wait, DEADLINE_S) == -signal.SIGKILL
     assert not [path for path in group.directories if path.exists()]
 
 
-def _let_in(rig: Rig, task_id: str, pid: int) -> TaskGroup:
-    """Return the groups of a task with a process in them.
-
-    Once more if an agent that sees other files, in a container beside this test, took the empty ones for left behind.
-    """
-    while True:
-        group = rig.executor._groups.prepare(task_id, Limits(), Resources())
-        try:
-            for entrance in group.procs_files:
-                Path(entrance).write_text(str(pid))
-        except FileNotFoundError:
-            continue
-        return group
-
-
 @pytest.mark.root
 async def test_groups_of_agents_whose_directory_is_gone_are_collected(limiting: Rig, directory: Path) -> None:
-    (directory / "other").mkdir()
     other = ControlGroups(detect_hierarchies(), directory / "other", "cloudless")
     group = other.prepare("t9", Limits(), Resources())
     limiting.executor._groups.remove_stale(())

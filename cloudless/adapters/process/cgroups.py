@@ -40,6 +40,7 @@ QUOTA_MIN_US = 1_000
 """The kernel rejects a smaller quota."""
 KILL_ROUNDS_MAX = 200
 MOVE_ROUNDS_MAX = 100
+ATTACH_ATTEMPTS_MAX = 3
 KILL_RETRY_S = 0.01
 _MIB = 1024 * 1024
 _PROCS = "cgroup.procs"
@@ -169,6 +170,8 @@ class ControlGroups:
         if parent == CGROUPS_DISABLED:
             self.missing = dict.fromkeys(controllers, "cgroups are disabled by CLOUDLESS_CGROUP_PARENT")
             return
+        with suppress(OSError):  # Without this directory, other agents on the host remove the cgroups as stale.
+            root.mkdir(mode=0o700)
         for hierarchy in hierarchies:
             self._hierarchies |= dict.fromkeys(sorted(hierarchy.controllers), hierarchy)
         self.missing = {name: explain_missing_controller(name) for name in controllers if name not in self._hierarchies}
@@ -190,6 +193,31 @@ class ControlGroups:
 
         Raises PermanentError if this node cannot enforce one of the limits.
         """
+        if not self.find(task_id).kill_all():
+            raise TemporaryError(f"cannot kill all processes of an earlier attempt of task {task_id}")
+        try:
+            return self._configure(task_id, limits, requests)
+        except OSError as error:
+            raise TemporaryError(f"cannot set up the cgroup of task {task_id}: {error.strerror}") from error
+
+    def attach(self, task_id: str, pid: int, limits: Limits, requests: Resources) -> None:
+        """Create the cgroups of a task and move a process into them. Raises PermanentError or TemporaryError.
+
+        An agent in another mount namespace cannot see `root`, so it may remove the cgroups while they are empty.
+        """
+        reason = "another process has removed the cgroup"
+        for _ in range(ATTACH_ATTEMPTS_MAX):
+            try:
+                group = self._configure(task_id, limits, requests)
+                for procs_file in group.procs_files:
+                    Path(procs_file).write_text(str(pid), encoding="ascii")
+                if group.paths.keys() == self._hierarchies.keys():
+                    return
+            except OSError as error:
+                reason = error.strerror or str(error)
+        raise TemporaryError(f"cannot set up the cgroup of task {task_id}: {reason}")
+
+    def _configure(self, task_id: str, limits: Limits, requests: Resources) -> TaskGroup:
         requested = {"cpu": limits.cpu_millicores, "memory": limits.memory_mb, "pids": limits.pids}
         for name, amount in requested.items():
             if amount and name in self.missing:
@@ -197,17 +225,12 @@ class ControlGroups:
                     f"this node cannot enforce the task's {name} limit: {self.missing[name]}",
                     hint="remove the limit, or give the agent permission to create cgroups",
                 )
-        try:
-            for name in sorted(self._hierarchies):
-                self._create(name, task_id)
-            group = self.find(task_id)
-            if not group.kill_all():
-                raise TemporaryError(f"cannot kill all processes of an earlier attempt of task {task_id}")
-            for name, path in sorted(group.paths.items()):
-                for setting in build_settings(name, name in group.unified, limits, requests):
-                    _write(path, setting)
-        except OSError as error:
-            raise TemporaryError(f"cannot set up the cgroup of task {task_id}: {error.strerror}") from error
+        for name in sorted(self._hierarchies):
+            self._create(name, task_id)
+        group = self.find(task_id)
+        for name, path in sorted(group.paths.items()):
+            for setting in build_settings(name, name in group.unified, limits, requests):
+                _write(path, setting)
         return group
 
     @property

@@ -8,6 +8,9 @@ and libraries (read-only), an empty /tmp and the restored volume. It has only a 
     agent ──► this process ──► PID 1 of the sandbox ──► the command
 
 The first two children die with their parents, and the kernel then kills everything in the sandbox.
+
+The agent sends the spec over a control socket after it has moved this process into its cgroups. Setup errors are
+returned over that socket, so that a fault of the node is never reported as a failed check of a backup.
 """
 
 from __future__ import annotations
@@ -29,8 +32,8 @@ from cloudless.errors import CloudlessError
 
 SETUP_FAILED, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
 HOST_PATHS = (
-    "/usr /bin /sbin /lib* /opt /nix/store /etc/alternatives /etc/ld.so.* /etc/passwd /etc/group /etc/localtime "
-    "/etc/locale.alias"
+    "/usr /bin /sbin /lib /lib32 /lib64 /libx32 /opt /nix/store /etc/alternatives /etc/ld.so.* /etc/passwd /etc/group "
+    "/etc/localtime /etc/locale.alias"
 ).split()
 DEVICES = ("null", "zero", "full", "random", "urandom")
 ROOT_CAPABILITIES = frozenset({0, 1, 3, 4, 5, 6, 7})
@@ -54,7 +57,6 @@ class SandboxSpec(TypedDict):
     root: str
     mounts: dict[str, str]
     hidden: list[str]
-    procs_files: list[str]
     user: int
     group: int
     argv: list[str]
@@ -62,15 +64,14 @@ class SandboxSpec(TypedDict):
     working_dir: str
 
 
-def main(spec_fd: str) -> None:
-    with open(int(spec_fd), "rb") as file:
-        spec: SandboxSpec = json.load(file)
+def main(control_fd: str) -> None:
+    os.set_inheritable(int(control_fd), False)
+    with open(int(control_fd), "rb", closefd=False) as file:
+        spec: SandboxSpec = json.loads(file.readline())
     try:
         _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
         if os.getppid() != spec["agent_pid"]:
             return
-        for procs_file in spec["procs_files"]:
-            Path(procs_file).write_bytes(b"0")
         Path("/proc/self/oom_score_adj").write_bytes(b"1000")  # the kernel must kill the command before any task
         _check(_libc.unshare(_NEW_MOUNTS | _NEW_UTS | _NEW_IPC | _NEW_PIDS | _NEW_NETWORK))
         _continue_in_child()
@@ -81,7 +82,8 @@ def main(spec_fd: str) -> None:
         _continue_in_child()
         _drop_privileges(spec)
     except (OSError, CloudlessError) as error:
-        _fail(SETUP_FAILED, f"cannot set up the sandbox: {error}")
+        os.write(int(control_fd), str(error).encode(errors="replace"))
+        os._exit(SETUP_FAILED)
     _execute(spec)
 
 
@@ -102,9 +104,9 @@ def _enter_root(spec: SandboxSpec) -> None:
     _mount("tmpfs", root, "tmpfs", _NO_SUID | _NO_DEVICES, "mode=755,size=1m")
     for path in (path for pattern in HOST_PATHS for path in glob.glob(pattern) if os.path.exists(path)):
         _bind(path, root, path, _READ_ONLY | _NO_DEVICES)
-    for path in spec["hidden"]:
-        if os.path.isdir(f"{root}{path}"):
-            _mount("tmpfs", f"{root}{path}", "tmpfs", _READ_ONLY)
+        for hidden in list_aliases(Path(path), spec["hidden"]):
+            if os.path.isdir(f"{root}{hidden}"):
+                _mount("tmpfs", f"{root}{hidden}", "tmpfs", _READ_ONLY)
     _add_system_files(root)
     for target, source in sorted(spec["mounts"].items()):
         _bind(source, root, target, _NO_DEVICES)
@@ -112,6 +114,12 @@ def _enter_root(spec: SandboxSpec) -> None:
     _check(_libc.pivot_root(b".", b"."))
     _check(_libc.umount2(b".", _DETACH))  # the node's root directory
     os.chdir(spec["working_dir"] if os.path.isdir(spec["working_dir"]) else "/tmp")
+
+
+def list_aliases(host_path: Path, directories: list[str]) -> list[Path]:
+    """Return the paths at which a mount of `host_path` exposes the directories. On some hosts, /opt is a symlink."""
+    source = host_path.resolve()
+    return [host_path / path.relative_to(source) for path in map(Path, directories) if path.is_relative_to(source)]
 
 
 def _add_system_files(root: Path) -> None:
@@ -160,13 +168,8 @@ def _execute(spec: SandboxSpec) -> NoReturn:
     try:
         os.execve(next((path for path in candidates if os.access(path, os.X_OK)), name), spec["argv"], spec["env"])
     except OSError as error:
-        code = NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_EXECUTABLE
-        _fail(code, f"cannot run {name}: {error.strerror}")
-
-
-def _fail(code: int, message: str) -> NoReturn:
-    print(message, file=sys.stderr, flush=True)
-    os._exit(code)
+        print(f"cannot run {name}: {error.strerror}", file=sys.stderr, flush=True)
+        os._exit(NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_EXECUTABLE)
 
 
 def _mount(source: str, target: str | Path, kind: str, flags: int, options: str = "") -> None:

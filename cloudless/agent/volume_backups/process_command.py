@@ -6,7 +6,9 @@ import asyncio
 import json
 import os
 import signal
-from contextlib import suppress
+import socket
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 from cloudless.adapters.process.cgroups import ControlGroups
@@ -15,11 +17,12 @@ from cloudless.adapters.process.persistent_volumes import chown_tree
 from cloudless.adapters.process.sandbox_settings import find_group
 from cloudless.adapters.process.task_command import build_environment
 from cloudless.adapters.volume_backups.child_process import build_command
-from cloudless.adapters.volume_backups.sandbox import SandboxSpec
+from cloudless.adapters.volume_backups.sandbox import SETUP_FAILED, SandboxSpec
 from cloudless.adapters.volume_backups.tree_sync import remove_tree
 from cloudless.agent.state.volumes import STAGING_PREFIX, volume_path
 from cloudless.agent.volume_backups.command_types import CommandRequest, CommandResult, OutputTail
 from cloudless.agent.volume_backups.container_command import resolve_source
+from cloudless.errors import BackupError
 from cloudless.ports import StartRequest
 
 READ_BYTES = 64 << 10
@@ -30,13 +33,20 @@ async def run_in_sandbox(
 ) -> CommandResult:
     scratch = volume_path(data_dir, f"{STAGING_PREFIX}{start.task_id}")
     try:
-        spec = await asyncio.to_thread(_prepare_sandbox, groups, data_dir, scratch, start)
-        return await _collect_result(await _spawn(spec, request.stdin), request.timeout_s)
+        spec = await asyncio.to_thread(_prepare_sandbox, data_dir, scratch, start)
+        async with _spawn(request.stdin) as (process, control):
+            await asyncio.to_thread(groups.attach, start.task_id, process.pid, start.spec.limits, start.spec.requests)
+            loop = asyncio.get_running_loop()
+            await loop.sock_sendall(control, json.dumps(spec).encode() + b"\n")
+            result = await _collect_result(process, request.timeout_s)
+            if result.exit_code == SETUP_FAILED and (reason := await loop.sock_recv(control, READ_BYTES)):
+                raise BackupError(f"cannot set up the sandbox for volume {request.volume_name}: {reason.decode()}")
+            return result
     finally:
         await asyncio.to_thread(_clean_up, groups, scratch, start.task_id)
 
 
-def _prepare_sandbox(groups: ControlGroups, data_dir: Path, scratch: Path, start: StartRequest) -> SandboxSpec:
+def _prepare_sandbox(data_dir: Path, scratch: Path, start: StartRequest) -> SandboxSpec:
     for path in (scratch.parent, scratch, scratch / "root", scratch / "home"):
         path.mkdir(mode=0o700, exist_ok=True)
     (scratch / "home").chmod(0o1777)
@@ -47,7 +57,6 @@ def _prepare_sandbox(groups: ControlGroups, data_dir: Path, scratch: Path, start
         root=str(scratch / "root"),
         mounts={"/tmp": str(scratch / "home"), **mounts},
         hidden=[str(scratch.parent.resolve()), str(data_dir.resolve())],
-        procs_files=list(groups.prepare(start.task_id, start.spec.limits, start.spec.requests).procs_files),
         user=user,
         group=group,
         argv=list(start.spec.command),
@@ -69,21 +78,31 @@ def _assign_user(start: StartRequest, scratch: Path) -> tuple[int, int]:
     return user, group
 
 
-async def _spawn(spec: SandboxSpec, stdin: Path | None) -> asyncio.subprocess.Process:
-    with open(os.memfd_create("sandbox"), "w+b") as spec_file, open(stdin or os.devnull, "rb") as input_file:
-        spec_file.write(json.dumps(spec).encode())
-        spec_file.flush()
-        os.lseek(spec_file.fileno(), 0, os.SEEK_SET)
-        return await asyncio.create_subprocess_exec(
-            *build_command("sandbox"),
-            str(spec_file.fileno()),
-            stdin=input_file,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.STDOUT,
-            pass_fds=(spec_file.fileno(),),
-            env={},
-            start_new_session=True,
-        )
+@asynccontextmanager
+async def _spawn(stdin: Path | None) -> AsyncIterator[tuple[asyncio.subprocess.Process, socket.socket]]:
+    """Yield a sandbox process that waits for its spec, and its control socket. Kill the sandbox afterwards."""
+    control, remote = socket.socketpair()
+    control.setblocking(False)
+    with control:
+        # With the node's /dev/null as the input, `chown /dev/stdin` would change that device for the whole node.
+        with remote, open(stdin or os.memfd_create("stdin"), "rb") as input_file:
+            process = await asyncio.create_subprocess_exec(
+                *build_command("sandbox"),
+                str(remote.fileno()),
+                stdin=input_file,
+                stdout=asyncio.subprocess.PIPE,
+                stderr=asyncio.subprocess.STDOUT,
+                pass_fds=(remote.fileno(),),
+                env={},
+                start_new_session=True,
+            )
+        try:
+            yield process, control
+        finally:
+            if process.returncode is None:
+                with suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)  # the group includes PID 1 of the sandbox
+            await process.communicate()
 
 
 async def _collect_result(process: asyncio.subprocess.Process, timeout_s: float) -> CommandResult:
@@ -97,11 +116,6 @@ async def _collect_result(process: asyncio.subprocess.Process, timeout_s: float)
         return output.build_result(code if code >= 0 else 128 - code)
     except TimeoutError:
         return output.build_result(None)
-    finally:
-        if process.returncode is None:
-            with suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)  # the group includes PID 1 of the sandbox
-        await process.communicate()
 
 
 def _clean_up(groups: ControlGroups, scratch: Path, task_id: str) -> None:

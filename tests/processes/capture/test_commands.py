@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.core.model import ContainerSettings, SecurityContext, Volume
+from cloudless.core.model import ContainerSettings, Limits, SecurityContext, Volume
 from cloudless.errors import BackupError, PermanentError
 from tests.processes.capture.node import DATA, running_node
 from tests.processes.capture.test_capture import only_docker, only_process
@@ -77,6 +77,28 @@ async def test_cancellation_stops_the_daemons_that_a_command_has_started(node, r
     await asyncio.wait((command,))
     with (restored / "lock").open() as lock:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+@only_process
+async def test_a_command_has_its_limits_even_if_another_agent_removes_its_empty_cgroups(node, restored, monkeypatch):
+    groups = node.executor.groups
+
+    def find_and_remove_once(task_id):
+        monkeypatch.undo()
+        group = groups.find(task_id)
+        group.remove()
+        return group
+
+    monkeypatch.setattr(groups, "find", find_and_remove_once)
+    result = await node.run_command("cat /proc/self/cgroup", restored, node.build(limits=Limits(pids=20)).spec)
+    assert (result.exit_code, "/backup-command-" in result.output) == (0, True)
+
+
+@only_process
+async def test_a_setup_error_is_not_reported_as_the_result_of_the_command(node, restored):
+    assert (await node.run_command("exit 125", restored)).exit_code == 125
+    with pytest.raises(BackupError, match="cannot set up the sandbox"):
+        await node.run_command("true", restored, node.build(volumes=(replace(DATA, mount_path="/etc/hosts"),)).spec)
 
 
 async def test_a_restored_symlink_does_not_redirect_a_mount(node, restored, tmp_path):
