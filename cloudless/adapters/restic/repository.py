@@ -22,7 +22,7 @@ from cloudless.adapters.restic.output import JsonOutput, OnProgress, RepairPrevi
 from cloudless.adapters.restic.process import Command, Outcome, run_restic
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
-from cloudless.errors import BackupError, NotFound, RepositoryMissing, WrongKey
+from cloudless.errors import BackupError, NotFound, RepositoryMissing, TargetFull, WrongKey
 
 SNAPSHOT_HOST = "cloudless"
 REPAIR_BATCH_SIZE = 4
@@ -119,7 +119,10 @@ class Repository:
 
     async def prune(self) -> None:
         """Delete the data that no snapshot uses. Raises CorruptBackup while a snapshot refers to lost data."""
-        await self._remove("prune")
+        try:
+            await self._remove("prune")
+        except TargetFull:  # Repacking writes new packs before it deletes anything.
+            await self._remove("prune", "--max-repack-size=0")
 
     async def is_intact(self) -> bool:
         """Read the whole repository without repairing it, and return whether it is free of damage."""

@@ -25,7 +25,7 @@ from cloudless.rpc.v1.node_storage_pb2 import RepositoryData
 from cloudless.rpc.v1.node_storage_pb2 import RepositoryOperation as Operation
 
 CHUNK_BYTES = 512 << 10
-CONNECTIONS_MAX = 64
+UNAUTHENTICATED_MAX = 64
 HEADER_TIMEOUT_S = 30.0
 _FILE_BYTES_MAX = 1 << 60
 _USER = "restic"
@@ -90,12 +90,14 @@ class _Endpoint:
         self._run = run
         self._authorization = "Basic " + base64.b64encode(f"{_USER}:{password}".encode()).decode()
         self._connections: set[asyncio.Task[None]] = set()
+        self._unauthenticated: list[asyncio.StreamWriter] = []
         self.failure: CloudlessError | None = None
         self.space_error: TargetFull | None = None
 
     def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        if len(self._connections) >= CONNECTIONS_MAX:
-            return writer.close()
+        self._unauthenticated = [other for other in (*self._unauthenticated, writer) if not other.is_closing()]
+        if len(self._unauthenticated) > UNAUTHENTICATED_MAX:  # Idle connections of tasks must not lock restic out.
+            self._unauthenticated.pop(0).close()
         connection = asyncio.create_task(self._serve(reader, writer), name="restic-request")
         self._connections.add(connection)
         connection.add_done_callback(self._connections.discard)
@@ -111,6 +113,7 @@ class _Endpoint:
                 exchange = _Exchange(await reader.readuntil(b"\r\n\r\n"), reader, writer)
             if not secrets.compare_digest(exchange.headers.get("authorization", ""), self._authorization):
                 return await exchange.respond(HTTPStatus.UNAUTHORIZED)
+            self._unauthenticated.remove(writer)
             status = await self._handle(exchange)
             while exchange.unread_bytes:  # Otherwise, restic gets a broken connection instead of the status.
                 await exchange.read_chunk()

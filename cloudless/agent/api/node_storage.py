@@ -1,6 +1,9 @@
 """Implement AgentStorageService, which stores the backups of volumes that are on other nodes.
 
 Backups stop before the node would warn about its disk, so they never take the space that tasks need.
+
+An interrupted restic loses its connection before it can remove its lock. Each job that writes therefore starts a
+session, which removes the locks of earlier sessions. This is safe because their remaining requests are rejected.
 """
 
 from __future__ import annotations
@@ -35,6 +38,7 @@ class AgentStorage:
         self._root = data_dir / DIRECTORY_NAME
         self._reserve_mb = reserve_mb
         self._get_agent_id = get_agent_id
+        self._session_by_path: dict[str, str] = {}
         # With a single thread, an upload cannot change between its verification and its rename. A slow disk also
         # cannot block the thread pool that tasks depend on.
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="backup-storage")
@@ -49,7 +53,7 @@ class AgentStorage:
             )
         if min(request.operation.offset, request.operation.size_bytes) < 0:
             raise InvalidSpec([Problem("operation", "the offset and the size must not be negative")])
-        responses = self._run(RepositoryFiles(self._root, request.path), request.operation, request.is_maintenance)
+        responses = self._run(RepositoryFiles(self._root, request.path), request)
         loop = asyncio.get_running_loop()
         try:
             while (response := await loop.run_in_executor(self._thread, next, responses, None)) is not None:
@@ -64,11 +68,25 @@ class AgentStorage:
                 hint="check the disk of that node",
             ) from error
 
-    def _run(self, files: RepositoryFiles, operation: Operation, is_maintenance: bool) -> Iterator[pb.RepositoryData]:
+    def _enter_session(self, files: RepositoryFiles, request: pb.RunRepositoryOperationRequest) -> None:
+        if request.starts_session:
+            self._session_by_path[request.path] = request.session_id
+            files.remove_uploaded_locks()
+        elif request.session_id not in ("", self._session_by_path.get(request.path)):
+            raise TargetUnreachable(
+                f"the access to the backups on node {self._node_id} has ended, because the node's agent restarted or "
+                "another operation has locked the repository",
+                hint="try again",
+            )
+
+    def _run(self, files: RepositoryFiles, request: pb.RunRepositoryOperationRequest) -> Iterator[pb.RepositoryData]:
+        self._enter_session(files, request)
+        operation = request.operation
         match operation.kind:
             case Operation.CREATE_REPOSITORY:
                 files.create()
             case Operation.DELETE_REPOSITORY:
+                self._session_by_path.pop(request.path, None)
                 files.delete_all()
             case Operation.LIST:
                 sizes = files.list_sizes(operation.file_type)
@@ -77,7 +95,7 @@ class AgentStorage:
             case Operation.READ:
                 yield from _read_file(files, operation)
             case Operation.WRITE:
-                self._write_chunk(files, operation, is_maintenance)
+                self._write_chunk(files, operation, request.is_maintenance)
             case Operation.DELETE:
                 files.delete(operation.file_type, operation.name)
             case _:
@@ -87,7 +105,7 @@ class AgentStorage:
         if not operation.offset:
             files.discard_abandoned_uploads()
         try:
-            if not (is_maintenance and operation.file_type == "locks"):  # Deleting backups needs a lock.
+            if not (is_maintenance and operation.file_type in ("locks", "index")):  # needed to free up space
                 self._require_space(len(operation.data), is_maintenance)
             files.append(operation.upload_id, operation.offset, operation.data)
             if operation.offset + len(operation.data) >= operation.size_bytes:

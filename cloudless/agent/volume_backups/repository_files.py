@@ -29,10 +29,23 @@ class RepositoryFiles:
         _require_match("path", path, r"volumes(/[A-Za-z0-9][A-Za-z0-9._-]{0,252}){2}")
         self._directory = root / path
         self._uploads = root / ".uploads"
+        self._lock_markers = self._directory / ".uploaded-locks"
 
     def create(self) -> None:
+        """Create the directories. Delete the key of an interrupted initialization, which would block a new attempt."""
         for file_type in _DIRECTORIES:
             _create_directory(self._directory / file_type)
+
+        if not (self._directory / "config").exists() and not any(map(self.list_sizes, ("snapshots", "index", "data"))):
+            for key in self._get_directory("keys").iterdir():
+                remove_durably(key)
+
+    def remove_uploaded_locks(self) -> None:
+        """Remove all locks except for those of a restic process that a user runs directly on the directory."""
+        for marker in list(self._lock_markers.glob("*")):
+            with suppress(FileNotFoundError):
+                remove_durably(self._get_directory("locks") / marker.name)
+            marker.unlink()
 
     def delete_all(self) -> None:
         if self._directory.exists():
@@ -81,6 +94,10 @@ class RepositoryFiles:
             if file_type != "config" and hashlib.file_digest(file, "sha256").hexdigest() != name:
                 raise TargetFailed(f"the upload of {path} has a wrong checksum", hint="repeat the backup")
             os.fsync(file.fileno())
+        if file_type == "locks":
+            _create_directory(self._lock_markers)
+            (self._lock_markers / name).touch()
+            sync_directory(self._lock_markers)
         _create_directory(path.parent)
         upload.replace(path)
         sync_directory(path.parent)

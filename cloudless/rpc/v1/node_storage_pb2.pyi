@@ -54,12 +54,20 @@ class RunRepositoryOperationRequest(_message.Message):
     PATH_FIELD_NUMBER: _builtins.int
     OPERATION_FIELD_NUMBER: _builtins.int
     IS_MAINTENANCE_FIELD_NUMBER: _builtins.int
+    SESSION_ID_FIELD_NUMBER: _builtins.int
+    STARTS_SESSION_FIELD_NUMBER: _builtins.int
     agent_id: _builtins.str
     """The request is rejected if the node has another disk."""
     path: _builtins.str
     """The repository, as volumes/NAMESPACE/ID."""
     is_maintenance: _builtins.bool
     """Allows writes while the disk is almost full, because pruning writes files before it frees space."""
+    session_id: _builtins.str
+    """Set on all requests of a job from the moment that it locks or creates the repository. The request is rejected
+    unless this is the repository's current session.
+    """
+    starts_session: _builtins.bool
+    """Makes `session_id` the current session, and removes the restic locks of all earlier sessions."""
     @_builtins.property
     def operation(self) -> Global___RepositoryOperation: ...
     def __init__(
@@ -69,10 +77,12 @@ class RunRepositoryOperationRequest(_message.Message):
         path: _builtins.str = ...,
         operation: Global___RepositoryOperation | None = ...,
         is_maintenance: _builtins.bool = ...,
+        session_id: _builtins.str = ...,
+        starts_session: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "is_maintenance", b"is_maintenance", "operation", b"operation", "path", b"path"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "is_maintenance", b"is_maintenance", "operation", b"operation", "path", b"path", "session_id", b"session_id", "starts_session", b"starts_session"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

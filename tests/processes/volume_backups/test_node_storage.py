@@ -3,9 +3,11 @@
 import asyncio
 import hashlib
 import os
+import socket
 from base64 import b64encode
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 from dataclasses import replace
+from datetime import UTC, datetime
 from functools import partial
 from http.client import HTTPConnection
 from types import SimpleNamespace
@@ -16,6 +18,7 @@ from cloudless.adapters.grpc.channel import INSECURE
 from cloudless.adapters.grpc.server import GrpcServer
 from cloudless.adapters.host.disk_stats import DiskSpace
 from cloudless.adapters.restic.repository import Repository
+from cloudless.adapters.restic.rest_endpoint import UNAUTHENTICATED_MAX
 from cloudless.agent.api import node_storage
 from cloudless.agent.volume_backups.repository_files import RepositoryFiles
 from cloudless.agent.volume_backups.storage_relay import open_repository
@@ -33,6 +36,7 @@ from cloudless.errors import (
 )
 from tests.harness.builders import TestCluster
 from tests.restic_binary import needs_restic
+from tests.restic_repository import add_lock, create_repository
 
 MIB = 1 << 20
 PATH = "volumes/shop/v1"
@@ -136,6 +140,38 @@ async def test_backups_stop_before_the_disk_warning_and_pruning_before_the_reser
     assert await send_once(rig.storage.open(ACCESS), "POST", f"/locks/{NAME}", CONTENT) == 200
 
 
+async def test_a_new_job_removes_the_lock_of_a_former_leader_and_rejects_its_requests(rig):
+    async def prune_as_former_leader():
+        async with rig.storage.open(ACCESS) as former:
+            await send(former, "POST", f"/locks/{NAME}", CONTENT)
+            await send_once(open_as_agent(rig, writable=False), "GET", "/locks/")
+            assert await send(former, "POST", PACK, CONTENT) == (200, b"")
+            await send_once(open_as_agent(rig), "GET", "/locks/")
+            await send(former, "DELETE", PACK)
+
+    (rig.directory / "locks/manual").touch()
+    with pytest.raises(TargetUnreachable, match="another operation"):
+        await prune_as_former_leader()
+    assert os.listdir(rig.directory / "locks") == ["manual"]
+    assert (rig.directory / "data" / NAME[:2] / NAME).exists()
+
+
+@pytest.mark.parametrize(("other_file", "keys"), [(f"/locks/{NAME}", []), ("/config", [NAME]), (PACK, [NAME])])
+async def test_only_the_key_of_an_interrupted_initialization_is_deleted(rig, other_file, keys):
+    for path in (f"/keys/{NAME}", other_file):
+        await send_once(rig.storage.open(ACCESS), "POST", path, CONTENT)
+    await send_once(rig.storage.open(ACCESS), "POST", "/?create=true")
+    assert os.listdir(rig.directory / "keys") == keys
+
+
+async def test_idle_connections_do_not_block_restic(rig):
+    async with rig.storage.open(ACCESS) as access:
+        with ExitStack() as idle:
+            for _ in range(UNAUTHENTICATED_MAX):
+                idle.enter_context(socket.create_connection(access.location.split("/")[2].split(":")))
+            assert await send(access, "GET", "/data/") == (200, b"[]")
+
+
 async def test_a_lost_connection_is_an_error_even_if_restic_ignores_it(rig):
     async with rig.storage.grant(ACCESS, "n1", writable=False) as grant:
         await rig.agent.stop(0)
@@ -173,8 +209,8 @@ async def restore(rig, snapshot, directory):
 
 @pytest.fixture
 async def source(rig, tmp_path):
-    async with rig.storage.open(ACCESS) as access:
-        await Repository(access).initialize()
+    await rig.storage.remove(ACCESS)
+    create_repository(rig.directory, ACCESS.password)
     (tmp_path / "rows").write_bytes(os.urandom(3 << 20))
     return tmp_path / "rows"
 
@@ -185,6 +221,29 @@ async def test_restic_restores_a_backup_through_the_relay_and_from_the_directory
     await restore(rig, snapshot, tmp_path / "relayed")
     await Repository(replace(ACCESS, location=str(rig.directory))).restore(snapshot.id, tmp_path / "plain")
     assert (tmp_path / "relayed/rows").read_bytes() == (tmp_path / "plain/rows").read_bytes() == source.read_bytes()
+
+
+@needs_restic
+async def test_the_exclusive_lock_of_a_dead_leader_does_not_block_the_next_backup(rig, source, tmp_path):
+    (tmp_path / "locks").mkdir()
+    add_lock(tmp_path, "dead-leader", datetime.now(UTC))
+    (lock,) = (tmp_path / "locks").iterdir()
+    assert await send_once(rig.storage.open(ACCESS), "POST", f"/locks/{lock.name}", lock.read_bytes()) == 200
+    await back_up(rig, source)
+
+
+@needs_restic
+async def test_pruning_frees_up_space_on_a_node_that_has_no_room_for_repacking(rig, source, tmp_path):
+    unshared, volume = await back_up(rig, source), tmp_path / "volume"
+    volume.mkdir()
+    for name in ("kept", "deleted"):
+        (volume / name).write_bytes(os.urandom(100_000))
+    shared = await back_up(rig, volume)
+    await back_up(rig, volume / "kept")
+    rig.free_mb = 110
+    async with rig.storage.open(ACCESS) as access:
+        await Repository(access).forget([shared.id, unshared.id], prune=True)
+    assert sum(map(os.path.getsize, rig.directory.glob("data/*/*"))) < MIB
 
 
 @needs_restic

@@ -61,7 +61,7 @@ class NodeStorage:
             yield access
             return
         token, address = secrets.token_hex(32), self._context.settings.advertise_address
-        async with self._connect(*location, is_maintenance=False) as run:
+        async with self._connect(*location, is_maintenance=False, writable=writable) as run:
             self._grants[node_id, token] = _Grant(run, writable)
             try:
                 yield replace(access, relay_address=address, rest_username=node_id, rest_password=token)
@@ -88,11 +88,19 @@ class NodeStorage:
                 yield response
 
     @asynccontextmanager
-    async def _connect(self, storage: StorageNode, path: str, *, is_maintenance: bool) -> AsyncIterator[RunOperation]:
+    async def _connect(
+        self, storage: StorageNode, path: str, *, is_maintenance: bool, writable: bool = True
+    ) -> AsyncIterator[RunOperation]:
+        session_id = ""
+
         def run(operation: Operation) -> AsyncGenerator[pb.RepositoryData, None]:
+            nonlocal session_id
             request = pb.RunRepositoryOperationRequest(
                 agent_id=storage.agent_id, path=path, operation=operation, is_maintenance=is_maintenance
             )
+            if writable and not session_id and _needs_session(operation):
+                session_id, request.starts_session = secrets.token_hex(16), True
+            request.session_id = session_id
             return read_responses(lambda: stub.RunRepositoryOperation(request), f"node {storage.node_id}")
 
         # `aclosing` hides the block's errors from the connection, which would attribute them to the storage node.
@@ -112,3 +120,8 @@ class NodeStorage:
             return AgentStorageServiceStub(await stack.enter_async_context(connection))  # type: ignore[no-untyped-call]
         except AgentUnreachable as error:
             raise TargetUnreachable(f"cannot access the backups, because {error.message}", hint=error.hint) from error
+
+
+def _needs_session(operation: Operation) -> bool:
+    """restic lists the locks before it changes a repository. Commands that only read do not access the locks."""
+    return operation.file_type == "locks" or operation.kind == Operation.CREATE_REPOSITORY
