@@ -27,16 +27,28 @@ def find_shim(container_pid: int) -> int | None:
     return None
 
 
-def wait_until_idle(shims: Sequence[int]) -> None:
-    """Wait briefly for running health checks to finish, because they could time out during the freeze."""
-    deadline_s, idle_polls = time.monotonic() + IDLE_WAIT_S, 0
-    while shims and idle_polls < IDLE_POLLS and time.monotonic() < deadline_s:
-        time.sleep(POLL_S)
-        idle_polls = idle_polls + 1 if all(_count_children(pid) <= 1 for pid in shims) else 0
+def suspend_when_idle(shims: Sequence[int]) -> None:
+    """Suspend the shims. Wait briefly for running health checks first, because they could fail during the freeze."""
+    deadline_s = time.monotonic() + IDLE_WAIT_S
+    while shims:
+        _wait_until_idle(shims, deadline_s)
+        for pid in shims:
+            _send_signal(pid, signal.SIGSTOP)
+        if _poll_idle(shims) or time.monotonic() >= deadline_s:
+            return
+        for pid in shims:  # A check has started just before the signal arrived.
+            resume(pid)
 
 
-def suspend(pid: int) -> None:
-    _send_signal(pid, signal.SIGSTOP)
+def _wait_until_idle(shims: Sequence[int], deadline_s: float) -> None:
+    idle_polls = 0
+    while idle_polls < IDLE_POLLS and time.monotonic() < deadline_s:
+        idle_polls = idle_polls + 1 if _poll_idle(shims) else 0
+
+
+def _poll_idle(shims: Sequence[int]) -> bool:
+    time.sleep(POLL_S)
+    return all(_count_children(pid) <= 1 for pid in shims)
 
 
 def resume(pid: int) -> None:

@@ -49,7 +49,7 @@ def main() -> None:
         return
     plan: FreezePlan = json.loads(line)
     _leave_service_cgroup()
-    containerd_shims.wait_until_idle(plan["shims"])
+    containerd_shims.suspend_when_idle(plan["shims"])
     started_s, reason = time.monotonic(), ""
     try:
         outcome = _hold_freeze(plan, started_s + plan["timeout_s"])
@@ -68,8 +68,6 @@ def thaw_all(plan: FreezePlan) -> None:
 
 
 def _hold_freeze(plan: FreezePlan, deadline_s: float) -> Outcome:
-    for pid in plan["shims"]:
-        containerd_shims.suspend(pid)
     cgroups = [Path(cgroup) for cgroup in plan["cgroups"] if os.path.isdir(cgroup)]  # a task may have just exited
     if not all(freezer.freeze(cgroup, deadline_s) for cgroup in cgroups):
         return Outcome.EXPIRED

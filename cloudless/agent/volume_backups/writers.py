@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -34,6 +34,12 @@ def mounts_volume(desired: TaskDesired, volume: HeldVolume) -> bool:
 def can_write(desired: TaskDesired, volume: HeldVolume) -> bool:
     mounts = [mount for mount in desired.spec.volumes if desired.volume_ids.get(mount.name) == volume.id]
     return any(not mount.read_only for mount in mounts) if mounts else mounts_volume(desired, volume)
+
+
+def list_sidecar_groups(writers: Iterable[LocalTask], tasks: Iterable[LocalTask]) -> set[str]:
+    """Return the IDs of the writers, their owners and all their sidecars, which may answer each other's probes."""
+    owner_ids = {task.desired.owner_task_id or task.id for task in writers}
+    return {task.id for task in tasks if (task.desired.owner_task_id or task.id) in owner_ids}
 
 
 @dataclass(slots=True)
@@ -97,9 +103,7 @@ class VolumeWriters:
         if not targets.cgroups:
             await operation()
             return 0.0
-        task_ids = {task.id for task in writers}
-        sidecar_ids = {task.id for task in self._runner.tasks.values() if task.desired.owner_task_id in task_ids}
-        with self._runner.probes.suspend(task_ids | sidecar_ids):
+        with self._runner.probes.suspend(list_sidecar_groups(writers, self._runner.tasks.values())):
             return await run_frozen(build_plan(targets.cgroups, targets.shims, timeout_s), journal, operation)
 
     async def _add_targets(self, task: LocalTask, targets: _Targets) -> None:

@@ -123,6 +123,19 @@ async def test_dockers_health_check_does_not_fail_during_a_freeze(node, freeze_s
         assert {entry["ExitCode"] for entry in read_health()["Log"]} == {0}
 
 
+@only_docker
+async def test_a_task_stays_ready_if_docker_reports_it_as_unhealthy(node):
+    """Docker 20.10 reports this status after a long freeze. Here, the check's short timeout causes it."""
+    with closing(node.daemon.client()) as client:
+        check = 'HEALTHCHECK --interval=500ms --timeout=1ms --retries=1 CMD ["sleep", "0.05"]'
+        client.import_image_from_data(image_layer(), repository="cloudless-test/impatient", tag="1", changes=[check])
+        probe = Probe(kind=ProbeKind.EXEC, of_image=True, period_s=0.5, timeout_s=DEADLINE_S, failure_threshold=1)
+        await node.start(image="cloudless-test/impatient:1", readiness_probe=probe, liveness_probe=probe)
+        await until(lambda: client.inspect_container("cloudless-t1-1")["State"]["Health"]["Status"] == "unhealthy")
+        await until(lambda: node.runner.tasks["t1"].ready)
+        assert (node.runner.tasks["t1"].attempt, node.runner.tasks["t1"].unhealthy) == (1, "")
+
+
 async def test_a_dump_contains_only_the_standard_output_of_a_successful_command(node):
     await node.start()
     async with node.capture.dump("data", ("sh", "-c", "echo note >&2; head -c 700000 /dev/zero")) as capture:

@@ -1,11 +1,13 @@
 """Starts, stops and probes wait while a backup has frozen a task."""
 
 import asyncio
+from dataclasses import replace
 
 from cloudless.agent.tasks.freeze_gate import FreezeHold
+from cloudless.agent.volume_backups.writers import list_sidecar_groups
 from cloudless.core.model import TaskState
 from cloudless.core.tasks.probes import ProbeAnswer
-from cloudless.core.tasks.state_machine_types import ProbePurpose
+from cloudless.core.tasks.state_machine_types import LocalTask, ProbePurpose
 from tests.harness.fake_executor import FakeMachine
 from tests.harness.virtual_time import VirtualClock, virtually
 from tests.unit.agent.test_probes import build_task, exec_probe
@@ -48,3 +50,10 @@ async def test_a_check_that_overlaps_a_freeze_does_not_count_but_later_checks_do
     await asyncio.sleep(2)
     assert runner.probes.results[failures] == 1
     runner.detach()
+
+
+def test_a_frozen_task_suspends_the_probes_of_its_whole_sidecar_group():
+    owners = {"web": "", "proxy": "web", "exporter": "web", "other": ""}
+    tasks = [LocalTask(desired=replace(build_task(name), owner_task_id=owner)) for name, owner in owners.items()]
+    for writer in tasks[:2]:
+        assert list_sidecar_groups([writer], tasks) == {"web", "proxy", "exporter"}
