@@ -25,13 +25,14 @@ def test_backup_is_verified_on_another_node_and_plain_restic_restores_it(ledger)
     cluster = ledger.cluster
     ledger.enable(check_command={"args": ["grep", "-q", "row", "/mnt/rows"]})
     snapshot, volume = ledger.wait_until_verified(), ledger.volume
-    assert snapshot.verified_on != volume.node_id
+    assert snapshot.verified_on != volume.node_id, cluster.tail("coordinator-1")
     assert (volume.last_backup_at_ms, volume.last_verified_at_ms) == (snapshot.captured_at_ms, snapshot.verified_at_ms)
     ledger.wait_for_write()
 
     key = cluster.call(rpc_catalog.REVEAL_RECOVERY_KEY, pb.RevealRecoveryKeyRequest()).recovery_key
-    (path,) = cluster.processes[snapshot.verified_on].data_dir.glob(f"**/{ledger.repository.id}")
-    command = ["restic", "--no-cache", "--repo", path, "dump", "latest", "/volume/rows"]
+    path = cluster.processes[snapshot.verified_on].data_dir / "backup-repositories/volumes/default"
+    # The leader may hold an exclusive lock, because it checks and prunes the repository next.
+    command = ["restic", "--no-cache", "--no-lock", "-r", path / ledger.repository.id, "dump", "latest", "/volume/rows"]
     assert subprocess.check_output(command, env={**os.environ, "RESTIC_PASSWORD": key}).startswith(b"row\n")
     logs = (process.log.read_bytes() for process in cluster.processes.values())
     assert key.encode() not in b"".join((*logs, *read_records(cluster).values()))

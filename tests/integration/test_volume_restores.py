@@ -9,7 +9,7 @@ import pytest
 
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import LocalCluster, manifest_of
-from tests.integration.timers import FAST_NODE_TIMEOUT
+from tests.integration.timers import FAST_NODE_TIMEOUT, with_timers
 from tests.integration.trusted import Trusted
 from tests.restic_binary import needs_restic
 
@@ -56,8 +56,8 @@ class Database:
 
 
 @pytest.fixture
-def database(tmp_path, binary):
-    with closing(LocalCluster(tmp_path, binary.path, trust=Trusted(tmp_path), timers=FAST_NODE_TIMEOUT)) as cluster:
+def database(tmp_path, binary, timers):
+    with closing(LocalCluster(tmp_path, binary.path, trust=Trusted(tmp_path), timers=timers)) as cluster:
         cluster.add_coordinators(["coordinator-1"])
         cluster.found_together()
         for name in ("agent-1", "agent-2"):
@@ -90,6 +90,7 @@ def test_a_backup_is_restored_and_the_previous_data_can_be_exported_and_imported
 
 
 @pytest.mark.slow
+@with_timers(FAST_NODE_TIMEOUT)
 def test_a_restore_survives_the_loss_of_the_node_and_a_crash_of_the_leader(database):
     cluster, old = database.cluster, database.get_volume()
     database.add_target()

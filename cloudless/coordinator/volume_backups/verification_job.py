@@ -11,7 +11,7 @@ from cloudless.coordinator.volume_backups.backup_job import refresh_snapshots
 from cloudless.coordinator.volume_backups.job_context import JobContext
 from cloudless.coordinator.volume_backups.pruning_job import check_repository
 from cloudless.core.model import BackupRepository, VolumeSnapshot
-from cloudless.core.volume_backups.catalog import can_prune, is_paused, resolve_policy
+from cloudless.core.volume_backups.catalog import can_prune, find_source_volume, is_paused, resolve_policy
 from cloudless.core.volume_backups.placement import select_verifiers
 from cloudless.core.volume_backups.schedule import find_snapshot_to_verify, is_requested
 from cloudless.core.volume_backups.transitions import CORRUPTED, mark_verified, update_snapshots
@@ -52,14 +52,22 @@ async def verify(context: JobContext) -> None:
 async def _restore_on_any_node(context: JobContext, record: BackupRepository, snapshot: VolumeSnapshot) -> str:
     """Return the node that verified the backup. Another node may lack the space, or be unable to run the image."""
     failure: CloudlessError = BackupError(f"no node is available to verify the backup of volume {record.volume}")
-    for node_id in select_verifiers(context.view, record):
+    node_ids, volume = select_verifiers(context.view, record), find_source_volume(context.view, record)
+    if volume is not None and node_ids == [volume.node_id]:
+        logger.info(
+            "verifying volume {} on its own node {node}, because no other node in its region is reachable, "
+            "schedulable and free of taints and conditions",
+            record.volume,
+            node=volume.node_id,
+        )
+    for node_id in node_ids:
         await context.start_phase("preparing", node_id)
         try:
             await _restore_on_node(context, record, snapshot, node_id)
         except CorruptBackup:
             raise
         except CloudlessError as error:
-            logger.info("cannot verify volume {} on node {node}: {}", record.volume, error.code, node=node_id)
+            logger.warning("cannot verify volume {} on node {node}: {}", record.volume, error.message, node=node_id)
             failure = failure if isinstance(failure, BackupVerificationFailed) else error
         else:
             return node_id

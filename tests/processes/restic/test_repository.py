@@ -5,6 +5,7 @@ import mmap
 import os
 import socket
 import sys
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
@@ -35,12 +36,14 @@ async def wait_for_restic(tmp_path):
     """Return the restic process once it has locked the repository and is reading the source."""
 
     def find():
-        children = psutil.Process().children(recursive=True)
-        restics = [child for child in children if child.name() == "restic"]
-        return [child for child in restics if any(file.path.endswith("/rows") for file in child.open_files())]
+        for child in psutil.Process().children(recursive=True):
+            with suppress(psutil.Error):  # A child of an earlier test may exit at any time.
+                if child.name() == "restic" and any(file.path.endswith("/rows") for file in child.open_files()):
+                    return child
+        return None
 
     await until(lambda: any((tmp_path / "repository/locks").iterdir()) and find())
-    return find()[0]
+    return find()
 
 
 @pytest.fixture
