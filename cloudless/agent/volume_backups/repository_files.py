@@ -41,7 +41,7 @@ class RepositoryFiles:
                 remove_durably(key)
 
     def remove_uploaded_locks(self) -> None:
-        """Remove all locks except for those of a restic process that a user runs directly on the directory."""
+        """Remove the locks that were uploaded. A restic process that a user runs on the directory keeps its lock."""
         for marker in list(self._lock_markers.glob("*")):
             with suppress(FileNotFoundError):
                 remove_durably(self._get_directory("locks") / marker.name)
