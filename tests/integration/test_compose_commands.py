@@ -587,3 +587,47 @@ def test_jobs_run_before_each_release_and_on_a_schedule(shell):
     shell.cluster.until(lambda: "SUCCEEDED" in list_states("report"), "a scheduled run has succeeded", 120)
     shell.cluster.until(lambda: "SCHEDULED" in shell.compose("ps").stdout, "the service is between two runs")
     shell.compose("down", "-v", "-y")
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(400)
+def test_ofelia_jobs_and_workers_keep_their_version_after_a_failed_migration(shell):
+    def write(version, step):
+        shell.write(
+            "compose.yaml",
+            f"""
+            services:
+              web:
+                {{image: {IMAGE}, command: [sh, -c, "echo {version} > /version; sleep 1000"], {QUICK},
+                 deploy: {{update_config: {{failure_action: rollback}}}},
+                 pre_start: [{{command: [sh, -c, "{step}"]}}],
+                 labels: [ofelia.enabled=true, ofelia.job-exec.show.schedule=@yearly,
+                          ofelia.job-exec.show.command=cat /version]}}
+              worker:
+                {{image: {IMAGE}, command: [sleep, "1000"], environment: [V={version}], depends_on: [web], {QUICK}}}
+              cron:
+                image: mcuadros/ofelia
+                labels: [ofelia.job-run.hi.schedule=@yearly, "ofelia.job-run.hi.image={IMAGE}",
+                         ofelia.job-run.hi.command=echo hi]
+            """,
+        )
+
+    def run(job):
+        done = shell.cloudless("workload", "run", f"ofelia/{job}", "--wait", "--wait-timeout", "60")
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def has_problem():
+        return "pre-deploy-failed" in shell.cloudless("cluster", "status", "-o", "json").stdout
+
+    write("v1", "exit 0")
+    shell.compose("up", "-d")
+    assert run("cron-hi") == "hi\n"
+    for revert in (("rollback", "-y"), ("up", "-d")):
+        write("v2", "exit 4")
+        shell.compose("up", "-d", code=10)
+        assert run("web-show") == shell.compose("exec", "-T", "worker", "sh", "-c", "echo $V").stdout == "v1\n"
+        shell.cluster.until(has_problem, "the failure is reported")
+        write("v1", "exit 0")
+        shell.compose(*revert)
+        shell.cluster.until(lambda: not has_problem(), "the problem is resolved")

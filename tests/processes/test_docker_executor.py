@@ -64,7 +64,10 @@ SLEEP = "trap 'exit 143' TERM; echo ready; sleep 600 & wait"
 class Agent:
     """One agent's Docker executor across restarts, and the status messages that it reported."""
 
-    def __init__(self, daemon: DockerDaemon, agent_id: str = "agent-1", limits: EngineLimits = PATIENT) -> None:
+    def __init__(
+        self, daemon: DockerDaemon, agent_id: str = "agent-1", limits: EngineLimits = PATIENT, **options: Any
+    ) -> None:
+        self.options = options
         self.limits = limits
         self.daemon = daemon
         self.agent_id = agent_id
@@ -75,7 +78,9 @@ class Agent:
 
     def begin(self) -> None:
         self.engine = Engine(self.daemon.host, self.limits)
-        self.executor = DockerExecutor(self.engine, self.agent_id, report_status=lambda *words: self.told.append(words))
+        self.executor = DockerExecutor(
+            self.engine, self.agent_id, report_status=lambda *words: self.told.append(words), **self.options
+        )
         self._running = asyncio.create_task(self.executor.run())
 
     async def end(self) -> None:

@@ -89,7 +89,7 @@ def build_container_config(request: StartRequest, agent_id: str) -> dict[str, An
     if _skips_image_healthcheck(spec):
         document["Healthcheck"] = {"Test": ["NONE"]}
     optional = {
-        "User": _user(spec.security_context),
+        "User": format_user(spec.security_context),
         "WorkingDir": spec.working_dir,
         "StopSignal": spec.stop_signal,
         "Hostname": spec.container.hostname,
@@ -285,7 +285,7 @@ def _mount(volume: Volume, request: StartRequest, agent_id: str) -> dict[str, An
     return {**mount, "Type": "volume", "Source": volume_name(task_id, volume.name), "VolumeOptions": options}
 
 
-def _user(security: SecurityContext) -> str:
+def format_user(security: SecurityContext) -> str:
     group = security.run_as_group_name or security.run_as_group
     if not security.names_user:
         if group is not None:

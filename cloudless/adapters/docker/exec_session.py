@@ -18,7 +18,7 @@ import os
 import secrets
 import signal
 import struct
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -27,6 +27,7 @@ from loguru import logger
 
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError, EngineUnavailableError
+from cloudless.adapters.docker.running_container.read_ahead import ReadAhead
 from cloudless.adapters.host import procfs
 from cloudless.errors import NotFound
 from cloudless.ports import ExecRequest, LogChunk, TerminalSize
@@ -58,8 +59,10 @@ class DockerExecution:
         self._container = container
         self._request = request
         self._command = command
-        self._marker = f"{MARKER_VARIABLE}={secrets.token_hex(16)}"
-        self._id = ""
+        self.marker = f"{MARKER_VARIABLE}={secrets.token_hex(16)}"
+        self.id = ""
+        self._pid = 0
+        self._output: ReadAhead | None = None
         self._group: tuple[Path, ...] = ()
         self._reader: asyncio.StreamReader | None = None
         self._writer: asyncio.StreamWriter | None = None
@@ -82,16 +85,25 @@ class DockerExecution:
 
         Raises NotFound, EngineUnavailableError or EngineApiError.
         """
-        terminal = self._request.terminal
+        await self.create()
+        await self.start()
+
+    async def create(self, variables: Sequence[str] = (), working_dir: str = "") -> None:
+        """Do the first step of `open`, which sets `id` and does not run anything."""
         try:
-            self._id, self._group = await self._call(self._create)
+            self.id, self._group = await self._call(lambda client: self._create(client, variables, working_dir))
         except EngineApiError as refused:
             if refused.status in (404, 409):
                 raise NotFound(f"the container of task {self._request.attempt.task_id} is not running") from refused
             raise
+
+    async def start(self) -> None:
+        """Do the second step of `open`."""
+        terminal = self._request.terminal
         try:
             async with asyncio.timeout(self._engine.limits.call_timeout_s):
                 await self._start()
+                self._output = ReadAhead(self._read_output(), self._is_process_visible)
                 await self._wait_until_started()
         except (TimeoutError, OSError, EOFError, asyncio.LimitOverrunError) as error:
             self._engine.request_probe()
@@ -99,8 +111,23 @@ class DockerExecution:
         if terminal is not None:
             await self.resize(terminal)
 
-    async def output(self) -> AsyncGenerator[LogChunk, None]:
+    def detach(self) -> None:
+        """Close the connection, and leave the command running."""
+        if self._output is not None:
+            self._output.close()
+        if self._writer is not None:
+            self._writer.close()
+
+    def output(self) -> AsyncGenerator[LogChunk, None]:
         """Yield the command's output. If the engine goes down, the output ends and `wait` reports the error."""
+        assert self._output is not None
+        return self._output.read()
+
+    def _is_process_visible(self) -> bool:
+        """Docker's API cannot report the exit in time, because it blocks until it has closed the command's output."""
+        return (_PROC / str(self._pid)).exists()
+
+    async def _read_output(self) -> AsyncGenerator[LogChunk, None]:
         assert self._reader is not None
         if self._start_error:
             yield LogChunk("stderr", self._start_error + b"\n")
@@ -133,7 +160,7 @@ class DockerExecution:
     async def resize(self, size: TerminalSize) -> None:
         # The engine rejects the request if the command has already exited.
         with suppress(EngineApiError, EngineUnavailableError):
-            await self._call(lambda client: client.exec_resize(self._id, height=size.rows, width=size.columns))
+            await self._call(lambda client: client.exec_resize(self.id, height=size.rows, width=size.columns))
 
     async def wait(self) -> int:
         """Poll Docker until the command has exited, and return its exit code. Raises EngineUnavailableError if the
@@ -142,7 +169,7 @@ class DockerExecution:
         for _ in range(EXIT_POLLS_MAX):
             if self._exit_code is not None:
                 return self._exit_code
-            status: dict[str, Any] = await self._call(lambda client: client.exec_inspect(self._id))
+            status: dict[str, Any] = await self._call(lambda client: client.exec_inspect(self.id))
             if not status["Running"] and status["ExitCode"] is not None:
                 self._exit_code = int(status["ExitCode"])
                 return self._exit_code
@@ -157,12 +184,11 @@ class DockerExecution:
         Raises EngineUnavailableError if the engine does not respond. In that case it is unknown whether the command or
         the engine was slow.
         """
-        if self._writer is not None:
-            self._writer.close()
-        if not self._id:
+        self.detach()
+        if not self.id:
             return
         for _ in range(KILL_ROUNDS_MAX):
-            killed = await asyncio.to_thread(_kill_session_processes, self._marker.encode(), self._group)
+            killed = await asyncio.to_thread(signal_session_processes, self.marker.encode(), self._group)
             if not killed and not await self._may_be_running():
                 break
             await asyncio.sleep(KILL_RETRY_S)
@@ -183,7 +209,7 @@ class DockerExecution:
         if not self._start_requested or self._exit_code is not None:
             return False
         try:
-            status = await self._call(lambda client: client.exec_inspect(self._id))
+            status = await self._call(lambda client: client.exec_inspect(self.id))
         except (EngineApiError, EngineUnavailableError):  # the container was removed, or its state is unknown
             return False
         return bool(status["Running"]) or status["ExitCode"] is None
@@ -191,7 +217,7 @@ class DockerExecution:
     async def _call(self, work: Callable[[Any], Any]) -> Any:
         return await self._engine.call(work, about=self._container)
 
-    def _create(self, client: Any) -> tuple[str, tuple[Path, ...]]:
+    def _create(self, client: Any, variables: Sequence[str], working_dir: str) -> tuple[str, tuple[Path, ...]]:
         """Create an exec instance in the Docker engine. Return the instance ID and the container's `cgroup.procs`
         files. Runs in a thread.
         """
@@ -200,7 +226,8 @@ class DockerExecution:
             self._command,
             stdin=self._request.stdin or self._request.terminal is not None,
             tty=self._request.terminal is not None,
-            environment=[self._marker],
+            environment=[*variables, self.marker],
+            workdir=working_dir or None,
             user=self._request.user,
         )
         pid = int(client.inspect_container(self._container)["State"]["Pid"] or 0)
@@ -221,7 +248,7 @@ class DockerExecution:
         self._start_requested = True
         self._writer.write(
             b"POST /exec/%s/start HTTP/1.1\r\nHost: docker\r\nContent-Type: application/json\r\n"
-            b"Connection: Upgrade\r\nUpgrade: tcp\r\nContent-Length: %d\r\n\r\n" % (self._id.encode(), len(body)) + body
+            b"Connection: Upgrade\r\nUpgrade: tcp\r\nContent-Length: %d\r\n\r\n" % (self.id.encode(), len(body)) + body
         )
         head = await self._reader.readuntil(b"\r\n\r\n")
         status = int(head.split(b" ", 2)[1])
@@ -233,7 +260,7 @@ class DockerExecution:
         if status in (404, 409):
             raise NotFound(f"the container of task {self._request.attempt.task_id} is not running")
         # If the command does not exist, some engines reject the request here, while others report exit code 127.
-        seen = await self._call(lambda client: client.exec_inspect(self._id))
+        seen = await self._call(lambda client: client.exec_inspect(self.id))
         if seen["ExitCode"] not in COMMAND_ERROR_CODES:
             raise EngineApiError(status, message)
         self._exit_code = int(seen["ExitCode"])
@@ -248,8 +275,9 @@ class DockerExecution:
         while self._exit_code is None:
             await asyncio.sleep(delay_s)
             delay_s = min(2 * delay_s, START_POLL_MAX_S)
-            status = await self._call(lambda client: client.exec_inspect(self._id))
+            status = await self._call(lambda client: client.exec_inspect(self.id))
             if status["Pid"] or status["ExitCode"] is not None:
+                self._pid = status["Pid"]
                 return
 
 
@@ -282,11 +310,13 @@ def _list_processes(group: tuple[Path, ...]) -> list[int]:
     return [] if group else [int(path.name) for path in _PROC.iterdir() if path.name.isdigit()]
 
 
-def _kill_session_processes(marker: bytes, group: tuple[Path, ...]) -> bool:
-    """Kill the processes of an exec session, including their descendants. The processes are identified by their cgroup
-    and by `marker` in their environment.
+def signal_session_processes(
+    marker: bytes, group: tuple[Path, ...], number: int = signal.SIGKILL, main_pid: int = 0
+) -> bool:
+    """Send a signal to the processes of an exec session, including their descendants. The processes are identified by
+    their cgroup and by `marker` in their environment. `main_pid` is included even if it has cleared its environment.
 
-    Return whether any process was killed.
+    Return whether any process received the signal.
     """
     children: dict[int, list[int]] = {}
     pending: list[int] = []
@@ -296,7 +326,7 @@ def _kill_session_processes(marker: bytes, group: tuple[Path, ...]) -> bool:
             if fields[0] in (b"Z", b"X"):
                 continue
             children.setdefault(int(fields[1]), []).append(pid)
-            if marker in procfs.read_environment(pid).split(b"\0"):
+            if pid == main_pid or marker in procfs.read_environment(pid).split(b"\0"):
                 pending.append(pid)
     targets = set(pending)
     while pending:
@@ -306,6 +336,6 @@ def _kill_session_processes(marker: bytes, group: tuple[Path, ...]) -> bool:
     killed = False
     for pid in sorted(targets):
         with suppress(OSError):
-            os.kill(pid, signal.SIGKILL)
+            os.kill(pid, number)
             killed = True
     return killed

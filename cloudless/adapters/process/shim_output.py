@@ -34,21 +34,18 @@ def rename(path: str, new: str) -> None:
         return
 
 
-class Output:
-    """Copy one output stream of the command from a pipe to a log file, keeping one rotated file.
+class LogFile:
+    """Write one output stream of a command to a log file, keeping one rotated file.
 
     The time index (`.times`) next to the log has 16-byte entries. Each entry holds a Unix timestamp in milliseconds and
     the size of the log at that time.
     """
 
-    def __init__(self, pipe: int, write_end: int, path: str, bytes_max: int) -> None:
-        self.pipe = pipe
-        self.write_end = write_end
+    def __init__(self, path: str, bytes_max: int) -> None:
         self.path = path
         self.bytes_max = bytes_max
         self.handle = -1
         self.size = 0
-        os.set_blocking(pipe, False)
         self.open()
 
     def open(self) -> None:
@@ -86,20 +83,10 @@ class Output:
         self.index_entries += write_at(file, record, self.index_entries * INDEX_ENTRY_BYTES) == INDEX_ENTRY_BYTES
         os.close(file)
 
-    def copy(self) -> bool:
-        """Copy one chunk of output to the log. Return False if no output is available."""
-        try:
-            data = os.read(self.pipe, CHUNK_BYTES)
-        except BlockingIOError:
-            return False
-        except OSError:
-            data = b""
-        if not data:
-            os.close(self.pipe)
-            self.pipe = -1
-            return False
-        self.write(data)
-        return True
+    def close(self) -> None:
+        handle, self.handle = self.handle, -1
+        if handle >= 0:
+            os.close(handle)
 
     def write(self, data: bytes) -> None:
         if self.size and self.size + len(data) > self.bytes_max:
@@ -123,3 +110,28 @@ class Output:
         self.open()  # reopen first: each step is slow on a busy disk, and followers find no file until then
         os.close(full)
         rename(self.path + ".times", self.path + ".1.times")
+
+
+class Output(LogFile):
+    """A log file that is filled from a pipe."""
+
+    def __init__(self, pipe: int, write_end: int, path: str, bytes_max: int) -> None:
+        self.pipe = pipe
+        self.write_end = write_end
+        os.set_blocking(pipe, False)
+        super().__init__(path, bytes_max)
+
+    def copy(self) -> bool:
+        """Copy one chunk of output to the log. Return False if no output is available."""
+        try:
+            data = os.read(self.pipe, CHUNK_BYTES)
+        except BlockingIOError:
+            return False
+        except OSError:
+            data = b""
+        if not data:
+            os.close(self.pipe)
+            self.pipe = -1
+            return False
+        self.write(data)
+        return True

@@ -65,6 +65,7 @@ class DockerMonitor:
         self._enabled = self._accepts = settings.docker != "false"
         self._expected = settings.docker == "true"
         self.host = settings.docker_host
+        self._exec_tasks_dir = settings.data_dir / "exec-tasks"
         self._agent_id = agent_id
         self._runner = runner
         self._artifacts = artifacts
@@ -148,6 +149,7 @@ class DockerMonitor:
             artifacts=self._artifacts,
             pulled_images=self._pulled_images,
             add_warning=self._runner.add_warning,
+            exec_tasks_dir=self._exec_tasks_dir,
         )
         running = asyncio.create_task(executor.run(), name="docker-executor")
         try:

@@ -121,7 +121,10 @@ class Starter:
             await self._obtain_folders(task, attempt)
             if self._writers is not None:
                 await self._writers.admit(task, partial(self._require_wanted, task, attempt))
-            async with self._freeze_gate.admit_start(task.desired), self._starts[executor.name].hold():
+            # An exec task uses the mounts of its owner, and Docker rejects it while the owner is frozen.
+            is_exec = task.desired.spec.container.sidecar_of.exec
+            mounting_task = self._tasks.get(task.desired.owner_task_id, task) if is_exec else task
+            async with self._freeze_gate.admit_start(mounting_task.desired), self._starts[executor.name].hold():
                 await self._check(task, attempt)
                 await self._open_volumes(task)
                 await self._gpus.allocate(task.desired)
@@ -129,14 +132,14 @@ class Starter:
                 request = build_request(task.desired, attempt, ports, self._settings)
                 request = self._gpus.add_to(self._files.add_to(request, task.desired), task.desired)
                 request = replace(request, inherits_from=list_predecessors(task.desired, self._tasks))
-                if not task.desired.spec.container.sidecar_of.network:
+                if not task.desired.spec.container.sidecar_of.shares_network:
                     with tracing.child("network"):
                         request = await self._hook.before_start(task.desired, request)
                 if self._sidecars is not None:
                     request = self._sidecars.add_to(request, task.desired)
                 async with (
                     self._mounts.add_to(request, task.desired)
-                    if self._mounts
+                    if self._mounts and not is_exec
                     else nullcontext(request) as final_request
                 ):
                     self._require_wanted(task, attempt)

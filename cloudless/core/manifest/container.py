@@ -150,8 +150,8 @@ def _check_sidecar(spec: WorkloadSpec, fields: Fields) -> None:
         return
     if not sidecar.workload and not fields.problems.has(fields.at("sidecarOf.workload")):
         fields.problems.add(fields.at("sidecarOf.workload"), "is missing")
-    if not (sidecar.network or sidecar.pid or sidecar.ipc):
-        fields.problems.add(fields.at("sidecarOf"), "must set at least one of `network`, `pid` and `ipc`")
+    if not (sidecar.shares_network or sidecar.pid or sidecar.ipc):
+        fields.problems.add(fields.at("sidecarOf"), "must set at least one of `network`, `pid`, `ipc` and `exec`")
     conflicts = {
         "mode": spec.mode is WorkloadMode.PER_NODE,
         "rollout.strategy": spec.rollout.strategy is RolloutStrategy.BLUE_GREEN,
@@ -172,7 +172,7 @@ def _check_sidecar(spec: WorkloadSpec, fields: Fields) -> None:
         "extraHosts": container.extra_hosts,
         "dns": container.dns != Dns(),
     }
-    for path in (path for path, value in network_fields.items() if value and sidecar.network):
+    for path in (path for path, value in network_fields.items() if value and sidecar.shares_network):
         message = f"a sidecar uses the network of its owner, so set this field on workload {sidecar.workload} instead"
         fields.problems.add(fields.at(path), message)
 

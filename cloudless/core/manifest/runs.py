@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 
-from cloudless.core.model import PreDeployStep, RestartCondition, WorkloadMode, WorkloadSpec
+from cloudless.core.model import Limits, PreDeployStep, RestartCondition, SecurityContext, WorkloadMode, WorkloadSpec
 from cloudless.core.tasks.image_name import find_image_name_error
 from cloudless.core.text.field_reader import Fields
 from cloudless.errors import UserError
@@ -52,6 +53,8 @@ def _list_conflicts(spec: WorkloadSpec) -> Iterator[tuple[str, str]]:
     for index, step in enumerate(spec.pre_deploy):
         if spec.security_context.run_as_non_root and (step.run_as_user == 0 or step.run_as_user_name == "root"):
             yield f"preDeploy[{index}].runAsUser", "the step cannot run as root when `runAsNonRoot` is true"
+    if spec.container.sidecar_of.exec:
+        yield from _list_exec_conflicts(spec)
     if spec.schedule is None:
         return
     if spec.replicas > 1:
@@ -62,3 +65,26 @@ def _list_conflicts(spec: WorkloadSpec) -> Iterator[tuple[str, str]]:
         yield "ports", "this field cannot be combined with `schedule`, because runs receive no traffic"
     if spec.pre_deploy:
         yield "preDeploy", "this field cannot be combined with `schedule`; add the steps to a workload with replicas"
+
+
+def _list_exec_conflicts(spec: WorkloadSpec) -> Iterator[tuple[str, str]]:
+    if spec.schedule is None or not spec.command:
+        yield "sidecarOf.exec", "this field requires `schedule` and `command`"
+    if spec.restart_policy.condition is RestartCondition.ON_FAILURE:
+        yield "restartPolicy.policy", "must be NEVER with `sidecarOf.exec`, because the command runs at most once"
+    security = replace(spec.security_context, run_as_user=None, run_as_group=None)
+    security = replace(security, run_as_user_name="", run_as_group_name="")
+    if security not in (SecurityContext(), SecurityContext(run_as_non_root=False)):
+        yield "securityContext", "only `runAsUser` and `runAsGroup` can be combined with `sidecarOf.exec`"
+    owner_fields = {
+        "volumes": spec.volumes,
+        "secrets": spec.secrets,
+        "files": spec.files,
+        "tmpfs": spec.container.tmpfs,
+        "devices": spec.container.devices,
+        "resources.limits": spec.limits != Limits(),
+        "livenessProbe": spec.liveness_probe,
+    }
+    owner = spec.container.sidecar_of.workload
+    for path in (path for path, value in owner_fields.items() if value):
+        yield path, f"the command runs in the container of workload {owner}, so set this field on that workload instead"

@@ -53,6 +53,7 @@ class SidecarOf(Evolving):
 
     `workload` is empty if the container is not a sidecar. With `when_ready`, every start of the sidecar waits until the
     owner's task is ready, instead of only running. With `privileged_owner`, the owner's task may have privileges.
+    With `exec`, the task has no container, and runs its command inside the owner's container.
     """
 
     workload: str = ""
@@ -61,6 +62,11 @@ class SidecarOf(Evolving):
     ipc: bool = False
     when_ready: bool = False
     privileged_owner: bool = False
+    exec: bool = False
+
+    @property
+    def shares_network(self) -> bool:
+        return self.network or self.exec
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

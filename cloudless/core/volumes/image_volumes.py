@@ -30,6 +30,7 @@ def keeps_image_volumes(record: WorkloadRecord) -> bool:
     return (
         PROJECT_LABEL in record.labels
         and ONE_OFF_ANNOTATION not in record.annotations
+        and not spec.container.sidecar_of.exec
         and spec.executor is ExecutorKind.DOCKER
         and spec.mode is WorkloadMode.REPLICATED
         and all(volume.name != IMAGE_VOLUME for volume in spec.volumes)

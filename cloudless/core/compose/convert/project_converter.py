@@ -23,7 +23,7 @@ from cloudless.core.compose.convert.jobs.hooks_and_schedules import (
     convert_pre_start,
 )
 from cloudless.core.compose.convert.jobs.ofelia_labels import read_jobs
-from cloudless.core.compose.convert.jobs.ofelia_manifests import build_job_manifest
+from cloudless.core.compose.convert.jobs.ofelia_manifests import build_exec_manifest, build_run_manifest
 from cloudless.core.compose.convert.labels import convert_labels
 from cloudless.core.compose.convert.lifecycle import convert_lifecycle, convert_start_order, is_stack
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
@@ -103,9 +103,11 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
     reasons = {service: explain_placement(draft, groups, facts) for service, draft in drafts.items()}
     manifests = {service: _build_manifest(draft, namespace, facts) for service, draft in drafts.items()}
     for job in jobs:
-        if not report.has_rejected(job.owner):
-            manifests[job.name] = build_job_manifest(job, manifests[job.owner])
-            reasons[job.name] = f"runs beside a task of {job.owner}"
+        if job.image:
+            manifests[job.name], reasons[job.name] = build_run_manifest(job, namespace), "can run on any node"
+        elif not report.has_rejected(job.owner):
+            manifests[job.name] = build_exec_manifest(job, manifests[job.owner])
+            reasons[job.name] = f"runs inside a container of {job.owner}"
     allow_privileged_owners(manifests.values())
     routers.mark_unused(list(drafts.values()))
     mounts.mark_unused()

@@ -181,6 +181,14 @@ CONTAINERS = (
         since="0.7",
     ),
     Field(
+        "sidecarOf.exec",
+        "container.sidecar_of.exec",
+        FLAG,
+        "Runs the command of a scheduled workload inside the owner's container, like `docker exec`. See "
+        "[jobs](../guides/jobs.md#run-a-job-inside-a-running-container).",
+        since="0.9",
+    ),
+    Field(
         "sidecarOf.whenReady",
         "container.sidecar_of.when_ready",
         FLAG,

@@ -52,7 +52,7 @@ def map_containers(
         address: task
         for key, task in active.items()
         for address in reported.get(key) or (reserved.get(key, ""),)
-        if address and not task.spec.container.sidecar_of.network
+        if address and not task.spec.container.sidecar_of.shares_network
     }
 
 

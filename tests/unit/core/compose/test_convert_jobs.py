@@ -14,6 +14,11 @@ OFELIA = {
     "environment": {"TZ": "Europe/Berlin"},
     "volumes": ["/var/run/docker.sock:/var/run/docker.sock:ro"],
 }
+JOB_RUN = {
+    "ofelia.job-run.ping.schedule": "@daily",
+    "ofelia.job-run.ping.image": "curl",
+    "ofelia.job-run.ping.command": "-f example.com",
+}
 SCHEDULE_LABEL = "ofelia.job-exec.clean_up.schedule"
 
 
@@ -67,14 +72,14 @@ def test_a_scheduled_service_is_not_restarted_forever(convert):
     assert "services.job.restart" in made.said("differs")
 
 
-def test_an_ofelia_job_becomes_a_scheduled_sidecar_and_replaces_ofelia(convert):
+def test_an_ofelia_job_runs_inside_its_service_and_replaces_ofelia(convert):
     made = convert(project({"no-overlap": "true", "environment": '["B=2=3"]'}))
     job = made["app-clean-up"]
     assert list(made.conversion.manifests) == list(made.conversion.placement_reasons) == ["app", "app-clean-up"]
     assert job["schedule"] == {"cron": "0 * * * *", "timeZone": "Europe/Berlin", "overlap": "SKIP", "timeout": 0}
-    assert (job["command"], job["env"]) == (["sh", "-c", "rm /data/*.tmp"], {"A": "1", "B": "2=3"})
-    assert (job["securityContext"], job["volumes"]) == ({"runAsUser": 0}, made["app"]["volumes"])
-    assert job["sidecarOf"] == {"workload": "app", "network": True, "pid": True}
+    assert (job["command"], job["env"]) == (["sh", "-c", "rm /data/*.tmp"], {"B": "2=3"})
+    assert (job["securityContext"], job.get("volumes")) == ({"runAsUser": 0}, None)
+    assert job["sidecarOf"] == {"workload": "app", "exec": True}
     assert made["app"]["containerLabels"] == {"ofelia.enabled": "true"}
     assert made["app"]["securityContext"] == {"runAsUser": 7, "runAsGroup": 8}
 
@@ -101,7 +106,9 @@ def test_schedules_are_converted_without_an_ofelia_service(convert, schedule, cr
         (project({"schedule": "61 * * * *"}), {}, "not a valid cron expression"),
         (project({"command": "echo '"}), {}, "malformed"),
         (project({"slack-webhook": "x"}), {}, "`slack-webhook`"),
-        (project(app={"volumes": ["/data"]}), {}, "anonymous volume"),
+        (project(ofelia={"labels": JOB_RUN | {"ofelia.job-run.ping.volume": "/a:/a"}}), {}, "`volume` of job-run.ping"),
+        (project(ofelia={"labels": {"ofelia.job-local.a.command": "a"}}), {}, "x-cloudless: {schedule"),
+        (project(ofelia={"labels": {"ofelia.job-exec.a.container": "app"}}), {}, "move its labels"),
         (project(ofelia={"command": "daemon --config=/jobs.ini"}), {}, "configuration file"),
         (project(app_clean_up={"image": "a"}), {}, "rename the job"),
         (project(), {"feature_level": "0.8"}, "upgrade --finish"),
@@ -138,3 +145,24 @@ def test_the_jobs_of_a_deployed_service_are_taken_from_an_external_ofelia_only_o
     assert SCHEDULE_LABEL in convert(project(cron=None), deployed=deployed)["app"]["containerLabels"]
     assert convert(project(app={"x-cloudless-keep": False}, cron=None), deployed=deployed)["app-clean-up"]["schedule"]
     assert convert(project(cron=None), deployed=deployed | {"app-clean-up": DeployedService()})["app-clean-up"]
+
+
+def test_a_job_inside_a_privileged_service_is_privileged(convert):
+    assert convert(project(app={"privileged": True}))["app-clean-up"]["sidecarOf"]["privilegedOwner"]
+
+
+def test_a_job_run_job_gets_its_own_container(convert):
+    made = convert(project(ofelia={"labels": JOB_RUN}))
+    job = made["cron-ping"]
+    assert (list(made.conversion.manifests), made.said("refused")) == (["app", "app-clean-up", "cron-ping"], {})
+    assert (job["image"], job["args"], job["schedule"]["cron"]) == ("curl", ["-f", "example.com"], "0 0 * * *")
+
+
+def test_jobs_in_a_configuration_file_are_reported(convert):
+    made = convert(project(app={"labels": {}}, ofelia={"command": "daemon --config=/jobs.ini"}))
+    assert "does not run the project's ofelia jobs" in made.said("differs")["services.cron.image"]
+
+
+def test_a_job_can_follow_its_service_to_a_node_with_taints(convert):
+    placement = {"tolerations": [{"key": "dedicated", "value": "db"}]}
+    assert convert(project(app={"x-cloudless": {"placement": placement}}))["app-clean-up"]["placement"] == placement

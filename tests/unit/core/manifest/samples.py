@@ -267,7 +267,13 @@ SCHEDULED = replace(
     restart_policy=RestartPolicy(condition=RestartCondition.NEVER),
     schedule=RunSchedule(cron="0 3 * * *", time_zone="Europe/Berlin", overlap=OverlapPolicy.QUEUE, timeout_s=0.0),
 )
-SAMPLES = (PLAIN, SCHEDULED, OFFLINE, SIDECAR, FULL, PER_NODE, COUNTED, HOSTED)
+EXEC_JOB = replace(
+    SCHEDULED,
+    executor=ExecutorKind.DOCKER,
+    image="db",
+    container=ContainerSettings(sidecar_of=SidecarOf(workload="db", exec=True)),
+)
+SAMPLES = (PLAIN, EXEC_JOB, SCHEDULED, OFFLINE, SIDECAR, FULL, PER_NODE, COUNTED, HOSTED)
 
 
 def read(spec: Any) -> tuple[WorkloadSpec, list[str]]:

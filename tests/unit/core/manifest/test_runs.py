@@ -8,6 +8,7 @@ from cloudless.core.model import RestartCondition
 from tests.unit.core.manifest.samples import read
 
 DAILY = {"schedule": {"cron": "@daily"}}
+EXEC = {"image": "db", "sidecarOf": {"workload": "db", "exec": True}}
 HOOK = {"preDeploy": [{"args": ["migrate"]}]}
 
 
@@ -33,6 +34,10 @@ def test_the_fields_require_the_feature_level(fields):
         ({**DAILY, "ports": [{"name": "http"}]}, "ports"),
         ({**DAILY, **HOOK}, "preDeploy"),
         ({**HOOK, "mode": "PER_NODE"}, "preDeploy"),
+        (EXEC, "sidecarOf.exec"),
+        ({**DAILY, **EXEC, "restartPolicy": "ON_FAILURE"}, "restartPolicy.policy"),
+        ({**DAILY, **EXEC, "securityContext": {"runAsNonRoot": True}}, "securityContext"),
+        ({**DAILY, **EXEC, "tmpfs": {"/run": ""}}, "tmpfs"),
         ({"preDeploy": [{}]}, "preDeploy[0]"),
         ({"preDeploy": [{"args": ["a"], "runAsUser": 0}]}, "preDeploy[0].runAsUser"),
     ],

@@ -30,7 +30,9 @@ OTHER = replace(
     schedule=SCHEDULED.schedule,
     image_digest="ab",
     security_context=replace(FULL.security_context, run_as_user_name="web", run_as_group_name="www"),
-    container=replace(FULL.container, sidecar_of=SIDECAR.container.sidecar_of, host_network=True, no_network=True),
+    container=replace(
+        FULL.container, sidecar_of=replace(SIDECAR.container.sidecar_of, exec=True), host_network=True, no_network=True
+    ),
     rollout=replace(
         FULL.rollout, overlap_volumes=True, max_surge=9, max_unavailable=9, max_unavailable_percent=9, min_available=9
     ),

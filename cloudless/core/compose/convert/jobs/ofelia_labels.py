@@ -22,16 +22,23 @@ from cloudless.core.compose.names import to_object_name
 from cloudless.errors import UserError
 
 _IMAGE = re.compile(r"(.*/)?ofelia([:@].*)?")
-_OPTIONS = frozenset({"schedule", "command", "user", "environment", "no-overlap", "tty"})
+_COMMON_OPTIONS = frozenset({"schedule", "command", "user", "environment", "no-overlap", "tty"})
+_OPTIONS = {"job-exec": _COMMON_OPTIONS, "job-run": _COMMON_OPTIONS | {"image", "delete"}}
+_USE_SERVICE = "define the job as a service with `x-cloudless: {schedule: {cron: ...}}`"
+_NOT_CONVERTED = (
+    "cloudless does not run the project's ofelia jobs: {error}. ofelia can reach only the containers on its own node, "
+    "and cannot find containers, networks or volumes by their Compose names"
+)
 _REPLACED = "cloudless runs the jobs in the project's ofelia labels, so the ofelia service is not started"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OfeliaJob:
-    """A `job-exec` job of the service `owner`. `name` is the name of the job's workload."""
+    """A job in the labels of the service `owner`. `name` is the name of its workload. Only `job-run` has an `image`."""
 
     name: str
     owner: str
+    image: str
     schedule: dict[str, Any]
     command: list[str]
     env: dict[str, str]
@@ -41,14 +48,14 @@ class OfeliaJob:
 
 def read_jobs(services: list[ComposeSetting], facts: DeploymentFacts) -> tuple[list[OfeliaJob], list[ComposeSetting]]:
     """Return the jobs that cloudless runs, and the services that remain to be started."""
-    schedulers = [service for service in services if _IMAGE.fullmatch(service.value.get("image", ""))]
+    schedulers = [service for service in services if _is_scheduler(service)]
     groups = [group for service in services for group in _group_labels(service)]
     switches = [service[KEEP_KEY] for service in (*schedulers, *(service for service, _, _ in groups))]
     for switch in switches:
         if str(switch.value).lower() not in ("true", "false"):
             switch.reject("this key must be true or false")
         switch.accept("selects whether ofelia or cloudless runs the jobs")
-    if not groups or any(map(is_true, switches)):
+    if any(map(is_true, switches)) or not (groups or any(map(_has_own_configuration, schedulers))):
         return [], services
     zones = (scheduler.value.get("environment", {}).get("TZ") for scheduler in schedulers)
     time_zone = next(filter(None, zones), "UTC")
@@ -59,14 +66,17 @@ def read_jobs(services: list[ComposeSetting], facts: DeploymentFacts) -> tuple[l
         if not schedulers and not any(switches):
             _require_no_external_scheduler(jobs, facts)
     except UserError as error:
-        for _, _, labels in groups:
-            next(iter(labels.values())).mark_different(
-                f"cloudless does not run the project's ofelia jobs, so they need an ofelia on the same node: {error}"
-            )
+        first_labels = [next(iter(labels.values())) for _, _, labels in groups]
+        for setting in first_labels or [scheduler["image"] for scheduler in schedulers]:
+            setting.mark_different(_NOT_CONVERTED.format(error=error))
         return [], services
     for scheduler in schedulers:
         scheduler.mark_different(_REPLACED)
     return jobs, [service for service in services if service not in schedulers]
+
+
+def _is_scheduler(service: ComposeSetting) -> bool:
+    return bool(_IMAGE.fullmatch(service.value.get("image", "")))
 
 
 def _group_labels(service: ComposeSetting) -> Iterator[tuple[ComposeSetting, str, Options]]:
@@ -74,7 +84,7 @@ def _group_labels(service: ComposeSetting) -> Iterator[tuple[ComposeSetting, str
     labels = {label.key: label for label in service["labels"]}
     groups: dict[str, Options] = {}
     for key, label in labels.items():
-        if key.startswith("ofelia.job-") and is_true(labels.get("ofelia.enabled")):
+        if key.startswith("ofelia.job-") and (is_true(labels.get("ofelia.enabled")) or _is_scheduler(service)):
             job, _, option = key.removeprefix("ofelia.").rpartition(".")
             groups.setdefault(job, {})[option.lower()] = label
     yield from ((service, job, options) for job, options in groups.items())
@@ -84,18 +94,22 @@ def _require_replaceable(schedulers: list[ComposeSetting], facts: DeploymentFact
     if not facts.supports(LEVEL):
         raise UserError(UPGRADE_REQUIRED)
     for scheduler in schedulers:
+        if _has_own_configuration(scheduler):
+            raise UserError(f"service {scheduler.key} has a configuration file or global settings; use only job labels")
         if scheduler.key in facts.deployed:
             raise UserError(
                 f"service {scheduler.key} is already deployed; to replace it, run `cloudless compose down "
                 f"{scheduler.key}` and then `cloudless compose up`"
             )
-        definition = scheduler.value
-        labels = (key for key in definition.get("labels", ()) if key not in ("ofelia.enabled", "ofelia.service"))
-        files = (mount.get("target", "") for mount in (*definition.get("volumes", ()), *definition.get("configs", ())))
-        if any(key.startswith("ofelia.") for key in labels) or any(
-            "ofelia" in word or word.startswith("--config") for word in (*files, *(definition.get("command") or ()))
-        ):
-            raise UserError(f"service {scheduler.key} has ofelia labels or a configuration file of its own")
+
+
+def _has_own_configuration(scheduler: ComposeSetting) -> bool:
+    definition = scheduler.value
+    labels = (key for key in definition.get("labels", ()) if key not in ("ofelia.enabled", "ofelia.service"))
+    files = (mount.get("target", "") for mount in (*definition.get("volumes", ()), *definition.get("configs", ())))
+    return any(key.startswith("ofelia.") and not key.startswith("ofelia.job-") for key in labels) or any(
+        "ofelia" in word or word.startswith("--config") for word in (*files, *(definition.get("command") or ()))
+    )
 
 
 def _require_no_external_scheduler(jobs: list[OfeliaJob], facts: DeploymentFacts) -> None:
@@ -108,23 +122,17 @@ def _require_no_external_scheduler(jobs: list[OfeliaJob], facts: DeploymentFacts
 
 
 def _read_job(service: ComposeSetting, key: str, labels: Options, time_zone: str) -> OfeliaJob:
-    kind, _, name = key.partition(".")
+    name = key.partition(".")[2]
     values = {option: str(label.value) for option, label in labels.items()}
-    if kind != "job-exec":
-        raise UserError(f"{key} is not a `job-exec` job; define it as a service with a schedule in `x-cloudless`")
-    if unknown := sorted(values.keys() - _OPTIONS):
-        raise UserError(f"the option `{unknown[0]}` of {key} is not supported")
-    if any(mount["type"] == "volume" and not mount.get("source") for mount in service.value.get("volumes", ())):
-        raise UserError(f"{key} cannot mount the anonymous volume of service {service.key}; name the volume")
+    _require_supported(service, key, values)
     try:
         command, env = shlex.split(values.get("command", "")), _parse_environment(values.get("environment", "[]"))
     except (ValueError, RecursionError) as error:
         raise UserError(f"the command or environment of {key} is malformed ({error})") from error
-    if not command or "schedule" not in values:
-        raise UserError(f"{key} needs a `schedule` and a `command`")
     return OfeliaJob(
         name=to_object_name(f"{service.key}-{name}"),
         owner=service.key,
+        image=values.get("image", ""),
         schedule={
             "cron": convert_schedule(values["schedule"], time_zone),
             "timeZone": time_zone,
@@ -136,6 +144,21 @@ def _read_job(service: ComposeSetting, key: str, labels: Options, time_zone: str
         user=values.get("user") or "0",
         labels=labels,
     )
+
+
+def _require_supported(service: ComposeSetting, key: str, values: dict[str, str]) -> None:
+    kind = key.partition(".")[0]
+    if kind == "job-exec" and _is_scheduler(service):
+        raise UserError(f"{key} is declared on the ofelia service; move its labels to the service in which it runs")
+    if kind == "job-run" and not _is_scheduler(service):
+        raise UserError(f"{key} is not declared on the ofelia service; {_USE_SERVICE}")
+    if kind not in _OPTIONS:
+        raise UserError(f"the type of {key} is not supported; {_USE_SERVICE}")
+    if unknown := sorted(values.keys() - _OPTIONS[kind]):
+        raise UserError(f"the option `{unknown[0]}` of {key} is not supported; remove it, or {_USE_SERVICE}")
+    for option in ("schedule", "command" if kind == "job-exec" else "image"):
+        if not values.get(option, "").strip():
+            raise UserError(f"{key} needs the option `{option}`")
 
 
 def _parse_environment(text: str) -> dict[str, str]:
