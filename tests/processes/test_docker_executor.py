@@ -65,9 +65,13 @@ class Agent:
     """One agent's Docker executor across restarts, and the status messages that it reported."""
 
     def __init__(
-        self, daemon: DockerDaemon, agent_id: str = "agent-1", limits: EngineLimits = PATIENT, **options: Any
+        self,
+        daemon: DockerDaemon,
+        agent_id: str = "agent-1",
+        limits: EngineLimits = PATIENT,
+        build: Any = DockerExecutor,
     ) -> None:
-        self.options = options
+        self.build = build
         self.limits = limits
         self.daemon = daemon
         self.agent_id = agent_id
@@ -78,9 +82,7 @@ class Agent:
 
     def begin(self) -> None:
         self.engine = Engine(self.daemon.host, self.limits)
-        self.executor = DockerExecutor(
-            self.engine, self.agent_id, report_status=lambda *words: self.told.append(words), **self.options
-        )
+        self.executor = self.build(self.engine, self.agent_id, report_status=lambda *words: self.told.append(words))
         self._running = asyncio.create_task(self.executor.run())
 
     async def end(self) -> None:

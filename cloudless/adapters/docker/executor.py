@@ -20,7 +20,6 @@ import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterator, Mapping
 from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from weakref import WeakValueDictionary
 
@@ -71,13 +70,12 @@ from cloudless.adapters.docker.task_logs import read_batches, request_logs
 from cloudless.adapters.docker.volume_drivers import check_named_volumes
 from cloudless.core.model import Instance, Probe, TaskSpec
 from cloudless.core.tasks.resource_usage import Usage
-from cloudless.errors import ImageMissing, NotFound, PermanentError, TemporaryError
+from cloudless.errors import ImageMissing, NotFound, TemporaryError
 from cloudless.observability import tracing
 from cloudless.ports import ArtifactProvider, ExecRequest, LogChunk, LogQuery, StartRequest, build_no_output_error
 
 if TYPE_CHECKING:
     from cloudless.adapters.docker.exec_session import DockerExecution
-    from cloudless.adapters.docker.exec_tasks.registry import ExecTasks
 
 ATTEMPTS_KEPT = 2
 ACTIVE_STATES = ("running", "paused", "restarting")
@@ -96,7 +94,6 @@ class DockerExecutor:
     """Run an agent's tasks as Docker containers. Implements `ports.Executor`.
 
     `run` must be running in the background. `add_warning` adds a persistent warning to the status of a task.
-    `exec_tasks_dir` stores the tasks that run inside the container of another task (`exec_tasks`).
     """
 
     name = "docker"
@@ -110,10 +107,7 @@ class DockerExecutor:
         artifacts: ArtifactProvider | None = None,
         pulled_images: PulledImageLedger | None = None,
         add_warning: Callable[[str, str], None] = lambda task_id, text: None,
-        exec_tasks_dir: Path | None = None,
     ) -> None:
-        self._exec_tasks_dir = exec_tasks_dir
-        self._exec_tasks: ExecTasks | None = None
         self._add_warning = add_warning
         self._engine = engine
         self._agent_id = agent_id
@@ -156,8 +150,7 @@ class DockerExecutor:
         with self._mark_starting(name) as stopped:
             report = functools.partial(self._report_status, request.task_id, request.attempt)
             await wait_for_engine(self._engine, report, stopped)
-            needs_image = request.spec.image and not request.spec.container.sidecar_of.exec
-            if needs_image and await self._find_owned(name) is None:
+            if request.spec.image and await self._find_owned(name) is None:
                 await fetch_image(self._ensure_image(request, report), stopped)
                 security = request.spec.security_context
                 if security.run_as_non_root and not security.names_user:
@@ -169,8 +162,6 @@ class DockerExecutor:
         """
         name = container_name(request.task_id, request.attempt)
         async with self._lock(request.task_id):
-            if request.spec.container.sidecar_of.exec:
-                return await self._load_exec_tasks().start(request)
             self._abandoned.pop(name, None)
             with self._mark_starting(name):
                 return await self._start(self._with_local_image(request), name)
@@ -183,17 +174,12 @@ class DockerExecutor:
         name = container_name(task_id, attempt)
         if name in self._starting:
             self._starting[name].set()
-        if exec_tasks := self._find_exec_tasks(task_id):
-            await exec_tasks.stop(task_id, grace_s)
-        else:
-            self._stopper.request_stop(name, grace_s)
+        self._stopper.request_stop(name, grace_s)
 
     async def wait(self, task_id: str, attempt: int) -> Instance:
         """Wait until a task attempt has exited. The wait continues while the Docker engine is unavailable. Raises
         NotFound.
         """
-        if exec_tasks := self._find_exec_tasks(task_id):
-            return await exec_tasks.wait(task_id, attempt)
         name, report = container_name(task_id, attempt), functools.partial(self._report_status, task_id, attempt)
         streams_ended, engine_stopped = self._event_streams_ended, False
         with self._changes.subscribe(name) as changed:
@@ -254,10 +240,7 @@ class DockerExecutor:
                 inspection.cancel()
         if self._engine.connection_error:
             raise EngineUnavailableError(self._engine.connection_error)
-        adopted = list(instances.values())
-        if self._exec_tasks_dir is not None and await asyncio.to_thread(self._exec_tasks_dir.exists):
-            adopted += await self._load_exec_tasks().adopt()
-        return tuple(sorted(adopted, key=lambda instance: (instance.task_id, instance.attempt)))
+        return tuple(sorted(instances.values(), key=lambda instance: (instance.task_id, instance.attempt)))
 
     async def _adopt(self, row: dict[str, Any], instances: dict[str, Instance]) -> None:
         """Take over the management of an existing container. The container is inspected, and its entry in `instances`
@@ -278,9 +261,6 @@ class DockerExecutor:
 
         Raises TemporaryError if the task is still running or the engine cannot remove them at the moment.
         """
-        if exec_tasks := self._find_exec_tasks(task_id):
-            await exec_tasks.remove(task_id)
-            return
         async with self._lock(task_id):
             rows = await self._list(task_id)
             if any(row["State"] in ACTIVE_STATES and not self._is_abandoned(row) for row in rows):
@@ -303,11 +283,6 @@ class DockerExecutor:
 
         In follow mode, continue with later attempts. Raises NotFound.
         """
-        if exec_tasks := self._find_exec_tasks(task_id):
-            async with aclosing(exec_tasks.read_logs(task_id, query)) as chunks:
-                async for chunk in chunks:
-                    yield chunk
-            return
         number = 0
         if query.previous:
             query = replace(query, follow=False)
@@ -346,11 +321,6 @@ class DockerExecutor:
         """Run a command inside a task's running container. By default, it runs as the container's user."""
         from cloudless.adapters.docker.exec_session import DockerExecution
 
-        if (sidecar := request.attempt.spec.container.sidecar_of).exec:
-            raise PermanentError(
-                f"task {request.attempt.task_id} has no container of its own",
-                hint=f"run the command in workload {sidecar.workload}",
-            )
         name = container_name(request.attempt.task_id, request.attempt.attempt)
         async with DockerExecution(self._engine, name, request, build_exec(request)) as execution:
             await execution.open()
@@ -371,22 +341,9 @@ class DockerExecutor:
     def close(self) -> None:
         """Shut down the executor and leave all tasks running."""
         self._stopper.close()
-        if self._exec_tasks is not None:
-            self._exec_tasks.close()
         with suppress(ValueError):
             self._engine.on_change.remove(self._on_engine_change)
             self._engine.on_slow.remove(self._changes.wake_idle)
-
-    def _load_exec_tasks(self) -> ExecTasks:
-        from cloudless.adapters.docker.exec_tasks.registry import ExecTasks
-
-        assert self._exec_tasks_dir is not None
-        self._exec_tasks = self._exec_tasks or ExecTasks(self._engine, self._exec_tasks_dir)
-        return self._exec_tasks
-
-    def _find_exec_tasks(self, task_id: str) -> ExecTasks | None:
-        """Return the registry of exec tasks if it contains the task."""
-        return self._exec_tasks if self._exec_tasks is not None and task_id in self._exec_tasks else None
 
     # --- starting -------------------------------------------------------------------------------
 

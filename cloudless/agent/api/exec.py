@@ -16,7 +16,7 @@ from cloudless.adapters.grpc.start_message import read_start_message
 from cloudless.agent.api.missing_task import build_missing_task_error
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import ExecutorKind
-from cloudless.errors import AgentUnreachable, CommitUncertain, Denied, ExecutorUnavailable, TemporaryError
+from cloudless.errors import AgentUnreachable, CommitUncertain, Conflict, Denied, ExecutorUnavailable, TemporaryError
 from cloudless.ports import ExecRequest, Execution, Executor, TerminalSize
 from cloudless.rpc.v1 import agent_pb2, exec_pb2
 
@@ -108,6 +108,11 @@ class AgentExec:
         environment = self._runner.find_probe_target(task) if task is not None else None
         if environment is None:
             raise build_missing_task_error(self._runner, start.task_id)
+        if (sidecar := environment.request.spec.container.sidecar_of).exec:
+            raise Conflict(
+                f"task {start.task_id} has no container of its own",
+                hint=f"run the command in workload {sidecar.workload}",
+            )
         if start.user and environment.request.spec.executor is not ExecutorKind.DOCKER:
             raise Denied(f"cannot run a command as another user in task {start.task_id}, which is not a container")
         terminal = to_size(start.terminal) if start.HasField("terminal") else None

@@ -26,6 +26,7 @@ from cloudless.adapters.docker import DockerExecutor, Engine
 from cloudless.adapters.docker.engine_info import EngineInfo
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
 from cloudless.adapters.docker.volume_drivers import find_drivers
+from cloudless.agent.tasks.exec_tasks.executor import ExecTaskExecutor
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.tasks.state_machine_types import LocalTask
@@ -142,7 +143,7 @@ class DockerMonitor:
         if not await engine.probe():
             self._log_unavailable(engine.connection_error)
             return
-        executor = DockerExecutor(
+        executor = ExecTaskExecutor(
             engine,
             self._agent_id,
             report_status=self._runner.set_note,

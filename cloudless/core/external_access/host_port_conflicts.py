@@ -133,7 +133,7 @@ def _map_conflicts(view: View, record: WorkloadRecord, needed: list[NeededPort])
     contested = [port for port in needed if port.number in numbers]
     if not contested:
         return {}
-    candidates = {node_id for node_id, node in view.nodes.items() if _allows(record.spec.placement, node)}
+    candidates = {node_id for node_id, node in view.nodes.items() if matches_placement(record.spec.placement, node)}
     conflicts: dict[tuple[int, str], NeededPort] = {}
     for port in contested:
         for node_id in (node_id for node_id in port.node_ids if node_id in candidates) if candidates else (_NO_NODE,):
@@ -141,7 +141,7 @@ def _map_conflicts(view: View, record: WorkloadRecord, needed: list[NeededPort])
     return conflicts
 
 
-def _allows(placement: Placement, node: Node) -> bool:
+def matches_placement(placement: Placement, node: Node) -> bool:
     """Return whether a workload's placement constraints allow it to run on the node. Temporary states, such as
     offline or cordoned, do not count.
     """

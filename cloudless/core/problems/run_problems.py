@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from cloudless.core.cluster_problem import ClusterProblem
+from cloudless.core.external_access.host_port_conflicts import matches_placement
 from cloudless.core.keys import Kind
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.model.run import Run, RunState
@@ -75,7 +76,7 @@ class _RunAnalysis:
         if ahead_ms <= CLOCK_ERROR_MS:
             return None
         return self._report_block(
-            f"a clock is or was wrong, so the next {format_duration(ahead_ms / 1000)} count as already handled",
+            f"no run starts for {format_duration(ahead_ms / 1000)}, because a coordinator's clock is or was wrong",
             "Correct the clocks of the coordinators. To restart the schedule from the current time, run "
             f"`cloudless workload scale {self._argument} 0` and then `cloudless workload scale {self._argument} 1`.",
         )
@@ -102,12 +103,19 @@ class _RunAnalysis:
         )
 
     def _list_required_nodes(self) -> list[str]:
-        """Return the nodes that store the volumes of the workload or of its dependencies."""
+        """Return the nodes to which volumes or placement rules restrict the workload or its dependencies."""
         namespace, spec = self._record.namespace, self._record.spec
         names = (self._record.name, spec.container.sidecar_of.workload, *(entry.workload for entry in spec.after))
         records = (workload.record for name in names if (workload := self._view.workloads.get((namespace, name))))
-        bindings = (find_binding(self._view, namespace, r.name, r.spec.volumes, RUN_SLOT) for r in records)
-        return [binding.place.node_id for binding in bindings if binding.place is not None]
+        return sorted({node_id for record in records for node_id in self._list_nodes_of(record)})
+
+    def _list_nodes_of(self, record: WorkloadRecord) -> list[str]:
+        binding = find_binding(self._view, record.namespace, record.name, record.spec.volumes, RUN_SLOT)
+        if binding.place is not None:
+            return [binding.place.node_id]
+        placement = record.spec.placement
+        allowed = [node.id for node in self._view.nodes.values() if matches_placement(placement, node)]
+        return allowed if all(node_id in self._blockers for node_id in allowed) else []
 
     def _report_failure(self, kind: str, run: Run, message: str, fix: str) -> ClusterProblem:
         if run.started_at_ms:

@@ -2,11 +2,13 @@
 
 import asyncio
 from contextlib import aclosing
+from functools import partial
 
 import pytest
 
 from cloudless.adapters.docker.exec_session import DockerExecution
-from cloudless.adapters.docker.exec_tasks import supervisor
+from cloudless.agent.tasks.exec_tasks import supervisor
+from cloudless.agent.tasks.exec_tasks.executor import ExecTaskExecutor
 from cloudless.core.model import ContainerSettings, SecurityContext, SidecarOf, TaskSpec
 from cloudless.ports import ExecRequest, StartRequest
 from tests.processes.test_docker_executor import Agent
@@ -19,7 +21,7 @@ AWAIT_RELEASE = "echo ready; until [ -e /release ]; do sleep 0.05; done"
 @pytest.fixture
 async def agent(docker_daemon, tmp_path, monkeypatch):
     monkeypatch.setattr(supervisor, "POLL_S", 0.05)
-    agent = Agent(docker_daemon, exec_tasks_dir=tmp_path / "exec-tasks")
+    agent = Agent(docker_daemon, build=partial(ExecTaskExecutor, exec_tasks_dir=tmp_path / "exec-tasks"))
     await agent.start(env={"A": "1"})
     yield agent
     await agent.end()

@@ -17,7 +17,7 @@ def describe_schedule(view: View, record: WorkloadRecord, now_ms: int) -> str:
     if not record.spec.replicas:
         return f"the schedule {text} is suspended"
     if is_automation_paused(view):
-        return f"{text}, but the cluster's automation is paused"
+        return f"{text}, but schedules are paused until an admin runs `cloudless cluster resume`"
     return f"{text}, next run in {format_duration(max(0, due_ms - now_ms) / 1000)}" if due_ms else text
 
 

@@ -173,7 +173,7 @@ class RunPlanner:
 
     def _await_conditions(self, run: Run) -> str:
         if run.trigger is RunTrigger.SCHEDULE and status.is_automation_paused(self._view):
-            return "the cluster's automation is paused"
+            return "schedules are paused until an admin runs `cloudless cluster resume`"
         if self._record.spec.schedule is None:
             return ""
         unmet = check_dependencies(self._view, self._record, self._stamp.now_ms, self._inventory.unreachable_s)

@@ -3,7 +3,8 @@
 import pytest
 
 from cloudless.core.keys import Kind
-from cloudless.core.model import ContainerSettings, OverlapPolicy, Port, RunSchedule, SidecarOf, StartAfter
+from cloudless.core.model import ContainerSettings, OverlapPolicy, Placement, Port, RunSchedule, SidecarOf, StartAfter
+from cloudless.core.model.node import NODE_LABEL
 from cloudless.core.network.map.service_map_entry_builder import build_task_entry
 from cloudless.core.orchestration import plan_workload
 from cloudless.core.orchestration.runs.history import HISTORY_MAX
@@ -197,3 +198,11 @@ def test_a_manual_run_and_a_replica_never_share_an_exclusive_volume():
     assert (stage.states, stage.replicas) == (["RUNNING"], [])
     stage.finish()
     assert stage.replicas == ["v1"]
+
+
+def test_the_offline_node_of_a_pinned_job_is_the_cause_of_its_problem():
+    stage = RunStage(schedule=HOURLY, placement=Placement(node_selector={NODE_LABEL: "n1"}))
+    stage.cluster.set_reachable("n1", False)
+    stage.advance(HOUR_S)
+    stage.advance(600)
+    assert stage.problems == {"schedule-blocked": ("node-offline/n1",)}

@@ -1,4 +1,4 @@
-"""The exec tasks of a node. `DockerExecutor` delegates their operations to this module."""
+"""The exec tasks of a node. `ExecTaskExecutor` delegates their operations to this module."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from pathlib import Path
 from cloudless.adapters.docker.container_config import build_exec, container_name, format_user
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.exec_session import DockerExecution
-from cloudless.adapters.docker.exec_tasks.state import STATE_FILE, ExecState
-from cloudless.adapters.docker.exec_tasks.supervisor import POLL_S, ExecSupervisor
 from cloudless.adapters.process.task_logs import LogReader
+from cloudless.agent.tasks.exec_tasks.state import STATE_FILE, ExecState
+from cloudless.agent.tasks.exec_tasks.supervisor import POLL_S, ExecSupervisor
 from cloudless.core.model import Instance
 from cloudless.errors import ExecutorUnavailable, NotFound, TemporaryError
 from cloudless.ports import ExecRequest, LogChunk, LogQuery, StartRequest, TerminalSize, build_no_output_error

@@ -19,8 +19,8 @@ from cloudless.adapters.docker.container_config import LOG_SIZE_MB
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError
 from cloudless.adapters.docker.exec_session import DockerExecution, signal_session_processes
-from cloudless.adapters.docker.exec_tasks.state import ExecState
 from cloudless.adapters.process.shim_output import LogFile
+from cloudless.agent.tasks.exec_tasks.state import ExecState
 from cloudless.core.model import Instance
 from cloudless.errors import ExecutorError, NotFound
 
