@@ -3084,6 +3084,7 @@ class SidecarOf(_message.Message):
     IPC_FIELD_NUMBER: _builtins.int
     WHEN_READY_FIELD_NUMBER: _builtins.int
     PRIVILEGED_OWNER_FIELD_NUMBER: _builtins.int
+    EXEC_FIELD_NUMBER: _builtins.int
     workload: _builtins.str
     network: _builtins.bool
     pid: _builtins.bool
@@ -3092,6 +3093,8 @@ class SidecarOf(_message.Message):
     """Whether every start of the sidecar waits until the owner's task is ready, instead of only running."""
     privileged_owner: _builtins.bool
     """Whether the sidecar may join a task that has privileges."""
+    exec: _builtins.bool
+    """Whether the task runs its command inside the owner's container instead of in a container of its own."""
     def __init__(
         self,
         *,
@@ -3101,10 +3104,11 @@ class SidecarOf(_message.Message):
         ipc: _builtins.bool = ...,
         when_ready: _builtins.bool = ...,
         privileged_owner: _builtins.bool = ...,
+        exec: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ipc", b"ipc", "network", b"network", "pid", b"pid", "privileged_owner", b"privileged_owner", "when_ready", b"when_ready", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["exec", b"exec", "ipc", b"ipc", "network", b"network", "pid", b"pid", "privileged_owner", b"privileged_owner", "when_ready", b"when_ready", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
