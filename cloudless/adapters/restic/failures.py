@@ -76,7 +76,7 @@ _CAUSE_BY_EXIT_CODE = {
         "the repository {} is locked",
         "wait for the other operation; a lock that a failed host left behind is removed after 30 minutes",
     ),
-    12: Cause(WrongKey, "the key does not open {}", "use the recovery key of the cluster that created the backups"),
+    12: Cause(WrongKey, "the key cannot decrypt {}", "use the recovery key of the cluster that created the backups"),
     MARKER_MISSING_EXIT_CODE: Cause(
         TargetUnreachable,
         "the backup directory of {} is not mounted, or its marker file is missing",

@@ -20,7 +20,7 @@ from cloudless.errors import BackupError
 
 GUARD_MARGIN_S = 30.0
 """The time that the guard has to start and respond, in addition to the freeze timeout."""
-DUMP_HINT = "set a dump command for the volume with `cloudless backup enable`, which needs no freeze"
+DUMP_HINT = "use a dump command, which needs no freeze (`cloudless backup enable VOLUME --dump-command COMMAND`)"
 
 Operation = Callable[[], Coroutine[Any, Any, None]]
 

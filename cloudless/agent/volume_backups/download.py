@@ -118,7 +118,7 @@ class SnapshotDownloader:
                 if tags.method == DUMP_METHOD and not allow_dump:
                     raise BackupError(
                         f"the backup of volume {tags.volume_name} is a dump, and no restore command is configured",
-                        hint="configure a restore command, or restore the dump as a file with --as",
+                        hint="set --restore-command in `backup enable`, or restore the dump as a file with --as",
                     )
                 await asyncio.to_thread(space.require, max(0, tags.disk_bytes - progress.done_bytes))
                 progress.update("downloading", progress.done_bytes, tags.size_bytes)
@@ -156,7 +156,7 @@ class SnapshotDownloader:
     ) -> CommandResult:
         if not source.HasField("spec"):
             raise BackupError(
-                f"cannot run the command, because no workload mounts volume {source.volume_name}",
+                f"cannot run the check or restore command, because no workload mounts volume {source.volume_name}",
                 hint="deploy the workload first; the command runs with its image",
             )
         request = CommandRequest(

@@ -56,7 +56,7 @@ class Operations:
                 yield response(progress=progress.to_message())
                 await asyncio.wait({task}, timeout=PROGRESS_PERIOD_S)
             if task.cancelled():
-                raise Unavailable("the operation was canceled because a newer request repeats it")
+                raise Unavailable("the operation was superseded by a newer request")
             yield response(result=task.result())
         finally:
             _cancel_once(task)
