@@ -111,7 +111,7 @@ def describe_transition(transition: Transition) -> Iterator[EventMessage]:
             yield "TaskMoving", f"task/{task.id}", message, Severity.INFO
         case VolumeRecord() as volume, VolumeRecord() as updated:
             yield from _describe_move(volume, updated)
-            yield from _describe_failed_restore(volume, updated)
+            yield from _describe_restore(volume, updated)
         case before, TaskObserved() as observed:
             yield from _describe_report(before if isinstance(before, TaskObserved) else None, observed)
 
@@ -146,12 +146,16 @@ def _describe_move(before: VolumeRecord, after: VolumeRecord) -> Iterator[EventM
         yield "VolumeMoveFailed", subject, message, Severity.WARNING
 
 
-def _describe_failed_restore(before: VolumeRecord, after: VolumeRecord) -> Iterator[EventMessage]:
-    """The event of a successful restore is committed with its change (`core.volumes.displacement_events`)."""
+def _describe_restore(before: VolumeRecord, after: VolumeRecord) -> Iterator[EventMessage]:
+    """Yield an event when a restore ends, unless it displaces data (see `core.volumes.displacement_events`)."""
     subject, restore = f"volume/{after.namespace}/{after.name}", after.restore
-    has_ended = find_restore(before) is not None and find_restore(after) is None
-    if has_ended and restore is not None and after.id != restore.id:
+    if restore is None or find_restore(before) is None or find_restore(after) is not None:
+        return
+    if after.id != restore.id:
         yield "VolumeRestoreFailed", subject, f"the volume was not restored: {restore.message}", Severity.WARNING
+    elif not before.node_id:
+        message = f"created from backup {restore.source.snapshot_id[:8]} on node {after.node_id}"
+        yield "VolumeCreatedFromBackup", subject, message, Severity.INFO
 
 
 _ROLLOUT_EVENTS = {

@@ -40,11 +40,13 @@ def _build_event(view: View, volume: VolumeRecord, now_ms: int) -> EventRecord |
 
 
 def _describe(before: VolumeRecord, after: VolumeRecord) -> tuple[str, str, Severity] | None:
+    if not before.node_id:
+        return None
     if after.restore is not None and after.restore.id == after.id:
         message = f"restored from backup {after.restore.source.snapshot_id[:8]} on node {after.node_id}"
-        previous = f"; the previous data on node {before.node_id} was not deleted" if before.node_id else ""
+        previous = f"; the previous data on node {before.node_id} was not deleted"
         return "VolumeRestored", message + previous, Severity.INFO
-    if before.node_id and after.replaced_id == before.id:
+    if after.replaced_id == before.id:
         message = (
             f"the task cannot use the data on node {before.node_id} and starts on node {after.node_id} with an empty "
             "volume; the previous data is kept, and you can restore it with `cloudless volume adopt`"

@@ -1,10 +1,14 @@
 """An event that discards data is committed with its change, and is kept until every destination has queued it."""
 
+from types import SimpleNamespace
+
+from cloudless.coordinator.controllers.event_messages import describe_transition
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
 from cloudless.core.model import EventRecord, NotificationDestination, NotificationStatus
 from cloudless.core.orchestration.task_reaper import DATA_LOSS_RETENTION_MS, plan_event_reap
 from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.volumes.displacement_events import add_displacement_events
 from tests.harness.faulty_store import ANSWER_LOST, script
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import serving
@@ -54,3 +58,17 @@ def test_neither_time_nor_other_events_remove_an_event_that_a_destination_has_no
     cluster.put(keys.notification_status("ops"), NotificationStatus(event_ids=("1",)))
     assert list_deleted(DATA_LOSS_RETENTION_MS, keep=3) == []
     assert list_deleted(DATA_LOSS_RETENTION_MS + 1, keep=3) == [keys.event("1")]
+
+
+def test_a_restore_as_a_new_volume_is_an_ordinary_event():
+    stage, key = RestoreStage.backed_up(), keys.volume("default", "copy")
+    stage.request(new_name="copy")
+    before = stage.volume("copy")
+    stage.advance()
+    stage.finish()
+    after = stage.volume("copy")
+    ((kind, *_),) = describe_transition(SimpleNamespace(before=before, after=after))
+    assert kind == "VolumeCreatedFromBackup"
+    stage.cluster.put(key, before)
+    switch = Change(puts=(PutRecord(key, after),))
+    assert add_displacement_events(stage.view, switch, 5) == switch
