@@ -71,3 +71,12 @@ def test_the_replacement_is_reported_if_restarts_are_not_supported(coordinator):
         rpc_catalog.LIST_TASKS, workload_pb2.ListTasksResponse(tasks=[task(id="web-new", node="agent-2")])
     )
     assert "the replacement is task web-new on node agent-2" in run(coordinator, "task", "restart", "web-a").stdout
+
+
+@pytest.mark.parametrize(("state", "ending"), [("STOPPED", "has stopped\n"), ("UNKNOWN", "counts as active\n")])
+def test_stopping_a_run_does_not_wait_for_a_replacement(coordinator, state, ending):
+    stopped = task(state, wanted=False)
+    stopped.desired.run = 1
+    in_turn(coordinator, stopped)
+    coordinator.answer(rpc_catalog.STOP_TASK, workload_pb2.StopTaskResponse())
+    assert run(coordinator, "task", "stop", "web-a").stdout.endswith(ending)

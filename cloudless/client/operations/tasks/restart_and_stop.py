@@ -70,6 +70,10 @@ def _wait_for_stop(client: Client, task_id: str, timeout_s: float) -> str:
             task = get_task(client, task_id)
         except NotFound:
             return True, "stopped", ""
+        if task.desired.run and task.state == "UNKNOWN":
+            return True, "will stop when its node recovers; until then, its run counts as active", ""
+        if task.desired.run and task.state in TERMINAL_STATES:  # A run is never replaced.
+            return True, "has stopped", ""
         if task.state == "UNKNOWN" and (replacement := _find_replacement(client, task)) is not None:
             return True, _describe_stop(task, replacement), ""
         if task.state not in TERMINAL_STATES:

@@ -56,11 +56,14 @@ def select_services(conversion: Conversion, services: Sequence[str], *, with_dep
 def require_accepted(conversion: Conversion) -> None:
     """Raise InvalidSpec if any lines of the Compose file could not be converted. The error lists all such lines."""
     if refused := conversion.rejected:
-        example = format_path(refused[0].path).removeprefix("services.")
-        hint = (
-            "change the rejected lines in the Compose file, or skip a setting with `--ignore KEY`, for "
-            f"example `--ignore '{example}'`"
+        hint = "change the rejected lines in the Compose file"
+        # Without these settings, a job would start immediately, or a release would start without its migration.
+        skippable = (
+            result.path for result in refused if {"schedule", "preDeploy", "pre_start"}.isdisjoint(result.path)
         )
+        if path := next(skippable, None):
+            example = format_path(path).removeprefix("services.")
+            hint += f", or skip a setting with `--ignore KEY`, for example `--ignore '{example}'`"
         raise InvalidSpec([Problem(format_source_line(verdict), verdict.message) for verdict in refused], hint=hint)
 
 

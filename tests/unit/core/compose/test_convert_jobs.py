@@ -6,6 +6,8 @@ from functools import partial
 import pytest
 
 from cloudless.core.compose.convert.inputs_and_outputs import DeployedService
+from cloudless.core.compose.plan.conversion import require_accepted
+from cloudless.errors import InvalidSpec
 from tests.unit.core.compose.converting import Converted
 
 OFELIA = {
@@ -166,3 +168,9 @@ def test_jobs_in_a_configuration_file_are_reported(convert):
 def test_a_job_can_follow_its_service_to_a_node_with_taints(convert):
     placement = {"tolerations": [{"key": "dedicated", "value": "db"}]}
     assert convert(project(app={"x-cloudless": {"placement": placement}}))["app-clean-up"]["placement"] == placement
+
+
+def test_the_hint_does_not_suggest_ignoring_an_invalid_schedule(convert):
+    with pytest.raises(InvalidSpec) as raised:
+        require_accepted(convert("services: {job: {image: a, x-cloudless: {schedule: {cron: never}}}}").conversion)
+    assert "--ignore" not in raised.value.hint

@@ -206,3 +206,12 @@ def test_the_offline_node_of_a_pinned_job_is_the_cause_of_its_problem():
     stage.advance(HOUR_S)
     stage.advance(600)
     assert stage.problems == {"schedule-blocked": ("node-offline/n1",)}
+
+
+def test_a_run_that_is_stopped_on_an_unreachable_node_still_prevents_an_overlap():
+    stage = start_first_run()
+    stage.cluster.set_reachable(stage.runs[0].node_id, False)
+    stage.cluster.commit([stop(stage.run_task, stage.now_ms)])
+    stage.advance(agents=False)
+    stage.advance(HOUR_S, agents=False)
+    assert stage.states == ["STOPPED", "SKIPPED"]
