@@ -27,6 +27,8 @@ COMMITS = {
     "0.3.0": "994a3f3687efdc9e5b7fabc139822932057a22e9",
     "0.4.0": "79cb4eeea0e7d59408b606ded089dd1ef600d19c",
     "0.4.0-late": "11d3a6ed8e6c53e3c8561323f4ce6cee95e9ac68",
+    "0.7.0": "5ea7bd6ab2dafc25e5ec1b09bb9a9c008e94bcd6",
+    "0.8.0": "a0e0972aa84356c7a4d7ac33208fe5fbed74f173",
 }
 """The commit of each release, oldest first.
 

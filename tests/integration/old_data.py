@@ -52,6 +52,10 @@ def write_data(cluster: OldCluster) -> OldData:
     """Create and fill the cluster, save two backups, and then kill all of its processes."""
     cluster.coordinator.settings["BOOTSTRAP"] = "true"
     cli = cluster.start_coordinator("root")
+    _install_fake_docker(cluster)
+    if cluster.release >= "0.7":
+        _add_project_releases(cluster, cli)
+        _add_ci_credentials(cluster, cli)
     cluster.add_agents(_create_token(cli, "--uses 3 --description 'all agents'"))
     _run(cli, "cluster snapshot schedule --every 10s --keep-last 5 --keep-daily 3 --no-verify")
     if cluster.release >= "0.2":
@@ -249,7 +253,6 @@ def _add_route_and_artifacts(workloads: _Workloads, *, can_mount: bool) -> None:
     if can_mount:
         cluster.write("rows/rows.txt", ROWS).chmod(0o644)
         cli.output("volume", "import", "rows", "-f", cluster.root / "rows", "--node", "agent-1")
-    _install_fake_docker(cluster)
     cli.output("image", "push", "shop")
     workloads.apply("default/container", executor="docker", image="shop")
     volumes = [
@@ -265,6 +268,29 @@ def _add_route_and_artifacts(workloads: _Workloads, *, can_mount: bool) -> None:
     )
 
 
+def _add_project_releases(cluster: OldCluster, cli: CommandLine) -> None:
+    """Deploy two releases of the Compose project blog, whose service has no replicas.
+
+    No node may have joined yet, because `compose up` rejects a cluster whose nodes lack Docker.
+    """
+    for version in ("1", "2"):
+        service = {"image": f"blog:{version}", "pull_policy": "always", "scale": 0, "configs": ["theme"]}
+        project = {"services": {"blog": service}, "configs": {"theme": {"content": f"theme {version}"}}}
+        compose = ("compose", "-f", cluster.write("blog/compose.yaml", json.dumps(project)))
+        cli.output(*compose, "up", "-d", "--no-take-over", "--no-bind-mounts")
+        cluster.until(lambda: list_releases(cli)[0]["status"] == "HEALTHY", "the release is healthy")
+
+
+def list_releases(cli: CommandLine) -> list[Any]:
+    return cli.json("compose", "-p", "blog", "history")
+
+
+def _add_ci_credentials(cluster: OldCluster, cli: CommandLine) -> None:
+    for name in ("deploy", "leaked"):
+        cluster.write(f"{name}.credential", cli.json("credential", "create", name, "--bind", "blog")["credential"])
+    _run(cli, "credential revoke leaked --reason 'found in a log'")
+
+
 def _install_fake_docker(cluster: OldCluster) -> None:
     """Provide the two `docker` commands that `image push` runs, for an image with one layer."""
     layer = _build_tar({"version": b"1\n"})
@@ -278,7 +304,13 @@ def _install_fake_docker(cluster: OldCluster) -> None:
     archive = cluster.root / "image.tar"
     archive.write_bytes(_build_tar(files | {"layer.tar": layer}))
     image_id = f"sha256:{hashlib.sha256(files['config.json']).hexdigest()}"
-    script = f'#!/bin/sh\ncase "$2" in inspect) echo {image_id};; save) cat {shlex.quote(str(archive))};; esac\n'
+    script = f"""#!/bin/sh
+        case "$2 $3" in
+            "inspect --format") echo {image_id};;
+            save*) cat {shlex.quote(str(archive))};;
+            *) exit 1;;
+        esac
+    """
     cluster.write("bin/docker", script).chmod(0o700)
 
 

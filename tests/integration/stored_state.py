@@ -20,6 +20,7 @@ _QUERIES = {
     ),
     "0.2": ("secret list", "volume list", "namespace list"),
     "0.3": ("config list", "registry list", "ingress list", "network get", "image list", "folder list"),
+    "0.7": ("credential list", "compose -p blog history"),
 }  # fmt: skip
 """The commands that show stored records, by the version that introduced them."""
 _VOLATILE = re.compile(

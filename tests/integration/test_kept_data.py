@@ -251,6 +251,28 @@ def test_an_imported_volume_and_a_pushed_folder_have_their_files(upgrade: Upgrad
     assert upgrade.read_in_task("site", "cat /mnt/index.html /srv/rows.txt") == old_data.PAGE + old_data.ROWS
 
 
+@since("0.7")
+def test_ci_credentials_keep_their_access_and_revocation(upgrade: Upgrade) -> None:
+    valid, revoked = ((upgrade.cluster.root / f"{name}.credential").read_text() for name in ("deploy", "leaked"))
+    runner = upgrade.cluster.open_cli(ROOT, "runner")
+    assert list(by_name(runner.json("workload", "list", CREDENTIAL=valid))) == ["blog"]
+    rejected = runner("workload", "list", CREDENTIAL=revoked)
+    assert rejected.code == 6
+    assert "found in a log" in rejected.errors
+
+
+@since("0.7")
+def test_a_project_rolls_back_to_each_stored_release(upgrade: Upgrade) -> None:
+    cli = upgrade.cli
+    upgrade.start_agents()
+    for number in ("1", "2"):  # The project ends in its original state, which other tests expect.
+        cli.output("compose", "-f", upgrade.cluster.root / "blog/compose.yaml", "rollback", "--to", number, "--yes")
+        assert cli.json("workload", "get", "blog/blog")["record"]["spec"]["image"] == f"blog:{number}"
+        assert cli.output("config", "get", "theme", "-n", "blog").strip() == f"theme {number}"
+    history = [(release["number"], release["restoredNumber"]) for release in old_data.list_releases(cli)]
+    assert history == [(4, 2), (3, 1), (2, 0), (1, 0)]
+
+
 def test_the_old_command_line_works_before_and_after_the_upgrade_is_finished(upgrade: Upgrade) -> None:
     cluster, old_cli = upgrade.cluster, upgrade.old.cli
     upgrade.start_agents()
