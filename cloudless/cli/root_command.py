@@ -229,8 +229,11 @@ def _run(program: Any) -> int:
     except click.ClickException as error:
         error.show()
         return error.exit_code
-    except (click.Abort, KeyboardInterrupt):
+    except (click.Abort, KeyboardInterrupt) as error:
         click.echo("", err=True)
+        if isinstance(error.__context__, EOFError):
+            hint = "run the command in a terminal, or see its --help for an option such as --yes"
+            show_error(CloudlessError("the input ended before the question was answered", hint=hint))
         return INTERRUPTED
     except CloudlessError as error:
         show_error(error)

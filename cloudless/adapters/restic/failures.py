@@ -26,22 +26,28 @@ from cloudless.errors import (
 
 DETAIL_LENGTH_MAX = 400
 FIRST_SIGNAL_EXIT_CODE = 129
+_SERVER = re.compile(r"(?:s3:https?://|sftp://[^@/]+@)([^/]+)")
 
 
 class Cause(NamedTuple):
-    """A kind of failure. `summary` has a placeholder for the repository's location."""
+    """A kind of failure. `summary` has a placeholder for the repository's location, or `{server}` for its host."""
 
     error: type[BackupError]
     summary: str
     hint: str
 
     def build_error(self, location: str, detail: str = "") -> BackupError:
+        server = _SERVER.match(location)
+        summary = self.summary.format(location, server=server[1] if server else location)
+        detail = re.sub(rf"(create|unable to open) repository at {re.escape(location)}( failed)?: ", "", detail)
         suffix = f": {detail[:DETAIL_LENGTH_MAX]}" if detail else ""
-        return self.error(self.summary.format(location) + suffix, hint=self.hint)
+        return self.error(summary + suffix, hint=self.hint)
 
 
 UNREACHABLE = Cause(
-    TargetUnreachable, "cannot reach {}", "check that the backup target is running and that every host can reach it"
+    TargetUnreachable,
+    "cannot reach {server}",
+    "check that the backup target is running and that every host can reach it",
 )
 FULL = Cause(TargetFull, "the backup target of {} is full", "free up space in the target, or raise its quota")
 DENIED = Cause(TargetFailed, "access to {} was denied", "check the credentials and permissions of the backup target")
@@ -56,7 +62,7 @@ NOT_REMOVED = Cause(
 )
 NO_BUCKET = Cause(RepositoryMissing, "the bucket of {} does not exist", "check the name of the bucket and its endpoint")
 _UNTRUSTED = Cause(
-    TargetFailed, "cannot verify the identity of the server of {}", "check the server's host key or TLS certificate"
+    TargetFailed, "cannot verify the identity of the server {server}", "check the server's host key or TLS certificate"
 )
 _LOCAL_DISK_FULL = Cause(
     InsufficientDiskSpace, "the local disk ran out of space during a transfer for {}", "free up space on the host"

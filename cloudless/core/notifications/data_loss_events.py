@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from dataclasses import replace
 
@@ -31,4 +32,5 @@ def queue_events(status: NotificationStatus, events: Iterable[EventRecord]) -> N
 
 def _describe(event: EventRecord) -> str:
     actor = f" by {event.actor}" if event.actor else ""
-    return shorten(f"{event.kind} {event.subject}{actor} at {format_time(event.at_ms)}: {event.message}")
+    action = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", event.kind).lower()
+    return shorten(f"{action}: {event.subject}{actor} at {format_time(event.at_ms)}: {event.message}")

@@ -234,3 +234,11 @@ def test_a_drain_first_names_the_tasks_that_restart_without_their_data(
     assert "`cloudless volume move files.image-volumes.0 --to NODE`" in result.stderr
     assert (result.exit_code, "task db" in result.stderr) == (code, False)
     assert any(isinstance(request, node_pb2.UpdateNodeRequest) for request in coordinator.requests) == (code == 0)
+
+
+def test_a_prompt_without_input_suggests_yes(coordinator):
+    coordinator.answer(rpc_catalog.GET_VOLUME, volume_pb2.GetVolumeResponse(volume=DATA))
+    result = run(coordinator, "volume", "delete", "db.data.0")
+    assert result.exit_code == 130
+    assert "the input ended before the question was answered" in result.stderr
+    assert "--yes" in result.stderr

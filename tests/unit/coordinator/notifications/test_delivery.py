@@ -106,7 +106,7 @@ async def test_an_undelivered_event_survives_its_expiry_and_a_leader_change(tmp_
         cluster.hanging.clear()
         await cluster.settle()
         (title,) = cluster.received["ops"]
-        assert title.startswith("Event: VolumePurged volume/shop/cache")
+        assert title.startswith("Event: volume purged: volume/shop/cache")
         assert title.endswith("gone")
         status = status_of(cluster.service.view, "ops")
         assert (status.pending_events, status.event_ids, status.last_error) == ((), (), "")
