@@ -22,6 +22,7 @@ from cloudless.core.model import VolumeRecord, VolumeRestore
 from cloudless.core.orchestration.restores import steps
 from cloudless.core.plan import Change
 from cloudless.core.state import Applied
+from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.volume_lookup import StoredVolume
 from cloudless.errors import CloudlessError, TargetUnreachable
 from cloudless.ports import Clock
@@ -121,7 +122,8 @@ class VolumeRestorer:
                 failure = str(error)
                 if not error.retryable and not isinstance(error, TargetUnreachable):
                     break
-                download.update(0, f"retrying after an error: {error.message}")
+                cancel = f"`cloudless backup restore {qualified(volume.record.namespace, volume.record.name)} --cancel`"
+                download.update(0, f"retrying after an error (to stop, run {cancel}): {error.message}")
             except Exception as error:  # A bug must not leave the restore pending forever.
                 logger.exception("restoring a volume failed")
                 return f"internal error: {type(error).__name__}; see the log of the leader"

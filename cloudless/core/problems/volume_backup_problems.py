@@ -9,6 +9,7 @@ from cloudless.core.cluster_problem import ERROR, WARNING, ClusterProblem
 from cloudless.core.model import BackupOperation, BackupPolicy, BackupRepository
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.state.cluster_view import View
+from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.durations import format_age
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import catalog, placement, schedule
@@ -134,13 +135,13 @@ class _RepositoryAnalysis:
         status, volume = self.repository.backup, catalog.find_source_volume(self.view, self.repository)
         if volume is None:
             return
-        snapshots = catalog.list_restorable(self.view, self.repository)
+        snapshots = [other for other in catalog.list_restorable(self.view, self.repository) if not other.check_failed]
         age = format_age(snapshots[-1].captured_at_ms, self.now_ms) if snapshots else ""
-        last = f"The last backup is {age} old." if age else "The volume has no backup in this target."
+        last = f"The last usable backup is {age} old." if age else "The volume has no usable backup in this target."
         run = f"`cloudless backup run {self._name}`"
         if self._has_failed(status):
             message = f"the backup of volume {self._name} to {self.repository.target} failed: {status.error}"
-            yield self._build("failed", message, f"{last} Fix the reported error, and run {run}.", volume.node_id)
+            yield self._build("failed", message, f"{last} {self._advise_retry(status, run)}", volume.node_id)
         elif self.policy is not None:
             due_ms = schedule.compute_next_backup_ms(self.view, self.repository, self.policy, self.now_ms)
             if self._is_overdue(status, due_ms):
@@ -150,8 +151,8 @@ class _RepositoryAnalysis:
     def _check_verification(self) -> Iterator[ClusterProblem]:
         status, verify = self.repository.verification, f"`cloudless backup verify {self._name}`"
         if self._has_failed(status):
-            message = f"the backup of volume {self._name} failed verification: {status.error}"
-            yield self._build("unverified", message, f"Fix the reported error, and run {verify}.", status.node_id)
+            message = f"the backup of volume {self._name} could not be verified: {status.error}"
+            yield self._build("unverified", message, self._advise_retry(status, verify), status.node_id)
         elif self.policy is not None:
             due_ms = schedule.compute_next_verification_ms(self.view, self.repository, self.policy, self.now_ms)
             if due_ms is not None and self._is_overdue(status, due_ms):
@@ -186,6 +187,12 @@ class _RepositoryAnalysis:
         if error and catalog.can_prune(self.view, target):
             message = f"old backups of volume {self._name} in {target} cannot be checked or removed: {error}"
             yield self._build("pruning-failed", message, "Fix the reported error. The leader retries automatically.")
+
+    def _advise_retry(self, status: BackupOperation, command: str) -> str:
+        advice = f"Fix the reported error, and run {command}."
+        retry_ms = schedule.compute_retry_ms(self.view, self.repository, status)
+        is_pending = self.policy is not None and retry_ms > self.now_ms
+        return f"{advice} Otherwise, the leader retries by {format_backup_time(retry_ms)}." if is_pending else advice
 
     def _has_failed(self, status: BackupOperation) -> bool:
         if self.policy is not None or not status.error:

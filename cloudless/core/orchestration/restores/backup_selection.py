@@ -148,7 +148,7 @@ def _select_history(view: View, namespace: str, name: str, backups: Sequence[Bac
     if len(newest) == 1:
         return list(backups)
     choices = ", ".join(
-        f"{backup.label} of {'the current' if find_source_volume(view, backup.repository) else 'earlier'} data"
+        f"{backup.label} of {'the current' if find_source_volume(view, backup.repository) else 'replaced'} data"
         for backup in newest[-CHOICES_MAX:]
     )
     raise Conflict(

@@ -323,6 +323,7 @@ async def test_backup_is_retried_when_a_stale_lock_expires(tmp_path, step):
         for pause_s in (15, 60, 300, 900):
             await rig.settle(pause_s)
         assert rig.repository.backup.failures == 5
+        assert f"retries by {format_backup_time(expiry_ms)}" in rig.problems["failed"].fix
         assert f"by {format_backup_time(expiry_ms)}; the backup is retried then" in rig.problems["failed"].message
         rig.faults.clear()
         await rig.settle((expiry_ms - rig.now_ms()) // 1000 + 1)

@@ -66,7 +66,7 @@ def test_the_backup_of_an_empty_replacement_is_never_the_default(stage):
     stage.release()
     stage.go_on()
     stage.set_backups(snapshot("empty", 9_000))
-    with pytest.raises(Conflict, match=r"backup a2 .* of earlier data, backup empty .* of the current data"):
+    with pytest.raises(Conflict, match=r"backup a2 .* of replaced data, backup empty .* of the current data"):
         stage.request()
     stage.request(backup_id="a1")
     stage.finish()
