@@ -1,0 +1,84 @@
+"""The claim, the writable folder and the image volume of a Compose service are restored together."""
+
+import shlex
+from contextlib import closing
+
+import pytest
+
+from tests.docker_engine import IMAGE, find_lack
+from tests.integration.cloudless_cli import must, run_cli
+from tests.integration.cluster import LocalCluster
+from tests.integration.trusted import Trusted
+from tests.restic_binary import needs_restic
+
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.docker,
+    pytest.mark.slow,
+    pytest.mark.skipif(bool(find_lack()), reason=find_lack() or "runs here"),
+    needs_restic,
+]
+AGENTS = ("agent-1", "agent-2")
+COMPOSE_FILE = """
+name: shop
+services:
+  app:
+    image: cloudless-test/with-volume:1
+    command: [sleep, "1000000"]
+    stop_grace_period: 1s
+    volumes: ["data:/claim", "./site:/site"]
+    x-cloudless: {rollout: {minReady: 0s}}
+volumes:
+  data:
+"""
+FILES = "/claim/row /site/row /image/row"
+
+
+@pytest.fixture
+def cluster(tmp_path, binary, docker_daemon):
+    with closing(LocalCluster(tmp_path, binary.path, trust=Trusted(tmp_path))) as cluster:
+        cluster.add_coordinators(["coordinator-1"])
+        cluster.found_together()
+        for name in AGENTS:
+            cluster.add_agent(name)
+            cluster.processes[name].settings |= {"DOCKER_ENABLED": "true", "DOCKER_HOST": docker_daemon.host}
+        cluster.start("coordinator-1")
+        cluster.trust.begin(cluster.coordinators)
+        cluster.start(*AGENTS)
+        cluster.wait_ready()
+        yield cluster
+
+
+def test_all_kinds_of_volumes_are_restored_in_place_and_after_their_deletion(cluster, docker_daemon, tmp_path):
+    project = tmp_path / "shop"
+    (project / "site").mkdir(parents=True)
+    (project / "compose.yaml").write_text(COMPOSE_FILE)
+    (project / "Dockerfile").write_text(f"FROM {IMAGE}\nVOLUME /image\n")
+    with closing(docker_daemon.client()) as docker:
+        list(docker.build(path=str(project), tag="cloudless-test/with-volume:1", rm=True))
+    compose = f"compose -f {project}/compose.yaml"
+
+    def run(line):
+        result = run_cli(cluster, *shlex.split(line), docker_host=docker_daemon.host)
+        print(f"$ cloudless {line}\n{result.text}")
+        return result
+
+    def deploy(version):
+        (project / "site" / "page").write_text(f"{version}\n")
+        must(run(f"{compose} up -d -y"))
+        must(run(f"{compose} exec -T app sh -c 'for file in {FILES}; do echo {version} > $file; done'"))
+
+    def has_old_rows_and_new_page():
+        return run(f"{compose} exec -T app cat {FILES} /site/page").text.split() == ["old", "old", "old", "new"]
+
+    deploy("old")
+    cluster.until(lambda: run("volume list").text.count("IN_USE") == 3, "the image volume is recorded")
+    for line in ("enable --all --schedule @yearly", "run shop/data --wait", "disable --all"):
+        must(run(f"backup {line}"))
+    deploy("new")
+    must(run("backup restore shop/data -y --wait"))
+    cluster.until(has_old_rows_and_new_page, "the service has the restored data")
+    must(run(f"{compose} down --volumes -y"))
+    must(run("backup restore shop/data -y --wait"))
+    must(run(f"{compose} up -d -y"))
+    assert has_old_rows_and_new_page()
