@@ -45,12 +45,16 @@ class ExecState:
                 sync_directory(path.parent)
         write_durably(directory / STATE_FILE, json.dumps(asdict(self)))
 
-    def identify_process(self, pid: int, container_id: str) -> None:
-        """Record the command's process. In an agent with its own PID namespace, `pid` may be an unrelated process."""
+    def identify_process(self, pid: int, container_id: str) -> bool:
+        """Record the command's process, and return whether it was found.
+
+        In an agent with its own PID namespace, `pid` may be an unrelated process.
+        """
         with suppress(OSError):
             ticks = procfs.start_ticks(pid)
             if ticks is not None and container_id in Path(f"/proc/{pid}/cgroup").read_text():
                 self.pid, self.start_ticks, self.boot_id = pid, ticks, procfs.boot_id()
+        return self.pid != 0
 
     def is_process_running(self) -> bool:
         return self.boot_id == procfs.boot_id() and procfs.start_ticks(self.pid) == self.start_ticks

@@ -116,8 +116,8 @@ class ExecSupervisor:
         if (status := await self._inspect()) is None:
             return -1
         if status["Pid"] and not self.state.pid and (status["Running"] or self._is_exit_code_lost(status)):
-            await asyncio.to_thread(self.state.identify_process, status["Pid"], status["ContainerID"])
-            if self.state.pid:
+            identified = await asyncio.to_thread(self.state.identify_process, status["Pid"], status["ContainerID"])
+            if identified:
                 await self._save()
                 return None
         if status["Running"] or (status["ExitCode"] is None and time.monotonic() < start_deadline_s):

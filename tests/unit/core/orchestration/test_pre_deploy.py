@@ -210,3 +210,19 @@ def test_a_failure_blocks_only_the_new_version_of_a_dependent_job():
     stage.update(command=("run", "v3"))
     stage.advance(3_600)
     assert stage.states == ["SUCCEEDED", "SUCCEEDED", "PENDING"]
+
+
+@pytest.mark.parametrize("is_updated", [True, False])
+def test_a_failed_task_of_a_blocked_dependent_is_replaced_with_the_old_version(is_updated):
+    stage = deploy()
+    add_dependent(stage, "worker", "web", rollout=Rollout(auto_rollback=False))
+    settle(stage)
+    stage.update(command=V2)
+    stage.finish(3)
+    if is_updated:
+        stage.cluster.update_workload("worker", command=V2)
+    settle(stage)
+    for _ in ("before the progress deadline", "after the progress deadline"):
+        (task,) = (task for task in stage.tasks() if task.active and task.desired.workload == "worker")
+        stage.cluster.report(task.id, TaskState.FAILED, exit_code=1, finished_at_ms=stage.now_ms)
+        assert settle(stage, 120) == settle(stage, 3_600) == {"web": "v1", "worker": "v1"}
