@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from itertools import combinations
-from typing import NamedTuple
 
 from cloudless.core.keys import Kind
-from cloudless.core.model import BackupRepository, RestoreSource, VolumeRecord, VolumeSnapshot
+from cloudless.core.model import BackupRepository, VolumeRecord
+from cloudless.core.orchestration.restores.backup_selection import Backup, explain_skipped
 from cloudless.core.orchestration.restores.requests import plan_restore
 from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View
@@ -18,11 +18,6 @@ from cloudless.core.volumes.recovery_state import is_lost_node
 from cloudless.core.volumes.restore_state import find_restore, has_unfinished_restore
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import Conflict
-
-
-class Backup(NamedTuple):
-    repository: BackupRepository
-    snapshot: VolumeSnapshot
 
 
 def list_recovery_volumes(view: View) -> list[VolumeRecord]:
@@ -48,8 +43,8 @@ def list_source_repositories(view: View, volume: VolumeRecord) -> list[BackupRep
 def select_backup(view: View, volume: VolumeRecord, excluded_ids: Collection[str] = ()) -> Backup:
     """Return the volume's newest good backup. Raises Conflict if the volume cannot be restored automatically.
 
-    A backup that failed its verification is selected only if all backups of the volume did. The repositories in
-    `excluded_ids` are ignored.
+    A backup that failed its verification or was interrupted is selected only if there is no other backup. The
+    repositories in `excluded_ids` are ignored.
 
     A volume that was not backed up since it was restored gets the same backup again. Other backups of earlier volumes
     with the same name contain data that a user has replaced, so only a user may select them.
@@ -62,7 +57,7 @@ def select_backup(view: View, volume: VolumeRecord, excluded_ids: Collection[str
     )
     backup = max(
         backups,
-        key=lambda backup: (not backup.snapshot.check_failed, backup.snapshot.captured_at_ms),
+        key=lambda backup: (not explain_skipped(view, backup), backup.snapshot.captured_at_ms),
         default=find_restored_backup(view, volume),
     )
     name = qualified(volume.namespace, volume.name)
@@ -98,14 +93,7 @@ def plan_volume_recovery(
     stored = find_volume(view, namespace, name)
     if stored is None or not needs_restore(stored.record):
         return None
-    repository, snapshot = select_backup(view, stored.record, excluded_ids)
-    source = RestoreSource(
-        repository_id=repository.id,
-        snapshot_id=snapshot.id,
-        volume=repository.volume,
-        captured_at_ms=snapshot.captured_at_ms,
-        size_bytes=snapshot.size_bytes,
-    )
+    source = select_backup(view, stored.record, excluded_ids).source
     return plan_restore(view, namespace, {name: source}, order_id, now_ms)
 
 
@@ -122,9 +110,15 @@ def list_backup_warnings(view: View, volumes: Sequence[VolumeRecord]) -> Iterato
         if any(other.damage and other.captured_at_ms > snapshot.captured_at_ms for other in repository.snapshots):
             yield f"a newer backup of volume {name} is damaged or missing from the target"
         related = catalog.list_repositories(view, repository.namespace, repository.volume)
-        others = (other for record in related if record.volume_id == repository.volume_id for other in record.snapshots)
-        if any(other.check_failed and other.captured_at_ms > snapshot.captured_at_ms for other in others):
-            yield f"a newer backup of volume {name} was skipped, because it failed its verification"
+        newer = (
+            Backup(record, other)
+            for record in related
+            if record.volume_id == repository.volume_id
+            for other in catalog.list_restorable(view, record)
+            if other.captured_at_ms > snapshot.captured_at_ms
+        )
+        for reason in sorted({explain_skipped(view, other) for other in newer} - {""}):
+            yield f"a newer backup of volume {name} was skipped, because {reason}"
     runs = {name: {snapshot.run_id for snapshot in backup.repository.snapshots} for name, backup in backups.items()}
     for first, second in combinations(backups, 2):
         if backups[first].snapshot.run_id != backups[second].snapshot.run_id and runs[first] & runs[second]:

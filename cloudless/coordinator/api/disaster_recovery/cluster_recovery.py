@@ -113,19 +113,25 @@ class ClusterRecovery:
         return recovery.errors
 
     async def _restore_volumes(self) -> outcomes.Errors:
-        view, errors = self._access.view, {}
+        """List all repositories first, because volumes that were captured together must get matching backups."""
+        view, errors, listed = self._access.view, {}, []
         for volume in filter(volume_sources.needs_restore, volume_sources.list_recovery_volumes(view)):
             self._report(f"finding the newest backup of volume {qualified(volume.namespace, volume.name)}")
             try:
-                await self._request_restore(volume)
+                listed.append((volume, await self._list_repositories(volume)))
             except (BackupError, Conflict) as error:
+                errors[volume.namespace, volume.name] = str(error)
+        for volume, unreadable_ids in listed:
+            try:
+                await self._request_restore(volume, unreadable_ids)
+            except Conflict as error:
                 errors[volume.namespace, volume.name] = str(error)
         while progress := outcomes.describe_active_restores(view):
             await self._wait(progress)
         return errors
 
-    async def _request_restore(self, volume: VolumeRecord) -> None:
-        """List the volume's repositories first, because they can have backups that are newer than the state."""
+    async def _list_repositories(self, volume: VolumeRecord) -> set[str]:
+        """Record the volume's backups that are newer than the state, and return the IDs of unreadable repositories."""
         view = self._access.view
         errors: dict[str, BackupError] = {}
         for record in volume_sources.list_source_repositories(view, volume):
@@ -143,10 +149,13 @@ class ClusterRecovery:
         candidates = [record.id for record in repositories if catalog.list_restorable(view, record)]
         if errors and all(candidate in errors for candidate in candidates):
             raise next(iter(errors.values()))  # "no backup" would advise the user to start with an empty volume
+        return set(errors)
+
+    async def _request_restore(self, volume: VolumeRecord, unreadable_ids: set[str]) -> None:
         order_id, now_ms = self._access.ids.new(), self._access.clock.wall_ms()
         await self._write(
             lambda view: volume_sources.plan_volume_recovery(
-                view, volume.namespace, volume.name, order_id, now_ms, excluded_ids=errors
+                view, volume.namespace, volume.name, order_id, now_ms, excluded_ids=unreadable_ids
             )
         )
 

@@ -152,6 +152,17 @@ def test_a_backup_that_failed_its_verification_is_the_last_choice(all_failed, se
     assert text in warning
 
 
+@pytest.mark.parametrize(("log_runs", "selected"), [("a", "s1"), ("ab", "s2")])
+def test_a_backup_whose_log_was_not_uploaded_is_skipped(log_runs, selected):
+    stage = recover(DataStage.holding())
+    runs = {"a": build_snapshot(1, run_id="a"), "b": build_snapshot(2, run_id="b", adopted=True)}
+    add_backups(stage, *runs.values())
+    add_backups(stage, *(runs[run] for run in log_runs), id="r2", volume="web.log.0", volume_id="log")
+    assert request_restore(stage) == selected
+    warnings = list(list_backup_warnings(stage.cluster.machine, [stage.volume()]))
+    assert ["interrupted before volume web.log.0" in warning for warning in warnings] == [True] * (selected == "s1")
+
+
 def test_runs_that_the_original_cluster_may_have_started_do_not_start():
     stage = RunStage(schedule=model.RunSchedule(cron="@hourly", overlap=model.OverlapPolicy.QUEUE))
     for node_id in ("n0", "n1"):
