@@ -10,6 +10,8 @@ anyway:
 - The newest task of each slot that may be filled again. The next task ID is derived from it, and must not repeat the ID
   of a deleted task.
 - Tasks that may still write to a network drive, because the next task waits for them.
+- The newest task of a workload that was never updated, while the pre-deploy hook of a dependency has failed. Without
+  any task, the workload would count as new, and the failed hook would block its replacement tasks.
 
 Finished tasks that belong to no workload, or to an earlier workload with the same name, are deleted immediately. So are
 status reports without a task. `workload_planner` handles the tasks of a workload that is being deleted.
@@ -28,6 +30,7 @@ from cloudless.core.orchestration.node_downtime import REMOVED_S, node_downtime_
 from cloudless.core.orchestration.restart_backoff import TRACKED_EXITS_MAX
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.runs.status import read_history
+from cloudless.core.orchestration.start_order.failed_hooks import find_blocking_hook
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.orchestration.task_transactions import delete_task
 from cloudless.core.plan import Change, Precondition
@@ -112,6 +115,9 @@ def _reap_workload(view: View, namespace: str, name: str, now_ms: int, keep: int
         unneeded += [task for task in runs if _is_finished(view, task)]
         kept |= {run.task_id for run in read_history(view, record).runs if run.active or run.node_id in view.nodes}
     kept |= {task.id for task in unneeded if may_write(task, tasks)}
+    dependencies = (dependency.workload for dependency in record.spec.after)
+    if own and not record.rollout_generation and any(find_blocking_hook(view, record, name) for name in dependencies):
+        kept.add(own[0].id)
     if record.spec.mode is WorkloadMode.REPLICATED:
         newest = {task.desired.slot: task.id for task in reversed(own) if not _is_node_removed(view, task)}
         kept |= {task_id for slot, task_id in newest.items() if slot < record.spec.replicas}

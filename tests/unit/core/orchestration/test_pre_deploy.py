@@ -16,8 +16,10 @@ from cloudless.core.model import (
 )
 from cloudless.core.orchestration.plan_preview import preview_workloads
 from cloudless.core.orchestration.revisions import renew_template
+from cloudless.core.orchestration.task_reaper import plan_reap
 from cloudless.core.orchestration.workload_planner import plan_workload
 from tests.harness.builders import DOCKER, build_workload
+from tests.unit.core.orchestration.rollouts import CAPACITY
 from tests.unit.core.orchestration.runs import RunStage
 from tests.unit.core.orchestration.test_volumes import DATA
 
@@ -226,3 +228,19 @@ def test_a_failed_task_of_a_blocked_dependent_is_replaced_with_the_old_version(i
         (task,) = (task for task in stage.tasks() if task.active and task.desired.workload == "worker")
         stage.cluster.report(task.id, TaskState.FAILED, exit_code=1, finished_at_ms=stage.now_ms)
         assert settle(stage, 120) == settle(stage, 3_600) == {"web": "v1", "worker": "v1"}
+
+
+def test_an_old_dependent_starts_again_after_its_node_was_removed():
+    stage = deploy()
+    add_dependent(stage, "worker", "web")
+    settle(stage)
+    stage.update(command=V2)
+    stage.finish(3)
+    for node_id in ("n0", "n1"):
+        stage.cluster.remove_node(node_id)
+    settle(stage, 600)
+    assert not stage.cluster.commit(plan_reap(stage.view, stage.now_ms))
+    stage.cluster.add_node("n2", capacity=CAPACITY, agent_id="n2")
+    assert settle(stage, 600) == {"web": "v1", "worker": "v1"}
+    assert not stage.cluster.commit(plan_reap(stage.view, stage.now_ms))
+    assert {task.desired.node_id for task in stage.tasks()} == {"n2"}
