@@ -398,7 +398,9 @@ LAYOUTS = (
         ))),
     ), method=(
         "Half of the data is compressible. Each backup goes to an empty repository, and both restores include the time "
-        "to flush the files to disk. The benchmark raises the freeze timeout, which is 10 seconds by default."
+        "to flush the files to disk. The benchmark raises the freeze timeout, which is 10 seconds by default. "
+        "The 1 GB figures are medians of three rounds. The 5 GB figures come from one round, and vary with the speed "
+        "of the disk."
     )),
 )
 # fmt: on
