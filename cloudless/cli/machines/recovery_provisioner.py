@@ -49,6 +49,13 @@ class RecoveryProvisioner(Provisioner):
         is_current = machine.host is not None and self.bundle.is_installed(machine.host.build)
         return not is_current and super()._needs_serial_restart(machine)
 
+    def _join(self, machine: Machine) -> None:
+        """A host that has already joined keeps its join addresses, because new settings would restart its services."""
+        if machine.host is not None and self.request.role in machine.host.installed:
+            self._upgrade(machine)
+        else:
+            super()._join(machine)
+
     def _start_cluster(self, machine: Machine) -> None:
         request = StateRestoreRequest(self.source, tuple(machine.id for machine in self.machines))
         port_options = ["--free-ports"] if self.request.free_ports else []

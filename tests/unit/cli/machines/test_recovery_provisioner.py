@@ -6,6 +6,7 @@ import pytest
 
 from cloudless.cli.local_admin.state_restore import StateRestoreRequest
 from cloudless.cli.machines import recovery_provisioner
+from cloudless.cli.machines.install_bundle import Bundle
 from cloudless.cli.machines.recovery_source import read_source
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.remote_install import ProvisionRequest
@@ -67,6 +68,14 @@ def test_an_interrupted_recovery_continues_with_its_context(rig, recover, tmp_pa
     rig("b", "h2")
     assert recover() == "restored-abcdef"
     assert (tmp_path / "marker").read_text() == f"abcdef h1 {URL}"
+
+
+def test_a_repeated_recovery_does_not_change_the_settings_of_a_host(rig, recover, monkeypatch):
+    monkeypatch.setattr(Bundle, "is_installed", lambda *_: True)
+    rig("a", "h1", coordinator="h1", recovery=f"abcdef h1 {URL}")
+    second = rig("b", "h2", coordinator="h2", recovery=f"abcdef h1 {URL}")
+    recover()
+    assert (second / "words").read_text().split() == ["coordinator", "install", "--token", "-", "--with-agent"]
 
 
 @pytest.mark.parametrize(("key", "error"), [("", "must contain the recovery key"), ("key", "AWS_ACCESS_KEY_ID")])
