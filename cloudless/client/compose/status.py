@@ -15,7 +15,6 @@ from cloudless.core.compose.names import NAME_ANNOTATION
 from cloudless.core.compose.plan.project_workloads import get_service_name, is_stopped
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
-from cloudless.core.volumes.names import parse_name
 from cloudless.errors import CloudlessError, Denied, InvalidSpec
 from cloudless.rpc.v1.cluster_pb2 import GetStatusRequest
 from cloudless.rpc.v1.network_pb2 import Exposure
@@ -104,6 +103,8 @@ def list_problems(client: Client, namespace: str, workloads: Sequence[Workload])
 
 
 def _uses_volume(workload: Workload, qualified_name: str) -> bool:
+    from cloudless.core.volumes.names import parse_name  # Loading the model would slow down every `compose ps`.
+
     namespace, _, name = qualified_name.partition("/")
     record, parsed = workload.record, parse_name(name)
     is_mounted = parsed.workload == record.name if parsed else any(mount.claim == name for mount in record.spec.volumes)

@@ -5,6 +5,7 @@ import socket
 from collections import Counter
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from pathlib import Path
 from unittest import mock
 
 import pytest
@@ -27,7 +28,7 @@ from cloudless.core.network.dns.docker_networks import NODE
 from tests.harness.virtual_time import VirtualClock, virtually
 
 HOST = "unix:///nonexistent/docker.sock"
-SETTINGS = mock.Mock(docker="true", docker_host=HOST, container_range="10.219.0.0/16")
+SETTINGS = mock.Mock(docker="true", docker_host=HOST, container_range="10.219.0.0/16", data_dir=Path("/nonexistent"))
 
 
 @dataclass

@@ -37,9 +37,9 @@ async def test_another_target_is_ignored_if_it_is_unreadable(tmp_path, restored_
         )
         (volume,) = list_volumes_with_data(rig.view)
         if restored_from == "offsite" and has_backup:
-            await recovery._request_restore(volume)
+            await recovery._request_restore(volume, await recovery._list_repositories(volume))
             assert list_volumes_with_data(rig.view)[0].restore.source.repository_id == working.id
             assert "in target other were ignored" in recovery._warnings[0]
         else:
             with pytest.raises(WrongKey):
-                await recovery._request_restore(volume)
+                await recovery._list_repositories(volume)
