@@ -111,7 +111,12 @@ class ScheduleUsers:
 
 
 def find_unfinished_run(world: World) -> str:
+    """A due time can still be pending after a partition, until the leader has retried its write."""
+    leader_times_ms = [life.clock.wall_ms() for life in world.serving() if life.leadership.leading_term]
     for workload in world.truth.workloads.values():
-        if active := [run for run in read_history(world.truth, workload.record).runs if run.active]:
+        history = read_history(world.truth, workload.record)
+        if any(0 < history.next_due_ms <= now_ms for now_ms in leader_times_ms):
+            return f"workload {workload.record.name} has an unhandled due time: {history.next_due_ms}"
+        if active := [run for run in history.runs if run.active]:
             return f"workload {workload.record.name} has an unfinished run: {active[0]}"
     return ""
