@@ -74,6 +74,7 @@ class Kind(Enum):
     OWN_CERTIFICATE = "own-certificate"
     CERTIFICATE_ISSUER = "certificate-issuer"
     VOLUME = "volume"
+    VOLUME_STANDBY = "volume-standby"
     RECOVERY_KEY = "recovery-key"
     BACKUP_TARGET = "backup-target"
     BACKUP_POLICY = "backup-policy"
@@ -97,7 +98,7 @@ CONFIDENTIAL_KINDS = frozenset(
     {Kind.AUTHORITY, Kind.TOKEN, Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN, Kind.RELEASE, *CERTIFICATE_KINDS}
     | set(NOTIFICATION_KINDS)
     | set(VOLUME_BACKUP_KINDS)
-    | {Kind.STATE_BACKUP}
+    | {Kind.STATE_BACKUP, Kind.VOLUME_STANDBY}
 )
 """The record kinds that watches never deliver.
 
@@ -134,6 +135,7 @@ RUNS = PREFIX + "runs/"
 PROJECTS = PREFIX + "projects/"
 RELEASES = PREFIX + "releases/"
 VOLUMES = PREFIX + "volumes/"
+VOLUME_STANDBYS = PREFIX + "volume-standbys/"
 VOLUME_BACKUPS = PREFIX + "volume-backups/"
 RECOVERY_KEY = VOLUME_BACKUPS + "recovery-key"
 ARTIFACTS = PREFIX + "artifacts/"
@@ -227,6 +229,10 @@ def release(namespace: str, number: int) -> str:
 
 def volume(namespace: str, name: str) -> str:
     return f"{VOLUMES}{namespace}/{name}"
+
+
+def volume_standby(namespace: str, name: str) -> str:
+    return f"{VOLUME_STANDBYS}{namespace}/{name}"
 
 
 def backup_target(name: str) -> str:
@@ -414,6 +420,8 @@ def parse(key: str) -> Key | None:
             return Key(Kind.REGISTRY_LOGIN, (namespace, registry))
         case ["volumes", namespace, name]:
             return Key(Kind.VOLUME, (namespace, name))
+        case ["volume-standbys", namespace, name]:
+            return Key(Kind.VOLUME_STANDBY, (namespace, name))
         case ["volume-backups", "recovery-key"]:
             return Key(Kind.RECOVERY_KEY, ())
         case ["volume-backups", "targets", name]:

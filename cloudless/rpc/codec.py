@@ -80,6 +80,7 @@ from cloudless.core.model import (
     TaskObserved,
     TokenRecord,
     VolumeRecord,
+    VolumeStandby,
     WorkloadRecord,
 )
 from cloudless.rpc.v1 import objects_pb2 as pb
@@ -401,6 +402,7 @@ _VARIANTS: dict[str, tuple[type[Any], Any]] = {
     "certificate_issuer": (CertificateIssuer, pb.CertificateIssuer),
     "registry_login": (RegistryLogin, pb.RegistryLogin),
     "volume": (VolumeRecord, pb.VolumeRecord),
+    "volume_standby": (VolumeStandby, pb.VolumeStandby),
     "recovery_key": (RecoveryKeyRecord, pb.RecoveryKeyRecord),
     "backup_target": (BackupTargetRecord, pb.BackupTargetRecord),
     "backup_policy": (BackupPolicy, pb.BackupPolicy),
@@ -450,6 +452,7 @@ _VARIANT_BY_KIND: dict[Kind, str] = {
     Kind.CONFIG: "config",
     Kind.REGISTRY_LOGIN: "registry_login",
     Kind.VOLUME: "volume",
+    Kind.VOLUME_STANDBY: "volume_standby",
     Kind.RECOVERY_KEY: "recovery_key",
     Kind.BACKUP_TARGET: "backup_target",
     Kind.BACKUP_POLICY: "backup_policy",
@@ -537,6 +540,8 @@ def _check_names(key: Key, record: Record) -> None:
             names = (record.target,)
         case BackupTargetRecord():
             names = (record.name,)
+        case VolumeStandby():
+            names = (record.namespace, record.name)
         case BackupPolicy():
             names = (record.namespace, record.volume)
         case BackupRepository():

@@ -66,6 +66,7 @@ KEY_OF: dict[type[Any], Callable[[Any], Key]] = {
     model.RecoveryKeyRecord: lambda r: Key(Kind.RECOVERY_KEY, ()),
     model.BackupTargetRecord: lambda r: Key(Kind.BACKUP_TARGET, (r.name,)),
     model.BackupPolicy: lambda r: Key(Kind.BACKUP_POLICY, (r.namespace, r.volume)),
+    model.VolumeStandby: lambda r: Key(Kind.VOLUME_STANDBY, (r.namespace, r.name)),
     model.BackupRepository: lambda r: Key(Kind.BACKUP_REPOSITORY, (r.namespace, r.id)),
     model.ArtifactRecord: lambda r: Key(Kind.ARTIFACT, (r.namespace, r.kind.value, r.name.replace("/", "+"))),
     model.ComposeProjectRecord: lambda r: Key(Kind.PROJECT, (r.namespace,)),

@@ -87,6 +87,16 @@ from cloudless.core.model.service import (
 from cloudless.core.model.start_order import StartAfter, StartCondition
 from cloudless.core.model.storage.artifact import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
 from cloudless.core.model.storage.backup import BackupSettings, BackupStatus, StateBackupStatus
+from cloudless.core.model.storage.standby import (
+    FailoverMode,
+    SwitchKind,
+    SwitchPhase,
+    VolumeFailover,
+    VolumeFence,
+    VolumeProtection,
+    VolumeStandby,
+    VolumeSwitch,
+)
 from cloudless.core.model.storage.volume import (
     HeldVolume,
     RestorePhase,
@@ -170,6 +180,7 @@ Record = (
     | BackupTargetRecord
     | BackupPolicy
     | BackupRepository
+    | VolumeStandby
     | ArtifactRecord
     | ClaimsMark
     | NetworkRecord
@@ -221,6 +232,7 @@ __all__ = [
     "Dns",
     "EventRecord",
     "ExecutorKind",
+    "FailoverMode",
     "HeldVolume",
     "IdentityRecord",
     "ImagePullPolicy",
@@ -304,6 +316,8 @@ __all__ = [
     "StartCondition",
     "StateBackupStatus",
     "Suspicion",
+    "SwitchKind",
+    "SwitchPhase",
     "Taint",
     "TaintEffect",
     "TaskDesired",
@@ -316,10 +330,15 @@ __all__ = [
     "Topology",
     "TrashedVolume",
     "Volume",
+    "VolumeFailover",
+    "VolumeFence",
     "VolumeMove",
+    "VolumeProtection",
     "VolumeRecord",
     "VolumeRestore",
     "VolumeSnapshot",
+    "VolumeStandby",
+    "VolumeSwitch",
     "WorkloadMode",
     "WorkloadRecord",
     "WorkloadSpec",

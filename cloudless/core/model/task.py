@@ -20,6 +20,7 @@ from cloudless.core.model.probe import Probe
 from cloudless.core.model.resources import Limits, Resources
 from cloudless.core.model.secret import ConfigFile, SecretUse
 from cloudless.core.model.security import SecurityContext
+from cloudless.core.model.storage.standby import VolumeFence
 from cloudless.core.model.storage.volume import Volume
 from cloudless.core.model.unknown_fields import Evolving
 from cloudless.core.model.workload import ExecutorKind, ImagePullPolicy, KillMode, RestartPolicy
@@ -142,6 +143,8 @@ class TaskDesired(Evolving):
     - `overlapped_task_id` is the task that this task replaces, if both may write to the same volumes for a while.
     - `run` is the number of the run that the task executes, or 0 if the task is a replica.
     - `prefetch` is the image that the node must fetch before this task is stopped for an update.
+    - `protected_volume_ids` lists the directories that belong in the node's Btrfs pool.
+    - `fence` is set if the task mounts a volume with automatic failover.
 
     `keeps_image_volumes` (`core.volumes.image_volumes`) and `resumes` (`core.tasks.predecessors`) are set only in the
     assignment that an agent receives.
@@ -173,6 +176,8 @@ class TaskDesired(Evolving):
     overlapped_task_id: str = ""
     prefetch: PrefetchRequest | None = None
     run: int = 0
+    protected_volume_ids: tuple[str, ...] = ()
+    fence: VolumeFence | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

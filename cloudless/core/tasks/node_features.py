@@ -23,6 +23,7 @@ MOUNTS = "mounts"
 SECRETS, FILES, KEEP_VOLUMES = "secrets", "files", "keep-volumes"
 GPUS, CONTAINER_GPUS = "give-gpus", "give-containers-gpus"
 MOVE_VOLUMES = "move-volumes"
+PROTECT_VOLUMES = "protect-volumes"
 RETAIN_VOLUMES = "retain-deleted-volumes"
 CONFIGS = "configs"
 SERVICE_MAP = "service-map"
@@ -37,7 +38,7 @@ BLOCK_EGRESS = "block-egress"
 """Supported by every node that is not in plain mode. Agents do not report this feature."""
 START = "start-tasks"
 
-FIELD_RELEASES = ("0.2", "0.3", "0.4", "0.6", "0.7", "0.8", "0.9")
+FIELD_RELEASES = ("0.2", "0.3", "0.4", "0.6", "0.7", "0.8", "0.9", "0.10")
 """The releases that can have manifest fields which an older agent would ignore, up to and including this release."""
 
 
@@ -67,6 +68,7 @@ FEATURE_DESCRIPTIONS: Mapping[str, str] = {
     GPUS: "assign GPUs to tasks",
     CONTAINER_GPUS: "assign GPUs to containers",
     MOVE_VOLUMES: "move persistent volumes",
+    PROTECT_VOLUMES: "store protected volumes",
     RETAIN_VOLUMES: "retain deleted volumes",
     BLOCK_EGRESS: "block the internet access of containers",
     START: "start tasks",

@@ -193,6 +193,63 @@ ARTIFACT_KIND_IMAGE: ArtifactKind.ValueType  # 1
 ARTIFACT_KIND_FOLDER: ArtifactKind.ValueType  # 2
 Global___ArtifactKind: _TypeAlias = ArtifactKind  # noqa: Y015
 
+class _FailoverMode:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _FailoverModeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_FailoverMode.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    FAILOVER_MODE_UNSPECIFIED: _FailoverMode.ValueType  # 0
+    FAILOVER_MODE_MANUAL: _FailoverMode.ValueType  # 1
+    FAILOVER_MODE_AUTO: _FailoverMode.ValueType  # 2
+
+class FailoverMode(_FailoverMode, metaclass=_FailoverModeEnumTypeWrapper): ...
+
+FAILOVER_MODE_UNSPECIFIED: FailoverMode.ValueType  # 0
+FAILOVER_MODE_MANUAL: FailoverMode.ValueType  # 1
+FAILOVER_MODE_AUTO: FailoverMode.ValueType  # 2
+Global___FailoverMode: _TypeAlias = FailoverMode  # noqa: Y015
+
+class _SwitchKind:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _SwitchKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_SwitchKind.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    SWITCH_KIND_UNSPECIFIED: _SwitchKind.ValueType  # 0
+    SWITCH_KIND_CONVERT: _SwitchKind.ValueType  # 1
+    SWITCH_KIND_FAILOVER: _SwitchKind.ValueType  # 2
+    SWITCH_KIND_REVERT: _SwitchKind.ValueType  # 3
+
+class SwitchKind(_SwitchKind, metaclass=_SwitchKindEnumTypeWrapper): ...
+
+SWITCH_KIND_UNSPECIFIED: SwitchKind.ValueType  # 0
+SWITCH_KIND_CONVERT: SwitchKind.ValueType  # 1
+SWITCH_KIND_FAILOVER: SwitchKind.ValueType  # 2
+SWITCH_KIND_REVERT: SwitchKind.ValueType  # 3
+Global___SwitchKind: _TypeAlias = SwitchKind  # noqa: Y015
+
+class _SwitchPhase:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _SwitchPhaseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_SwitchPhase.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    SWITCH_PHASE_UNSPECIFIED: _SwitchPhase.ValueType  # 0
+    SWITCH_PHASE_PREPARING: _SwitchPhase.ValueType  # 1
+    SWITCH_PHASE_STOPPING: _SwitchPhase.ValueType  # 2
+    SWITCH_PHASE_COMPLETED: _SwitchPhase.ValueType  # 3
+    SWITCH_PHASE_FAILED: _SwitchPhase.ValueType  # 4
+
+class SwitchPhase(_SwitchPhase, metaclass=_SwitchPhaseEnumTypeWrapper): ...
+
+SWITCH_PHASE_UNSPECIFIED: SwitchPhase.ValueType  # 0
+SWITCH_PHASE_PREPARING: SwitchPhase.ValueType  # 1
+SWITCH_PHASE_STOPPING: SwitchPhase.ValueType  # 2
+SWITCH_PHASE_COMPLETED: SwitchPhase.ValueType  # 3
+SWITCH_PHASE_FAILED: SwitchPhase.ValueType  # 4
+Global___SwitchPhase: _TypeAlias = SwitchPhase  # noqa: Y015
+
 class _RestorePhase:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -1776,6 +1833,9 @@ class VolumeRecord(_message.Message):
     DATABASE_FIELD_NUMBER: _builtins.int
     REPLACED_ID_FIELD_NUMBER: _builtins.int
     RESTORE_FIELD_NUMBER: _builtins.int
+    PROTECTION_FIELD_NUMBER: _builtins.int
+    SWITCH_FIELD_NUMBER: _builtins.int
+    FAILOVERS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it."""
@@ -1797,6 +1857,16 @@ class VolumeRecord(_message.Message):
     def move(self) -> Global___VolumeMove: ...
     @_builtins.property
     def restore(self) -> Global___VolumeRestore: ...
+    @_builtins.property
+    def protection(self) -> Global___VolumeProtection:
+        """Set if the volume must have a standby. This field and the following fields are stored from feature level 0.10."""
+
+    @_builtins.property
+    def switch(self) -> Global___VolumeSwitch: ...
+    @_builtins.property
+    def failovers(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeFailover]:
+        """The failovers that no user has acknowledged."""
+
     def __init__(
         self,
         *,
@@ -1811,14 +1881,210 @@ class VolumeRecord(_message.Message):
         database: _builtins.str = ...,
         replaced_id: _builtins.str = ...,
         restore: Global___VolumeRestore | None = ...,
+        protection: Global___VolumeProtection | None = ...,
+        switch: Global___VolumeSwitch | None = ...,
+        failovers: _abc.Iterable[Global___VolumeFailover] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move", "restore", b"restore"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move", "protection", b"protection", "restore", b"restore", "switch", b"switch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "failovers", b"failovers", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "protection", b"protection", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore", "switch", b"switch"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___VolumeRecord: _TypeAlias = VolumeRecord  # noqa: Y015
+
+@_typing.final
+class VolumeProtection(_message.Message):
+    """The settings of a volume that has a standby on another node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FAILOVER_FIELD_NUMBER: _builtins.int
+    INTERVAL_S_FIELD_NUMBER: _builtins.int
+    MAX_LAG_S_FIELD_NUMBER: _builtins.int
+    STOP_AFTER_S_FIELD_NUMBER: _builtins.int
+    STOP_GRACE_S_FIELD_NUMBER: _builtins.int
+    failover: Global___FailoverMode.ValueType
+    interval_s: _builtins.float
+    max_lag_s: _builtins.float
+    """The standby is promoted automatically only if it was at most this far behind at the primary's last contact."""
+    stop_after_s: _builtins.float
+    stop_grace_s: _builtins.float
+    def __init__(
+        self,
+        *,
+        failover: Global___FailoverMode.ValueType = ...,
+        interval_s: _builtins.float = ...,
+        max_lag_s: _builtins.float = ...,
+        stop_after_s: _builtins.float = ...,
+        stop_grace_s: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failover", b"failover", "interval_s", b"interval_s", "max_lag_s", b"max_lag_s", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeProtection: _TypeAlias = VolumeProtection  # noqa: Y015
+
+@_typing.final
+class VolumeFence(_message.Message):
+    """Limits how long a task runs after its node has lost contact with the majority of the coordinators."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STOP_AFTER_S_FIELD_NUMBER: _builtins.int
+    STOP_GRACE_S_FIELD_NUMBER: _builtins.int
+    stop_after_s: _builtins.float
+    stop_grace_s: _builtins.float
+    def __init__(
+        self,
+        *,
+        stop_after_s: _builtins.float = ...,
+        stop_grace_s: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeFence: _TypeAlias = VolumeFence  # noqa: Y015
+
+@_typing.final
+class VolumeStandby(_message.Message):
+    """The state of a volume's standby."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    SOURCE_ID_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    AGENT_ID_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    name: _builtins.str
+    source_id: _builtins.str
+    """The ID of the directory that is replicated."""
+    node_id: _builtins.str
+    agent_id: _builtins.str
+    snapshot_id: _builtins.str
+    """The newest complete snapshot on the standby. Empty until the first copy is complete."""
+    captured_at_ms: _builtins.int
+    error: _builtins.str
+    """The reason why the standby cannot be created or updated."""
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        name: _builtins.str = ...,
+        source_id: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        agent_id: _builtins.str = ...,
+        snapshot_id: _builtins.str = ...,
+        captured_at_ms: _builtins.int = ...,
+        error: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "captured_at_ms", b"captured_at_ms", "error", b"error", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "snapshot_id", b"snapshot_id", "source_id", b"source_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeStandby: _TypeAlias = VolumeStandby  # noqa: Y015
+
+@_typing.final
+class VolumeSwitch(_message.Message):
+    """A conversion, failover or revert of a protected volume."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ORDER_FIELD_NUMBER: _builtins.int
+    KIND_FIELD_NUMBER: _builtins.int
+    PHASE_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    AGENT_ID_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
+    ORDERED_AT_MS_FIELD_NUMBER: _builtins.int
+    AUTOMATIC_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    order: _builtins.str
+    """Identifies the request. Volumes with the same value switch together."""
+    kind: Global___SwitchKind.ValueType
+    phase: Global___SwitchPhase.ValueType
+    id: _builtins.str
+    """The ID of the directory that the volume switches to."""
+    node_id: _builtins.str
+    agent_id: _builtins.str
+    snapshot_id: _builtins.str
+    captured_at_ms: _builtins.int
+    ordered_at_ms: _builtins.int
+    automatic: _builtins.bool
+    message: _builtins.str
+    """The reason why the switch is waiting or has failed."""
+    def __init__(
+        self,
+        *,
+        order: _builtins.str = ...,
+        kind: Global___SwitchKind.ValueType = ...,
+        phase: Global___SwitchPhase.ValueType = ...,
+        id: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        agent_id: _builtins.str = ...,
+        snapshot_id: _builtins.str = ...,
+        captured_at_ms: _builtins.int = ...,
+        ordered_at_ms: _builtins.int = ...,
+        automatic: _builtins.bool = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "automatic", b"automatic", "captured_at_ms", b"captured_at_ms", "id", b"id", "kind", b"kind", "message", b"message", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "phase", b"phase", "snapshot_id", b"snapshot_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeSwitch: _TypeAlias = VolumeSwitch  # noqa: Y015
+
+@_typing.final
+class VolumeFailover(_message.Message):
+    """A completed failover. Writes after `captured_at_ms` exist only in the directory `displaced_id` on `from_node_id`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FROM_NODE_ID_FIELD_NUMBER: _builtins.int
+    TO_NODE_ID_FIELD_NUMBER: _builtins.int
+    DISPLACED_ID_FIELD_NUMBER: _builtins.int
+    CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
+    COMPLETED_AT_MS_FIELD_NUMBER: _builtins.int
+    AUTOMATIC_FIELD_NUMBER: _builtins.int
+    from_node_id: _builtins.str
+    to_node_id: _builtins.str
+    displaced_id: _builtins.str
+    captured_at_ms: _builtins.int
+    completed_at_ms: _builtins.int
+    automatic: _builtins.bool
+    def __init__(
+        self,
+        *,
+        from_node_id: _builtins.str = ...,
+        to_node_id: _builtins.str = ...,
+        displaced_id: _builtins.str = ...,
+        captured_at_ms: _builtins.int = ...,
+        completed_at_ms: _builtins.int = ...,
+        automatic: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["automatic", b"automatic", "captured_at_ms", b"captured_at_ms", "completed_at_ms", b"completed_at_ms", "displaced_id", b"displaced_id", "from_node_id", b"from_node_id", "to_node_id", b"to_node_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeFailover: _TypeAlias = VolumeFailover  # noqa: Y015
 
 @_typing.final
 class RecoveryKeyRecord(_message.Message):
@@ -2306,12 +2572,15 @@ class HeldVolume(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
     DATABASE_FIELD_NUMBER: _builtins.int
+    POOLED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     name: _builtins.str
     created_at_ms: _builtins.int
     database: _builtins.str
     """Image volumes only: the kind of database that the volume contains. Empty if it contains none."""
+    pooled: _builtins.bool
+    """Whether the directory is in the node's Btrfs pool."""
     def __init__(
         self,
         *,
@@ -2320,10 +2589,11 @@ class HeldVolume(_message.Message):
         name: _builtins.str = ...,
         created_at_ms: _builtins.int = ...,
         database: _builtins.str = ...,
+        pooled: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "database", b"database", "id", b"id", "name", b"name", "namespace", b"namespace"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "database", b"database", "id", b"id", "name", b"name", "namespace", b"namespace", "pooled", b"pooled"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4147,6 +4417,8 @@ class TaskDesired(_message.Message):
     OVERLAPPED_TASK_ID_FIELD_NUMBER: _builtins.int
     PREFETCH_FIELD_NUMBER: _builtins.int
     RUN_FIELD_NUMBER: _builtins.int
+    PROTECTED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
+    FENCE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     workload: _builtins.str
@@ -4197,6 +4469,14 @@ class TaskDesired(_message.Message):
     def prefetch(self) -> Global___PrefetchRequest:
         """The image that the node must fetch before this task is stopped for an update. Since 0.8."""
 
+    @_builtins.property
+    def protected_volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The directories that belong in the node's Btrfs pool."""
+
+    @_builtins.property
+    def fence(self) -> Global___VolumeFence:
+        """Set if the task mounts a volume with automatic failover."""
+
     def __init__(
         self,
         *,
@@ -4226,10 +4506,12 @@ class TaskDesired(_message.Message):
         overlapped_task_id: _builtins.str = ...,
         prefetch: Global___PrefetchRequest | None = ...,
         run: _builtins.int = ...,
+        protected_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
+        fence: Global___VolumeFence | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["fence", b"fence", "prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "reason", b"reason", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5637,6 +5919,7 @@ class StoredRecord(_message.Message):
     BACKUP_TARGET_FIELD_NUMBER: _builtins.int
     BACKUP_POLICY_FIELD_NUMBER: _builtins.int
     BACKUP_REPOSITORY_FIELD_NUMBER: _builtins.int
+    VOLUME_STANDBY_FIELD_NUMBER: _builtins.int
     STATE_BACKUP_FIELD_NUMBER: _builtins.int
     ARTIFACT_FIELD_NUMBER: _builtins.int
     ISSUED_CERTIFICATE_FIELD_NUMBER: _builtins.int
@@ -5721,6 +6004,8 @@ class StoredRecord(_message.Message):
     @_builtins.property
     def backup_repository(self) -> Global___BackupRepository: ...
     @_builtins.property
+    def volume_standby(self) -> Global___VolumeStandby: ...
+    @_builtins.property
     def state_backup(self) -> Global___StateBackupStatus: ...
     @_builtins.property
     def artifact(self) -> Global___ArtifactRecord: ...
@@ -5783,6 +6068,7 @@ class StoredRecord(_message.Message):
         backup_target: Global___BackupTargetRecord | None = ...,
         backup_policy: Global___BackupPolicy | None = ...,
         backup_repository: Global___BackupRepository | None = ...,
+        volume_standby: Global___VolumeStandby | None = ...,
         state_backup: Global___StateBackupStatus | None = ...,
         artifact: Global___ArtifactRecord | None = ...,
         issued_certificate: Global___IssuedCertificate | None = ...,
@@ -5796,11 +6082,11 @@ class StoredRecord(_message.Message):
         project: Global___ComposeProjectRecord | None = ...,
         release: Global___ReleaseRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "own_certificate", b"own_certificate", "project", b"project", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "notification_destination", "notification_status", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "claims", "service_address", "project", "release"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "notification_destination", "notification_status", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "volume_standby", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "claims", "service_address", "project", "release"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 

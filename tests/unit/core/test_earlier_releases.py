@@ -48,6 +48,7 @@ ABILITIES = {
     "0.6.0": "fields-of-0.6",
     "0.7.0": "fields-of-0.7",
     "0.8.0": "fields-of-0.8",
+    "0.9.0": "fields-of-0.9",
 }
 """By release: the features that its agents name, beside those that earlier ones do."""
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
+from cloudless.core.model.storage.standby import VolumeFailover, VolumeProtection, VolumeSwitch
 from cloudless.core.model.unknown_fields import Evolving
 
 
@@ -143,6 +144,9 @@ class VolumeRecord(Evolving):
     directory. `restore` is the latest request to restore the volume from a backup. While that request has not
     completed, a volume without a node is not recreated.
 
+    `protection` is set if the volume must have a standby. `switch` is the latest conversion, failover or revert, and
+    `failovers` lists the failovers that no user has acknowledged.
+
     Two fields apply only to image volumes (`core.volumes.image_volumes`). `database` is the kind of database that the
     volume contains. `replaced_id` is the directory that was left on another node when this volume was created empty.
     """
@@ -158,13 +162,17 @@ class VolumeRecord(Evolving):
     database: str = ""
     replaced_id: str = ""
     restore: VolumeRestore | None = None
+    protection: VolumeProtection | None = None
+    switch: VolumeSwitch | None = None
+    failovers: tuple[VolumeFailover, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HeldVolume(Evolving):
     """A volume directory on an agent's disk, which may or may not have a volume record.
 
-    `database` is the kind of database that an image volume contains, or "" for none.
+    `database` is the kind of database that an image volume contains, or "" for none. `pooled` means that the directory
+    is in the node's Btrfs pool.
     """
 
     id: str
@@ -172,6 +180,7 @@ class HeldVolume(Evolving):
     name: str
     created_at_ms: int = 0
     database: str = ""
+    pooled: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

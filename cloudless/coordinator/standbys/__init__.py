@@ -1,0 +1,1 @@
+"""Replicate protected volumes to their standbys, and carry out failovers, planned moves and reverts."""

@@ -1,0 +1,54 @@
+"""The operations on the Btrfs pools of nodes that coordinators use for protected volumes.
+
+All operations are idempotent, return only after their result is on disk, and raise `CloudlessError`. A snapshot is
+immutable. On every node, it is identified by the ID of the directory that it was taken from and by a snapshot ID.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from cloudless.core.model import HeldVolume
+
+
+@dataclass(frozen=True, slots=True)
+class Disk:
+    """The disk of a node. An agent rejects requests for any other agent ID."""
+
+    node_id: str
+    agent_id: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Snapshot:
+    """A complete snapshot. The agent may delete an `undo` snapshot to free space. `label` describes it for users."""
+
+    volume_id: str
+    id: str
+    captured_at_ms: int = 0
+    undo: bool = False
+    label: str = ""
+
+
+class StandbyStorage(Protocol):
+    """The interface to the pools of all nodes."""
+
+    async def convert(self, disk: Disk, volume_id: str, *, final: bool) -> None:
+        """Copy a directory into the pool. The `final` pass replaces the directory, and fails while a task uses it."""
+
+    async def capture(self, disk: Disk, snapshots: Sequence[Snapshot], *, final: bool = False) -> None:
+        """Take snapshots of several volumes at one instant. A `final` capture fails while a task uses a volume."""
+
+    async def transfer(self, source: Disk, target: Disk, snapshot: Snapshot, on_copied: Callable[[int], None]) -> None:
+        """Copy a snapshot to another node, incrementally if both nodes have an earlier snapshot of the volume."""
+
+    async def clone(self, disk: Disk, volume_id: str, snapshot_id: str, directory: HeldVolume) -> None:
+        """Create a new, writable volume directory from a snapshot. The node then reports the directory."""
+
+    async def list_snapshots(self, disk: Disk) -> Sequence[Snapshot]:
+        """Return all complete snapshots on a node."""
+
+    async def delete_snapshots(self, disk: Disk, snapshot_ids: Mapping[str, Sequence[str]]) -> None:
+        """Delete the snapshots that are listed for each volume ID."""

@@ -1,0 +1,127 @@
+"""The records of protected volumes, which have a standby copy on another node."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum
+
+from cloudless.core.model.unknown_fields import Evolving
+
+STANDBY_FEATURE_LEVEL = "0.10"
+
+
+class FailoverMode(Enum):
+    """Whether a user or the leader promotes the standby after the primary's node has failed."""
+
+    MANUAL = "manual"
+    AUTO = "auto"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VolumeProtection(Evolving):
+    """The settings of a protected volume.
+
+    The standby is updated every `interval_s`. It is promoted automatically only if it was at most `max_lag_s` behind at
+    the primary's last contact. With automatic failover, `stop_after_s` and `stop_grace_s` define the `VolumeFence`.
+    """
+
+    failover: FailoverMode = FailoverMode.MANUAL
+    interval_s: float = 10.0
+    max_lag_s: float = 60.0
+    stop_after_s: float = 15.0
+    stop_grace_s: float = 5.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VolumeFence(Evolving):
+    """The limit for a task that mounts a volume with automatic failover.
+
+    The task receives its stop signal `stop_after_s` after its node has lost contact with the majority of the
+    coordinators, and is killed `stop_grace_s` later.
+    """
+
+    stop_after_s: float = 0.0
+    stop_grace_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VolumeStandby(Evolving):
+    """The leader's record of a volume's standby on `node_id`, which is empty until a node has been chosen.
+
+    `source_id` is the directory that is replicated. The standby can be promoted only while the volume still uses that
+    directory. `snapshot_id` is the newest snapshot that the standby has received completely, or "" before the first.
+    It contains everything that was synced to disk before `captured_at_ms`. Volumes that are used together always have
+    the same node and snapshot ID. `error` is the reason why the standby cannot be created or updated.
+    """
+
+    namespace: str
+    name: str
+    source_id: str = ""
+    node_id: str = ""
+    agent_id: str = ""
+    snapshot_id: str = ""
+    captured_at_ms: int = 0
+    error: str = ""
+
+
+class SwitchKind(Enum):
+    """The reason why a volume switches to other storage.
+
+    CONVERT   the directory moves into the Btrfs pool of its node and keeps its ID
+    FAILOVER  the standby is promoted without a final transfer
+    REVERT    the volume returns to an undo snapshot
+    """
+
+    CONVERT = "convert"
+    FAILOVER = "failover"
+    REVERT = "revert"
+
+
+class SwitchPhase(Enum):
+    """The current phase of a `VolumeSwitch`.
+
+    PREPARING  an agent prepares the new directory, and the volume's tasks are unaffected
+    STOPPING   the volume's tasks are being stopped, and no task starts
+    COMPLETED  the volume uses the new directory
+    FAILED     the switch failed or was canceled, and the volume is unchanged
+    """
+
+    PREPARING = "preparing"
+    STOPPING = "stopping"
+    COMPLETED = "completed"
+    FAILED = "failed"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VolumeSwitch(Evolving):
+    """A request to switch a volume to the directory `id` on `node_id`, which is created from `snapshot_id`.
+
+    Volumes with the same `order` switch together. `message` explains why the switch is waiting or has failed.
+    """
+
+    order: str
+    kind: SwitchKind = SwitchKind.CONVERT
+    phase: SwitchPhase = SwitchPhase.PREPARING
+    id: str = ""
+    node_id: str = ""
+    agent_id: str = ""
+    snapshot_id: str = ""
+    captured_at_ms: int = 0
+    ordered_at_ms: int = 0
+    automatic: bool = False
+    message: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VolumeFailover(Evolving):
+    """A completed failover that no user has acknowledged yet.
+
+    Writes after `captured_at_ms` exist only in the directory `displaced_id` on `from_node_id`.
+    """
+
+    from_node_id: str
+    to_node_id: str
+    displaced_id: str = ""
+    captured_at_ms: int = 0
+    completed_at_ms: int = 0
+    automatic: bool = False

@@ -1,0 +1,1 @@
+"""Decide how protected volumes are replicated, failed over, moved and reverted."""
