@@ -273,6 +273,10 @@ ALWAYS_WRITTEN = {
     ("TaskSpec", "stop_grace_s"),
     ("RestartPolicy", "backoff_s"),
     ("Rollout", "max_surge"),
+    ("VolumeProtection", "interval_s"),
+    ("VolumeProtection", "max_lag_s"),
+    ("VolumeProtection", "stop_after_s"),
+    ("VolumeProtection", "stop_grace_s"),
 }
 """Fields of the first version: a zero of theirs is stored as absence, so absence cannot mean another default."""
 

@@ -11,6 +11,7 @@ from cloudless.core.problems.catalog import build_problem
 from cloudless.core.problems.node_contents import NodeContents
 from cloudless.core.problems.node_problems import find_node_problems
 from cloudless.core.state import Node
+from cloudless.core.versions import parse_version
 from cloudless.rpc.codec import from_message
 from cloudless.rpc.v1 import node_pb2
 from cloudless.rpc.v1.cluster_pb2 import GetStatusResponse
@@ -36,7 +37,11 @@ def count_omitted_problems(statuses: Iterable[GetStatusResponse]) -> int:
 
 
 def _select_status(statuses: Iterable[GetStatusResponse]) -> GetStatusResponse | None:
-    return max(statuses, key=lambda s: (s.health != "unavailable", s.header.revision, s.version), default=None)
+    return max(
+        statuses,
+        key=lambda s: (s.health != "unavailable", s.header.revision, parse_version(s.version) or ()),
+        default=None,
+    )
 
 
 def _derive_problems(status: GetStatusResponse, nodes: Sequence[node_pb2.Node]) -> Iterator[ClusterProblem]:
