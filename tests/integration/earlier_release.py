@@ -17,6 +17,7 @@ from typing import Any
 
 import pytest
 
+from cloudless.core.versions import has_reached
 from tests.architecture.tree import ROOT
 from tests.waiting import DEADLINE_S
 
@@ -29,6 +30,7 @@ COMMITS = {
     "0.4.0-late": "11d3a6ed8e6c53e3c8561323f4ce6cee95e9ac68",
     "0.7.0": "5ea7bd6ab2dafc25e5ec1b09bb9a9c008e94bcd6",
     "0.8.0": "a0e0972aa84356c7a4d7ac33208fe5fbed74f173",
+    "0.9.0": "bdbd2dc84368451d97f540ba2ce36abd7d85b6ee",
 }
 """The commit of each release, oldest first.
 
@@ -37,6 +39,15 @@ those changes were first published in 0.7.0.
 """
 _SERVER = Path(__file__).with_name("command_server.py")
 _KEPT_VARIABLES = ("PATH", "HOME", "LANG", "LC_ALL", "TZ")
+
+
+def includes(release: str, version: str) -> bool:
+    """Return whether a release, such as "0.4.0-late", has the features of a minor version, such as "0.3"."""
+    return has_reached(feature_level_of(release), version)
+
+
+def feature_level_of(release: str) -> str:
+    return ".".join(release.split(".")[:2])
 
 
 def unpack(folder: Path, release: str, checkout: Path = ROOT) -> Path:

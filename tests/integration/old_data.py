@@ -1,7 +1,4 @@
-"""Fill a cluster with every kind of data that its release can store, using that release's command line.
-
-Releases are compared as text: `release >= "0.2"` selects the releases that have the features of 0.2.
-"""
+"""Fill a cluster with every kind of data that its release can store, using that release's command line."""
 
 from __future__ import annotations
 
@@ -10,6 +7,7 @@ import io
 import json
 import platform
 import shlex
+import shutil
 import tarfile
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -17,7 +15,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from tests.free_ports import free_ports
-from tests.integration.earlier_release import CommandLine
+from tests.integration.earlier_release import CommandLine, includes
 from tests.integration.old_cluster import COORDINATOR, OldCluster
 from tests.integration.stored_state import State, read_state
 
@@ -27,6 +25,7 @@ PASSWORD = "second value"
 CONFIG = "workers = 4\n"
 PAGE = "<h1>hello</h1>\n"
 ROWS = "imported row\n"
+BACKUP_TARGET = "backup-target"
 PEOPLE = {
     "otto": "--role operator --bind team-a --bind team-b",
     "vera": "--role viewer --bind team-a",
@@ -53,12 +52,12 @@ def write_data(cluster: OldCluster) -> OldData:
     cluster.coordinator.settings["BOOTSTRAP"] = "true"
     cli = cluster.start_coordinator("root")
     _install_fake_docker(cluster)
-    if cluster.release >= "0.7":
+    if includes(cluster.release, "0.7"):
         _add_project_releases(cluster, cli)
         _add_ci_credentials(cluster, cli)
     cluster.add_agents(_create_token(cli, "--uses 3 --description 'all agents'"))
     _run(cli, "cluster snapshot schedule --every 10s --keep-last 5 --keep-daily 3 --no-verify")
-    if cluster.release >= "0.2":
+    if includes(cluster.release, "0.2"):
         for value in ("first value", PASSWORD):
             cli.output("secret", "set", "password", "-f", cluster.write("password", value))
 
@@ -87,11 +86,13 @@ def _fill_nodes(cluster: OldCluster, cli: CommandLine) -> None:
     _change_settings(cli)
     workloads = _Workloads(cluster, cli, *free_ports(1))
     _add_workloads(workloads, has_cgroups=features >= _CGROUP_FEATURES)
-    if cluster.release >= "0.2":
+    if includes(cluster.release, "0.2"):
         _add_secret_and_volume(workloads, can_mount="mounts" in features)
-    if cluster.release >= "0.3":
+    if includes(cluster.release, "0.3"):
         _add_route_and_artifacts(workloads, can_mount="mounts" in features)
     workloads.wait_until_settled()
+    if includes(cluster.release, "0.9"):
+        _add_automation(workloads, can_mount="mounts" in features)
 
     # The deletion cannot finish, because the node of the workload's task is down.
     cluster.kill_agents("agent-2")
@@ -266,6 +267,21 @@ def _add_route_and_artifacts(workloads: _Workloads, *, can_mount: bool) -> None:
         files=[{"path": "app.conf", "config": "app.conf"}],
         volumes=volumes if can_mount else [],
     )
+
+
+def _add_automation(workloads: _Workloads, *, can_mount: bool) -> None:
+    """Add a scheduled job with one run, a notification destination, and a verified backup if restic is installed."""
+    cluster, cli = workloads.cluster, workloads.cli
+    leap_day = "0 3 29 2 *"
+    workloads.apply("default/report", command=["echo", "report"], schedule={"cron": leap_day, "timeZone": "Asia/Tokyo"})
+    _run(cli, "workload run report --wait", f"notify add alive --heartbeat http://127.0.0.1:{workloads.host_port}/ping")
+    if not can_mount or not shutil.which("restic"):
+        return
+    target = cluster.root / BACKUP_TARGET
+    target.mkdir()
+    cli.output("backup", "target", "add", "nas", target, "--save-key", cluster.root / "recovery.key")
+    _run(cli, f"backup enable rows --schedule '{leap_day}' --keep-last 9")
+    cluster.until(lambda: "VERIFIED" in cli.output("backup", "list").split(), "the backup is verified")
 
 
 def _add_project_releases(cluster: OldCluster, cli: CommandLine) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 
 import yaml
 
-from tests.integration.earlier_release import CommandLine
+from tests.integration.earlier_release import CommandLine, includes
 
 State = dict[str, Any]
 
@@ -21,6 +21,7 @@ _QUERIES = {
     "0.2": ("secret list", "volume list", "namespace list"),
     "0.3": ("config list", "registry list", "ingress list", "network get", "image list", "folder list"),
     "0.7": ("credential list", "compose -p blog history"),
+    "0.9": ("workload runs report", "notify list", "backup target list", "backup list"),
 }  # fmt: skip
 """The commands that show stored records, by the version that introduced them."""
 _VOLATILE = re.compile(
@@ -51,7 +52,10 @@ _DEPENDS_ON_ONLINE_NODES = {
 def read_state(cli: CommandLine, release: str) -> State:
     """Return the JSON output of every query that `release` supports, by query."""
     state = {
-        query: cli.json(*query.split()) for since, queries in _QUERIES.items() if release >= since for query in queries
+        query: cli.json(*query.split())
+        for since, queries in _QUERIES.items()
+        if includes(release, since)
+        for query in queries
     }
     for workload in state["workload list"]:
         name = "{namespace}/{name}".format_map(workload["record"])

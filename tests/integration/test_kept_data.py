@@ -24,7 +24,7 @@ from cloudless.etcd.binary_lookup import EtcdBinary
 from tests import preloaded
 from tests.architecture.tree import ROOT
 from tests.integration import old_data
-from tests.integration.earlier_release import COMMITS, CommandLine, unpack
+from tests.integration.earlier_release import COMMITS, CommandLine, feature_level_of, includes, unpack
 from tests.integration.expired_certificates import expire_certificates
 from tests.integration.old_cluster import AGENTS, OldCluster
 from tests.integration.old_data import OldData, write_data
@@ -95,7 +95,7 @@ def upgrade(
 
 def since(first_release: str) -> pytest.MarkDecorator:
     """Run a test only for the releases that have a feature."""
-    releases = [release for release in RELEASES if release >= first_release]
+    releases = [release for release in RELEASES if includes(release, first_release)]
     return pytest.mark.parametrize("upgrade", releases, indirect=True)
 
 
@@ -118,7 +118,7 @@ def by_name(rows: list[Any]) -> dict[str, Any]:
 def test_the_coordinator_has_every_record_unchanged(upgrade: Upgrade) -> None:
     assert_no_losses(upgrade.old.state, upgrade.state)
     status = upgrade.state["cluster status"]
-    assert (status["quarantined"], status["featureLevel"]) == (0, upgrade.cluster.release[:3])
+    assert (status["quarantined"], status["featureLevel"]) == (0, feature_level_of(upgrade.cluster.release))
 
 
 def test_workloads_and_settings_have_the_values_that_were_set(upgrade: Upgrade) -> None:
@@ -271,6 +271,28 @@ def test_a_project_rolls_back_to_each_stored_release(upgrade: Upgrade) -> None:
         assert cli.output("config", "get", "theme", "-n", "blog").strip() == f"theme {number}"
     history = [(release["number"], release["restoredNumber"]) for release in old_data.list_releases(cli)]
     assert history == [(4, 2), (3, 1), (2, 0), (1, 0)]
+
+
+@since("0.9")
+def test_a_scheduled_job_continues_its_run_history(upgrade: Upgrade) -> None:
+    upgrade.start_agents()
+    upgrade.cli.output("workload", "run", "report", "--wait")
+    assert sorted(int(run["number"]) for run in upgrade.cli.json("workload", "runs", "report")) == [1, 2]
+
+
+@since("0.9")
+def test_a_volume_backup_can_be_restored(upgrade: Upgrade) -> None:
+    if not (upgrade.cluster.root / old_data.BACKUP_TARGET).exists():
+        pytest.skip("backing up a volume needs root and restic")
+    upgrade.start_agents()
+    upgrade.cli.output("backup", "restore", "rows", "--as", "restored-rows", "--wait", "--yes")
+    volume_id = by_name(upgrade.cli.json("volume", "list"))["restored-rows"]["id"]
+    files = [
+        path
+        for agent in upgrade.cluster.processes.agents
+        for path in agent.data_dir.glob(f"volumes/{volume_id}/data/*")
+    ]
+    assert {path.name: path.read_text() for path in files} == {"rows.txt": old_data.ROWS}
 
 
 def test_the_old_command_line_works_before_and_after_the_upgrade_is_finished(upgrade: Upgrade) -> None:
