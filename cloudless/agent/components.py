@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Collection, Coroutine, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
@@ -83,6 +83,7 @@ from cloudless.agent.volume_backups.crash_recovery import clean_up_capture
 from cloudless.core.discovery.seeds import parse_seed
 from cloudless.core.model import NodeCondition
 from cloudless.core.model.node_condition import CONDITIONS_LEVEL, RUNTIME_FAILURES
+from cloudless.core.model.storage.standby_download import StandbyDownload
 from cloudless.core.tasks.node_features import (
     CONFIGS,
     FIELD_FEATURES,
@@ -366,6 +367,7 @@ class Components:
         self._disk_space.list_docker_dirs = lambda: self._docker.engine_info.data_dirs
         self._gate = AssignmentGate(head, self._journal, settings.node_id)
         self._gate.on_feature_level = self._set_feature_level
+        self._gate.on_standby_downloads = self._start_standby_downloader
         self._authorizer.find_enrolled = lambda: self._gate.head.enrolled
         watchdog = Watchdog(settings.data_dir / "tasks", settings.docker_host, head.agent_id)
         self._stack.callback(watchdog.close)
@@ -386,6 +388,20 @@ class Components:
     def _set_feature_level(self, level: str) -> None:
         self._image_upkeep.set_feature_level(level)
         self._logs.set_feature_level(level)
+
+    def _start_standby_downloader(self, downloads: Collection[StandbyDownload]) -> None:
+        """Create the downloader when the node gets its first standby. The downloader receives all later lists."""
+        if not downloads:
+            return
+        from cloudless.agent.tasks.images.standby_downloader import StandbyDownloader
+
+        downloader = StandbyDownloader(
+            self.runner.executors, self._artifacts, self._logins, self._clock, self._disk_space.check, self._on_changed
+        )
+        self._stack.callback(downloader.update, ())
+        self._node.condition_sources.append(downloader.list_conditions)
+        self._gate.on_standby_downloads = downloader.update
+        downloader.update(downloads)
 
     async def _describe(self, head: AgentState) -> NodeDescription:
         features = {

@@ -7,11 +7,12 @@ local `docker login` credentials.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from cloudless.core.keys import Kind
 from cloudless.core.model import ExecutorKind, RegistryLogin
+from cloudless.core.model.storage.standby_download import StandbyDownload
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.tasks.image_name import find_registry, registry_of
 from cloudless.core.text.field_reader import quote
@@ -83,8 +84,10 @@ def list_logins(view: View, namespace: str = "") -> Iterator[StoredLogin]:
             yield login
 
 
-def find_logins_of_node(view: View, node_id: str) -> dict[tuple[str, str], StoredLogin]:
-    """Return the registry logins that a node's tasks need, keyed by namespace and registry."""
+def find_logins_of_node(
+    view: View, node_id: str, downloads: Iterable[StandbyDownload] = ()
+) -> dict[tuple[str, str], StoredLogin]:
+    """Return the registry logins that a node's tasks and standbys need, keyed by namespace and registry."""
     logins: dict[tuple[str, str], StoredLogin] = {}
     if not view.entries_of(Kind.REGISTRY_LOGIN):
         return logins
@@ -95,6 +98,9 @@ def find_logins_of_node(view: View, node_id: str) -> dict[tuple[str, str], Store
         for image in (own_image, task.desired.prefetch.image if task.desired.prefetch else ""):
             if image and not task.ended and (login := find_effective_login(view, namespace, image)):
                 logins[namespace, registry_of(image)] = login
+    for download in downloads:
+        if download.image and (login := find_effective_login(view, download.namespace, download.image)):
+            logins[download.namespace, registry_of(download.image)] = login
     return logins
 
 

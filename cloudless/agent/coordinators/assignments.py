@@ -19,6 +19,7 @@ from cloudless.agent.state.journal import AgentState, Journal, decode_enrolled
 from cloudless.core.discovery.address_cache import KnownCoordinator
 from cloudless.core.identity.trusted_coordinators import choose_newer_list as follow_enrolled
 from cloudless.core.model import TaskDesired
+from cloudless.core.model.storage.standby_download import StandbyDownload
 from cloudless.core.tasks.disconnect_timeout import LastContact
 from cloudless.rpc.codec import Malformed, from_message
 from cloudless.rpc.v1.agent_pb2 import Assignments, EnrolledCoordinators
@@ -81,6 +82,7 @@ class AssignmentGate:
         self._node_id = node_id
         self.feature_level = ""
         self.on_feature_level: Callable[[str], None] = lambda level: None
+        self.on_standby_downloads: Callable[[Collection[StandbyDownload]], None] = lambda downloads: None
 
     def check_cluster(self, cluster_id: str) -> None:
         """Raise MessageRejected if the coordinator and this agent belong to different clusters."""
@@ -155,6 +157,10 @@ class AssignmentGate:
             runner.delete_volumes(message.deleted_volume_ids)
         if message.trashed_volume_ids:
             runner.trash_volumes(message.trashed_volume_ids)
+        try:
+            self.on_standby_downloads([from_message(item, StandbyDownload) for item in message.standby_downloads])
+        except Malformed as error:
+            logger.error("cannot decode the list of standby downloads; keeping the previous list: {}", error)
 
     async def join_cluster(self, cluster_id: str, location: str = "") -> None:
         await self._save_head(replace(self.head, cluster_id=cluster_id, place=location or self.head.place))

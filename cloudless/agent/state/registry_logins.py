@@ -32,7 +32,10 @@ class RegistryLogins:
 
     def find(self, desired: TaskDesired) -> ImageLogin | None:
         """Return the login for the registry of the task's image, or None if there is no login."""
-        return self._logins.get((desired.namespace, registry_of(desired.spec.image)))
+        return self.find_for_image(desired.namespace, desired.spec.image)
+
+    def find_for_image(self, namespace: str, image: str) -> ImageLogin | None:
+        return self._logins.get((namespace, registry_of(image)))
 
     async def load(self) -> None:
         """Load the stored logins. If they are unreadable, a coordinator sends them again."""

@@ -10,6 +10,7 @@ import asyncio
 from cloudless.coordinator.agents.service_map.agent_updates import MapFeed
 from cloudless.core.heartbeat_period import periods_between_heartbeats
 from cloudless.core.model import NodeInfo
+from cloudless.core.model.storage.standby_download import StandbyDownload
 from cloudless.core.tasks.node_features import SERVICE_MAP
 from cloudless.rpc.v1 import agent_pb2 as pb
 
@@ -35,6 +36,8 @@ class AgentSession:
         self.usage_due = False
         self.secrets_due: list[pb.SecretRef] = []
         self.volumes_due = False
+        self.downloads: tuple[StandbyDownload, ...] = ()
+        self.downloads_due = True
         self.logins_due = False
         self.sent_logins: dict[tuple[str, str], str] | None = None
         self.follows_map = SERVICE_MAP in info.capabilities

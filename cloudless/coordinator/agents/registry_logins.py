@@ -1,5 +1,5 @@
 """Send registry credentials to agents. Each agent receives only the logins that it needs to pull the images for its
-tasks.
+tasks and standbys.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def build_registry_credentials(
         return None
     if not (session.logins_due or session.complete_due or session.changed):
         return None
-    needed = find_logins_of_node(view, session.node_id)
+    needed = find_logins_of_node(view, session.node_id, session.downloads)
     password_ids = {ref: stored.record.password.id for ref, stored in needed.items()}
     session.logins_due = False
     if password_ids == session.sent_logins:

@@ -34,6 +34,7 @@ from cloudless.coordinator.agents.registry_logins import build_registry_credenti
 from cloudless.coordinator.agents.resource_usage import UsageRequests
 from cloudless.coordinator.agents.secrets import REQUESTED_SECRETS_MAX, DecryptSecret, resolve_secret_request
 from cloudless.coordinator.agents.service_map.publisher import MapPublisher
+from cloudless.coordinator.agents.standby_downloads import mark_downloads_due, refresh_downloads
 from cloudless.coordinator.agents.task_status_writer import ReportWriter
 from cloudless.coordinator.agents.volume_purge_events import PurgeEvents
 from cloudless.coordinator.state.cluster_state_replica import Replica
@@ -188,6 +189,7 @@ class Sessions:
             session.wake.set()
 
     def _on_applied(self, applied: Applied) -> None:
+        mark_downloads_due(self._replica.machine, applied, self._sessions.values())
         for transition in applied.transitions:
             if transition.kind is Kind.TASK_DESIRED:
                 for record in (transition.before, transition.after):
@@ -427,6 +429,7 @@ class Sessions:
                 ref = session.secrets_due.pop()
                 value = resolve_secret_request(self._replica, session.node_id, self._decrypt_secret, ref)
                 yield pb.CoordinatorMessage(secret=value)
+            refresh_downloads(self._replica.machine, session)
             # Send registry logins before assignments, because a new task may need them. The loop covers tasks that are
             # assigned while the logins are being sent.
             while logins := build_registry_credentials(self._replica.machine, session, self._decrypt_secret):

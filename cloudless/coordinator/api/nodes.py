@@ -25,6 +25,7 @@ from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.external_access.node_network_status import redact_faults
 from cloudless.core.manifest.names import LABEL_DESCRIPTION, LABEL_LENGTH_MAX, is_label_name
 from cloudless.core.model import NodeInfo, NodeSpec, TaskDesired
+from cloudless.core.model.storage.standby_download import redact_download_failure
 from cloudless.core.orchestration import summarize_node
 from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.plan import Change, Precondition, PutRecord
@@ -178,6 +179,7 @@ def _hide_other_namespaces(info: NodeInfo) -> NodeInfo:
         return info
     if info.network is not None:
         info = replace(info, network=redact_faults(info.network))
+    info = replace(info, conditions=tuple(map(redact_download_failure, info.conditions)))
     volumes = tuple(volume for volume in info.volumes if may_see(volume.namespace))
     return replace(info, volumes=volumes, trash=tuple(entry for entry in info.trash if may_see(entry.volume.namespace)))
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from cloudless.core.cluster_problem import CRITICAL, ERROR, WARNING, ClusterProblem
 from cloudless.core.model import node_condition
+from cloudless.core.model.storage.standby_download import STANDBY_DOWNLOAD_FAILED
 from cloudless.core.tasks.docker_snap import DOCKER_SNAP
 from cloudless.core.text.control_characters import escape_controls
 
@@ -70,6 +71,8 @@ _CONDITIONS = (
     ProblemKind(node_condition.DOCKER_FIREWALL_MISSING, ERROR,
         "Docker's firewall rules are missing, for example after `nft flush ruleset`."),
     ProblemKind(DOCKER_SNAP, WARNING, "Docker is installed as a snap, which cannot mount volumes or folders."),
+    ProblemKind(STANDBY_DOWNLOAD_FAILED, WARNING,
+        "The node has a standby, but cannot download an image or folder that it needs after a failover."),
     ProblemKind("docker-loopback-binding", WARNING,
         "Docker binds container ports to the loopback address, and the node runs in plain mode."),
     ProblemKind(node_condition.PROXY_DOWN, ERROR, "The node's proxy is not running."),

@@ -14,6 +14,7 @@ from cloudless.core.model.node_condition import (
     RUNTIME_FAILURES,
     SHUTTING_DOWN,
 )
+from cloudless.core.model.storage.standby_download import redact_download_failure
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.problems.node_contents import NodeContents
 from cloudless.core.state.cluster_view import Node
@@ -45,7 +46,8 @@ def find_node_problems(
     else:
         for condition in {condition.kind: condition for condition in node.info.conditions}.values():
             contents = NodeContents() if condition.warning else get_contents(node.id)
-            yield _report_condition(node.id, condition, contents)
+            visible = redact_download_failure(condition) if restricted else condition
+            yield _report_condition(node.id, visible, contents)
         yield from _find_missing_features(node.info)
         if (network := node.info.network) is not None:
             yield from _find_network_faults(node.info, redact_faults(network) if restricted else network)

@@ -416,6 +416,7 @@ class Assignments(_message.Message):
     DELETED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
     TRASHED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
     FEATURE_LEVEL_FIELD_NUMBER: _builtins.int
+    STANDBY_DOWNLOADS_FIELD_NUMBER: _builtins.int
     kind: Global___Assignments.Kind.ValueType
     sequence: _builtins.int
     """Increases by one with each message of a PRIMARY session, starting at 1 for the COMPLETE message. If there is a gap,
@@ -447,6 +448,10 @@ class Assignments(_message.Message):
     def trashed_volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Deleted volumes that the agent must keep in its trash, so that the deletion can be undone. Since 0.4."""
 
+    @_builtins.property
+    def standby_downloads(self) -> _containers.RepeatedCompositeFieldContainer[Global___StandbyDownload]:
+        """The complete list of the node's standby downloads, also in an INCREMENTAL message. Since 0.10."""
+
     def __init__(
         self,
         *,
@@ -460,14 +465,53 @@ class Assignments(_message.Message):
         deleted_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
         trashed_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
         feature_level: _builtins.str = ...,
+        standby_downloads: _abc.Iterable[Global___StandbyDownload] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted_volume_ids", b"deleted_volume_ids", "feature_level", b"feature_level", "kind", b"kind", "removed_task_ids", b"removed_task_ids", "revision", b"revision", "sequence", b"sequence", "tasks", b"tasks", "term", b"term", "trashed_volume_ids", b"trashed_volume_ids", "unreadable_task_ids", b"unreadable_task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted_volume_ids", b"deleted_volume_ids", "feature_level", b"feature_level", "kind", b"kind", "removed_task_ids", b"removed_task_ids", "revision", b"revision", "sequence", b"sequence", "standby_downloads", b"standby_downloads", "tasks", b"tasks", "term", b"term", "trashed_volume_ids", b"trashed_volume_ids", "unreadable_task_ids", b"unreadable_task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Assignments: _TypeAlias = Assignments  # noqa: Y015
+
+@_typing.final
+class StandbyDownload(_message.Message):
+    """An image or a pushed folder that a node needs if it takes over a protected volume."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    FOLDER_FIELD_NUMBER: _builtins.int
+    DIGEST_FIELD_NUMBER: _builtins.int
+    IMAGE_PULL_POLICY_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    image: _builtins.str
+    folder: _builtins.str
+    digest: _builtins.str
+    """The pushed version. Empty for an image from a registry."""
+    image_pull_policy: _objects_pb2.ImagePullPolicy.ValueType
+    generation: _builtins.int
+    """The task generation. Set only with the pull policy ALWAYS."""
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        image: _builtins.str = ...,
+        folder: _builtins.str = ...,
+        digest: _builtins.str = ...,
+        image_pull_policy: _objects_pb2.ImagePullPolicy.ValueType = ...,
+        generation: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "folder", b"folder", "generation", b"generation", "image", b"image", "image_pull_policy", b"image_pull_policy", "namespace", b"namespace"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StandbyDownload: _TypeAlias = StandbyDownload  # noqa: Y015
 
 @_typing.final
 class HeartbeatAck(_message.Message):

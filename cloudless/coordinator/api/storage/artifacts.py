@@ -217,5 +217,9 @@ def _may_download(view: View, node_id: str, namespace: str, digest: str) -> bool
     if may_fetch(view, node_id, namespace, digest):
         return True
     from cloudless.core.artifacts.backup_access import is_needed_for_commands
+    from cloudless.core.standbys.downloads import list_standby_downloads
 
+    downloads = list_standby_downloads(view, node_id)
+    if digest and any((download.namespace, download.digest) == (namespace, digest) for download in downloads):
+        return True
     return is_needed_for_commands(view, node_id, namespace, digest)
