@@ -117,6 +117,7 @@ from cloudless.coordinator.problems.observations import observe_cluster
 from cloudless.coordinator.recovery.process_restart import SHUTDOWN_TIMEOUT_S, read_restarts, schedule_restart
 from cloudless.coordinator.recovery.replica_watchdog import ReplicaWatchdog
 from cloudless.coordinator.recovery.task_supervision import supervise_task
+from cloudless.coordinator.standbys.fence_updater import FenceUpdater
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.expiry_leases import RecordLeases
 from cloudless.coordinator.state.group_commit import Committer
@@ -358,6 +359,7 @@ class Components:
             VolumeBackupController(replica, self._build_volume_restorer),
             VolumeBackupController(replica, lambda: self.state_backups),
             RunScheduleController(replica, clock),
+            FenceUpdater(replica, clock),
             ComposeProjectController(replica, clock),
             VolumeMover(replica, self.transfers, clock),
             ArtifactKeeper(replica, self.artifact_transfers, clock),

@@ -198,6 +198,8 @@ class Sessions:
                         session.wake.set()
             elif transition.kind is Kind.NODE_SPEC:
                 self._notify_deleted_volumes(transition)
+            elif transition.kind is Kind.NODE_STATUS:
+                self._confirm_fenced_tasks(transition)
             elif transition.kind is Kind.CLUSTER:
                 self._send_feature_level()
             elif transition.kind is Kind.REGISTRY_LOGIN:
@@ -228,6 +230,14 @@ class Sessions:
             return
         to_purge = set(after.deleted_volumes) - set(sent.deleted_volumes)
         if to_purge or set(after.trashed_volumes) - set(sent.trashed_volumes):
+            session.volumes_due = True
+            session.wake.set()
+
+    def _confirm_fenced_tasks(self, transition: Transition) -> None:
+        """Send assignments after a node's status has changed, because its lease for volume fences depends on them."""
+        view, parsed = self._replica.machine, keys.parse(transition.key)
+        session = self._sessions.get(parsed.parts[0]) if parsed is not None else None
+        if session is not None and any(view.tasks[task_id].desired.fence for task_id in view.tasks_on(session.node_id)):
             session.volumes_due = True
             session.wake.set()
 
@@ -467,6 +477,8 @@ class Sessions:
             ack.behind_s = float("inf")
         elif self._replica.staleness_s > REPORTED_LAG_MIN_S:
             ack.behind_s = self._replica.staleness_s
+        if node is not None and node.reachable and node.info is not None and node.info.agent_id == session.agent_id:
+            ack.reachable_revision, ack.reachable_age_s = node.status_revision, self._replica.staleness_s
         period_s = self._period_s()
         if period_s != session.sent_period_s:
             ack.heartbeat_period_s = session.sent_period_s = period_s

@@ -43,6 +43,8 @@ _DECODE_CHUNK_SIZE = 500
 
 STALE_S = 3.0
 """Staleness above which the replica must not be used to identify the leader or to serve reads of the current state."""
+QUORUM_LOST_S = 12.0
+"""Staleness above which the quorum counts as lost. The election of a new etcd leader takes less time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +111,7 @@ class Replica:
         self.machine = StateMachine()
         self.loaded = asyncio.Event()
         self.fresh_at_s = float("-inf")
+        self._quorum_since_s = 0.0
         self.resets_total = 0
         self.listener_failures: dict[str, str] = {}
         self.watch_resets: Counter[WatchReset] = Counter()
@@ -130,6 +133,11 @@ class Replica:
     def staleness_s(self) -> float:
         """Seconds since the replica was last known to be up to date. Infinite until the state is loaded."""
         return max(0.0, self._clock.monotonic_s() - self.fresh_at_s)
+
+    @property
+    def quorum_age_s(self) -> float:
+        """Seconds for which this process has been in contact with a quorum of etcd members, ignoring short gaps."""
+        return 0.0 if self.staleness_s > QUORUM_LOST_S else self._clock.monotonic_s() - self._quorum_since_s
 
     def wall_ms(self) -> int:
         return self._clock.wall_ms()
@@ -190,8 +198,13 @@ class Replica:
                 f"already reached revision {local_revision}"
             )
         await self.wait_for(revision, timeout_s=max(0.01, timeout_s - (self._clock.monotonic_s() - started_s)))
-        self.fresh_at_s = max(self.fresh_at_s, started_s)
+        self._mark_fresh(started_s)
         return revision
+
+    def _mark_fresh(self, at_s: float) -> None:
+        if self.staleness_s > QUORUM_LOST_S:
+            self._quorum_since_s = self._clock.monotonic_s()
+        self.fresh_at_s = max(self.fresh_at_s, at_s)
 
     async def _read_revision(self, deadline_s: float) -> int:
         """Read the current store revision, retrying until the deadline.
@@ -300,7 +313,7 @@ class Replica:
         self._digests.clear()
         self.resets_total += 1
         self.loaded.set()
-        self.fresh_at_s = max(self.fresh_at_s, started_s)
+        self._mark_fresh(started_s)
         self._publish(applied, keep=False)
         count = self.machine.entry_count
         logger.info("loaded {} entries of the cluster state at revision {revision}", count, revision=first.revision)

@@ -197,6 +197,8 @@ class TaskObserved(Evolving):
 
     `ephemeral_paths` are the paths that the image declares and whose data is discarded when the task is replaced.
     `declared_paths` are all paths that the image of a Compose service declares.
+
+    `fence` acknowledges `TaskDesired.fence`, once the agent has journaled the fence and passed it to the watchdog.
     """
 
     task_id: str
@@ -221,6 +223,7 @@ class TaskObserved(Evolving):
     ephemeral_paths: tuple[str, ...] = ()
     declared_paths: tuple[str, ...] = ()
     prefetch: PrefetchStatus | None = None
+    fence: VolumeFence | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1935,17 +1935,21 @@ class VolumeFence(_message.Message):
 
     STOP_AFTER_S_FIELD_NUMBER: _builtins.int
     STOP_GRACE_S_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
     stop_after_s: _builtins.float
     stop_grace_s: _builtins.float
+    revision: _builtins.int
+    """The store revision at which the leader changed the fence of an existing task, or 0 if the task was created with it."""
     def __init__(
         self,
         *,
         stop_after_s: _builtins.float = ...,
         stop_grace_s: _builtins.float = ...,
+        revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["revision", b"revision", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4630,6 +4634,7 @@ class TaskObserved(_message.Message):
     EPHEMERAL_PATHS_FIELD_NUMBER: _builtins.int
     DECLARED_PATHS_FIELD_NUMBER: _builtins.int
     PREFETCH_FIELD_NUMBER: _builtins.int
+    FENCE_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     sequence: _builtins.int
@@ -4669,6 +4674,10 @@ class TaskObserved(_message.Message):
     def prefetch(self) -> Global___PrefetchStatus:
         """The status of `TaskDesired.prefetch`. Since 0.8."""
 
+    @_builtins.property
+    def fence(self) -> Global___VolumeFence:
+        """The `TaskDesired.fence` that the node enforces. Since 0.10."""
+
     def __init__(
         self,
         *,
@@ -4694,10 +4703,11 @@ class TaskObserved(_message.Message):
         ephemeral_paths: _abc.Iterable[_builtins.str] | None = ...,
         declared_paths: _abc.Iterable[_builtins.str] | None = ...,
         prefetch: Global___PrefetchStatus | None = ...,
+        fence: Global___VolumeFence | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "prefetch", b"prefetch", "ready", b"ready", "retries", b"retries"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "fence", b"fence", "prefetch", b"prefetch", "ready", b"ready", "retries", b"retries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "declared_paths", b"declared_paths", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "finished_at_ms", b"finished_at_ms", "gpus", b"gpus", "host", b"host", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "declared_paths", b"declared_paths", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "gpus", b"gpus", "host", b"host", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ready: _TypeAlias = _typing.Literal["ready"]  # noqa: Y015
     _WhichOneofArgType__ready: _TypeAlias = _typing.Literal["_ready", b"_ready"]  # noqa: Y015

@@ -37,11 +37,13 @@ class VolumeFence(Evolving):
     """The limit for a task that mounts a volume with automatic failover.
 
     The task receives its stop signal `stop_after_s` after its node has lost contact with the majority of the
-    coordinators, and is killed `stop_grace_s` later.
+    coordinators, and is killed `stop_grace_s` later. `revision` is 0 if the task was created with this fence.
+    Otherwise, it is the store revision at which the leader planned the fence, and makes the acknowledgment unique.
     """
 
     stop_after_s: float = 0.0
     stop_grace_s: float = 0.0
+    revision: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
