@@ -89,6 +89,7 @@ from cloudless.core.model.storage.artifact import ArtifactHolder, ArtifactKind, 
 from cloudless.core.model.storage.backup import BackupSettings, BackupStatus, StateBackupStatus
 from cloudless.core.model.storage.standby import (
     FailoverMode,
+    RetiredStandby,
     SwitchKind,
     SwitchPhase,
     VolumeFailover,
@@ -285,6 +286,7 @@ __all__ = [
     "RestartPolicy",
     "RestorePhase",
     "RestoreSource",
+    "RetiredStandby",
     "RevisionRecord",
     "Rlimit",
     "Role",

@@ -2,9 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from dataclasses import replace
+
 from cloudless.core.keys import Kind
-from cloudless.core.model import SwitchPhase, VolumeRecord, VolumeStandby, VolumeSwitch
+from cloudless.core.model import (
+    FailoverMode,
+    SwitchKind,
+    SwitchPhase,
+    VolumeProtection,
+    VolumeRecord,
+    VolumeStandby,
+    VolumeSwitch,
+)
 from cloudless.core.state.cluster_view import View
+from cloudless.core.text.qualified_names import qualified
+from cloudless.errors import Conflict
+
+_ACTIVITIES = {
+    SwitchKind.CONVERT: "is being moved into the pool for protected volumes",
+    SwitchKind.FAILOVER: "is failing over to its standby",
+    SwitchKind.REVERT: "is being reverted to a snapshot",
+}
 
 
 def find_standby(view: View, record: VolumeRecord) -> VolumeStandby | None:
@@ -19,3 +38,35 @@ def find_switch(record: VolumeRecord) -> VolumeSwitch | None:
     """Return a volume's conversion, failover or revert, or None if none is in progress."""
     switch = record.switch
     return switch if switch is not None and switch.phase in (SwitchPhase.PREPARING, SwitchPhase.STOPPING) else None
+
+
+def describe_switch_stop(record: VolumeRecord) -> str:
+    """Return why a switch prevents the volume's tasks from running, or "" if no switch does."""
+    switch = record.switch
+    if switch is None or switch.phase is not SwitchPhase.STOPPING:
+        return ""
+    return f"volume {record.name} {_ACTIVITIES[switch.kind]}"
+
+
+def require_no_switch(record: VolumeRecord, action: str) -> None:
+    """Raise Conflict if the volume has an active switch. `action` is a participle, such as "deleted"."""
+    if (switch := find_switch(record)) is not None:
+        raise Conflict(
+            f"volume {record.name} cannot be {action} while it {_ACTIVITIES[switch.kind]}",
+            hint=f"run `cloudless volume get {qualified(record.namespace, record.name)}` to see the progress",
+        )
+
+
+def mark_switch_failed(record: VolumeRecord, message: str) -> VolumeRecord:
+    assert record.switch is not None, "cannot mark the switch as failed: the volume has no switch"
+    return replace(record, switch=replace(record.switch, phase=SwitchPhase.FAILED, message=message))
+
+
+def combine_protections(protections: Iterable[VolumeProtection | None]) -> VolumeProtection | None:
+    """Return the settings for volumes that are used together. Automatic failover and the shortest times prevail."""
+    present = [protection for protection in protections if protection is not None]
+    if not present:
+        return None
+    automatic = [protection for protection in present if protection.failover is FailoverMode.AUTO]
+    strictest = min(automatic or present, key=lambda protection: protection.max_lag_s)
+    return replace(strictest, interval_s=min(protection.interval_s for protection in present))

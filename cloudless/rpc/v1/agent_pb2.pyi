@@ -523,6 +523,8 @@ class HeartbeatAck(_message.Message):
     BEHIND_S_FIELD_NUMBER: _builtins.int
     UNREACHED_FIELD_NUMBER: _builtins.int
     CORDONED_FIELD_NUMBER: _builtins.int
+    REACHABLE_REVISION_FIELD_NUMBER: _builtins.int
+    REACHABLE_AGE_S_FIELD_NUMBER: _builtins.int
     sequence: _builtins.int
     heartbeat_period_s: _builtins.float
     """The new heartbeat interval in seconds, or 0 if it is unchanged. Large clusters use a longer interval."""
@@ -542,6 +544,12 @@ class HeartbeatAck(_message.Message):
     """
     cordoned: _builtins.bool
     """Whether the node is cordoned or drained and therefore receives no new tasks."""
+    reachable_revision: _builtins.int
+    """The revision of the status that lists the node as reachable, or 0 if the node is unreachable. The acknowledgment
+    renews the lease for volume fences once the agent has applied the assignments of this revision. Since 0.10.
+    """
+    reachable_age_s: _builtins.float
+    """The seconds since that status was known to be current. Unlike `behind_s`, a small value is not rounded to 0."""
     def __init__(
         self,
         *,
@@ -551,10 +559,12 @@ class HeartbeatAck(_message.Message):
         behind_s: _builtins.float = ...,
         unreached: _builtins.str | None = ...,
         cordoned: _builtins.bool | None = ...,
+        reachable_revision: _builtins.int = ...,
+        reachable_age_s: _builtins.float = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_cordoned", b"_cordoned", "_unreached", b"_unreached", "cordoned", b"cordoned", "unreached", b"unreached"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_cordoned", b"_cordoned", "_unreached", b"_unreached", "behind_s", b"behind_s", "cordoned", b"cordoned", "cut_off", b"cut_off", "heartbeat_period_s", b"heartbeat_period_s", "sequence", b"sequence", "unreached", b"unreached"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_cordoned", b"_cordoned", "_unreached", b"_unreached", "behind_s", b"behind_s", "cordoned", b"cordoned", "cut_off", b"cut_off", "heartbeat_period_s", b"heartbeat_period_s", "reachable_age_s", b"reachable_age_s", "reachable_revision", b"reachable_revision", "sequence", b"sequence", "unreached", b"unreached"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__cordoned: _TypeAlias = _typing.Literal["cordoned"]  # noqa: Y015
     _WhichOneofArgType__cordoned: _TypeAlias = _typing.Literal["_cordoned", b"_cordoned"]  # noqa: Y015
@@ -1141,6 +1151,8 @@ class JournalHead(_message.Message):
     COORDINATORS_FIELD_NUMBER: _builtins.int
     HEARD_S_FIELD_NUMBER: _builtins.int
     HEARD_BOOT_ID_FIELD_NUMBER: _builtins.int
+    LEASE_RENEWED_S_FIELD_NUMBER: _builtins.int
+    LEASE_BOOT_ID_FIELD_NUMBER: _builtins.int
     PLACE_FIELD_NUMBER: _builtins.int
     ENROLLED_FIELD_NUMBER: _builtins.int
     format: _builtins.int
@@ -1155,6 +1167,9 @@ class JournalHead(_message.Message):
     time is unknown if that ID is empty.
     """
     heard_boot_id: _builtins.str
+    lease_renewed_s: _builtins.float
+    """The last renewal of the lease for volume fences, in seconds since the boot that `lease_boot_id` identifies."""
+    lease_boot_id: _builtins.str
     place: _builtins.str
     """The location of the data directory when a coordinator last admitted the agent: the boot ID, device and inode."""
     @_builtins.property
@@ -1182,12 +1197,14 @@ class JournalHead(_message.Message):
         coordinators: _abc.Iterable[Global___LearnedCoordinator] | None = ...,
         heard_s: _builtins.float = ...,
         heard_boot_id: _builtins.str = ...,
+        lease_renewed_s: _builtins.float = ...,
+        lease_boot_id: _builtins.str = ...,
         place: _builtins.str = ...,
         enrolled: Global___EnrolledCoordinators | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["enrolled", b"enrolled"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "cluster_id", b"cluster_id", "coordinator_addresses", b"coordinator_addresses", "coordinators", b"coordinators", "enrolled", b"enrolled", "format", b"format", "heard_boot_id", b"heard_boot_id", "heard_s", b"heard_s", "incarnation", b"incarnation", "place", b"place", "revision_seen", b"revision_seen", "term_seen", b"term_seen"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "cluster_id", b"cluster_id", "coordinator_addresses", b"coordinator_addresses", "coordinators", b"coordinators", "enrolled", b"enrolled", "format", b"format", "heard_boot_id", b"heard_boot_id", "heard_s", b"heard_s", "incarnation", b"incarnation", "lease_boot_id", b"lease_boot_id", "lease_renewed_s", b"lease_renewed_s", "place", b"place", "revision_seen", b"revision_seen", "term_seen", b"term_seen"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

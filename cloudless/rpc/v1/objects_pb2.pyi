@@ -1969,6 +1969,9 @@ class VolumeStandby(_message.Message):
     SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
     CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    AGE_MS_FIELD_NUMBER: _builtins.int
+    FAILOVER_WAIT_FIELD_NUMBER: _builtins.int
+    RETIRED_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     source_id: _builtins.str
@@ -1980,6 +1983,12 @@ class VolumeStandby(_message.Message):
     captured_at_ms: _builtins.int
     error: _builtins.str
     """The reason why the standby cannot be created or updated."""
+    age_ms: _builtins.int
+    """The age of the snapshot when this field was written, measured with monotonic clocks."""
+    failover_wait: _builtins.str
+    """The reason why an automatic failover has not happened although the primary is unavailable."""
+    @_builtins.property
+    def retired(self) -> _containers.RepeatedCompositeFieldContainer[Global___RetiredStandby]: ...
     def __init__(
         self,
         *,
@@ -1991,14 +2000,51 @@ class VolumeStandby(_message.Message):
         snapshot_id: _builtins.str = ...,
         captured_at_ms: _builtins.int = ...,
         error: _builtins.str = ...,
+        age_ms: _builtins.int = ...,
+        failover_wait: _builtins.str = ...,
+        retired: _abc.Iterable[Global___RetiredStandby] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "captured_at_ms", b"captured_at_ms", "error", b"error", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "snapshot_id", b"snapshot_id", "source_id", b"source_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_ms", b"age_ms", "agent_id", b"agent_id", "captured_at_ms", b"captured_at_ms", "error", b"error", "failover_wait", b"failover_wait", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "retired", b"retired", "snapshot_id", b"snapshot_id", "source_id", b"source_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___VolumeStandby: _TypeAlias = VolumeStandby  # noqa: Y015
+
+@_typing.final
+class RetiredStandby(_message.Message):
+    """A former standby that its node still stores."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SOURCE_ID_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    AGENT_ID_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    KEEP_FIELD_NUMBER: _builtins.int
+    source_id: _builtins.str
+    node_id: _builtins.str
+    agent_id: _builtins.str
+    snapshot_id: _builtins.str
+    keep: _builtins.bool
+    """Whether the snapshot may be the only remaining data of the directory."""
+    def __init__(
+        self,
+        *,
+        source_id: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        agent_id: _builtins.str = ...,
+        snapshot_id: _builtins.str = ...,
+        keep: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "keep", b"keep", "node_id", b"node_id", "snapshot_id", b"snapshot_id", "source_id", b"source_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RetiredStandby: _TypeAlias = RetiredStandby  # noqa: Y015
 
 @_typing.final
 class VolumeSwitch(_message.Message):
@@ -2017,6 +2063,7 @@ class VolumeSwitch(_message.Message):
     ORDERED_AT_MS_FIELD_NUMBER: _builtins.int
     AUTOMATIC_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    CONFIRMED_FIELD_NUMBER: _builtins.int
     order: _builtins.str
     """Identifies the request. Volumes with the same value switch together."""
     kind: Global___SwitchKind.ValueType
@@ -2031,6 +2078,8 @@ class VolumeSwitch(_message.Message):
     automatic: _builtins.bool
     message: _builtins.str
     """The reason why the switch is waiting or has failed."""
+    confirmed: _builtins.bool
+    """Whether a user has confirmed that the primary's host is off."""
     def __init__(
         self,
         *,
@@ -2045,10 +2094,11 @@ class VolumeSwitch(_message.Message):
         ordered_at_ms: _builtins.int = ...,
         automatic: _builtins.bool = ...,
         message: _builtins.str = ...,
+        confirmed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "automatic", b"automatic", "captured_at_ms", b"captured_at_ms", "id", b"id", "kind", b"kind", "message", b"message", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "phase", b"phase", "snapshot_id", b"snapshot_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "automatic", b"automatic", "captured_at_ms", b"captured_at_ms", "confirmed", b"confirmed", "id", b"id", "kind", b"kind", "message", b"message", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "phase", b"phase", "snapshot_id", b"snapshot_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -8,6 +8,8 @@ from enum import Enum
 from cloudless.core.model.unknown_fields import Evolving
 
 STANDBY_FEATURE_LEVEL = "0.10"
+UNKNOWN_AGE_MS = 10**12
+"""The age of a snapshot whose real age is unknown. It exceeds every lag limit."""
 
 
 class FailoverMode(Enum):
@@ -47,6 +49,17 @@ class VolumeFence(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RetiredStandby(Evolving):
+    """A former standby that its node still stores. With `keep`, it may be the only remaining data of `source_id`."""
+
+    source_id: str
+    node_id: str
+    agent_id: str
+    snapshot_id: str = ""
+    keep: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class VolumeStandby(Evolving):
     """The leader's record of a volume's standby on `node_id`, which is empty until a node has been chosen.
 
@@ -54,6 +67,9 @@ class VolumeStandby(Evolving):
     directory. `snapshot_id` is the newest snapshot that the standby has received completely, or "" before the first.
     It contains everything that was synced to disk before `captured_at_ms`. Volumes that are used together always have
     the same node and snapshot ID. `error` is the reason why the standby cannot be created or updated.
+
+    `age_ms` is the age of the snapshot when that field was written, measured with monotonic clocks. `failover_wait` is
+    the reason why an automatic failover has not happened although the primary is unavailable.
     """
 
     namespace: str
@@ -64,6 +80,9 @@ class VolumeStandby(Evolving):
     snapshot_id: str = ""
     captured_at_ms: int = 0
     error: str = ""
+    age_ms: int = 0
+    failover_wait: str = ""
+    retired: tuple[RetiredStandby, ...] = ()
 
 
 class SwitchKind(Enum):
@@ -99,6 +118,7 @@ class VolumeSwitch(Evolving):
     """A request to switch a volume to the directory `id` on `node_id`, which is created from `snapshot_id`.
 
     Volumes with the same `order` switch together. `message` explains why the switch is waiting or has failed.
+    `confirmed` means that a user has confirmed that the primary's host is off.
     """
 
     order: str
@@ -112,6 +132,7 @@ class VolumeSwitch(Evolving):
     ordered_at_ms: int = 0
     automatic: bool = False
     message: str = ""
+    confirmed: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

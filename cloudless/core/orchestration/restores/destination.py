@@ -98,7 +98,7 @@ def _check_nodes(
     """Map each node to the reason why it is unsuitable, or to "". The most preferable node comes first."""
     group_names = [*names, *(record.name for record in related)]
     capacity = FreeCapacity(view)
-    requests = _build_requests(view, capacity, namespace, group_names)
+    requests = build_dependent_requests(view, capacity, namespace, group_names)
     incoming = _reserve_other_restores(view, capacity)
     needed = sum((request.requests for request in requests), Resources())
     previous_nodes = {record.node_id.removeprefix(LOST_NODE_PREFIX) for record in related}
@@ -134,12 +134,14 @@ def _reserve_other_restores(view: View, capacity: FreeCapacity) -> Counter[str]:
     counts: Counter[str] = Counter()
     for (node_id, namespace), names in incoming.items():
         counts[node_id] += len(names)
-        for request in _build_requests(view, capacity, namespace, names):
+        for request in build_dependent_requests(view, capacity, namespace, names):
             capacity.reserve(request, capacity.nodes[node_id])
     return counts
 
 
-def _build_requests(view: View, capacity: FreeCapacity, namespace: str, names: Sequence[str]) -> list[PlacementRequest]:
+def build_dependent_requests(
+    view: View, capacity: FreeCapacity, namespace: str, names: Sequence[str]
+) -> list[PlacementRequest]:
     """Build a request for each task that must run next to the volumes, and mark the tasks they replace as stopping."""
     dependents = {record.name: (record, slots) for record, slots in find_dependent_workloads(view, namespace, names)}
     for member in list_placement_group_members(view, namespace, dependents):

@@ -1,0 +1,157 @@
+"""Decide whether a standby may be promoted, and record the request. `switch_steps` carries out the request."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from cloudless.core.model import FailoverMode, SwitchKind, VolumeStandby, VolumeSwitch
+from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
+from cloudless.core.plan import Change
+from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, find_directory, find_volume_group
+from cloudless.core.standbys.standby_choice import check_pool, check_workloads
+from cloudless.core.standbys.standby_records import build_standby_precondition, is_failing_over
+from cloudless.core.standbys.switch_records import get_switch, merge_changes, start_switch, update_switch
+from cloudless.core.state.cluster_view import View
+from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volumes.restore_state import find_restore
+from cloudless.core.volumes.standby_state import find_standby, find_switch
+from cloudless.core.volumes.task_binding import describe_newer_copy
+from cloudless.core.volumes.volume_lookup import find_volume, list_stale_nodes
+from cloudless.errors import Conflict, NotFound
+
+
+@dataclass(frozen=True, slots=True)
+class FailoverPlan:
+    """A validated request for a failover. `change` is None if the same failover is already in progress.
+
+    `needs_confirmation` means that no fence stops the old tasks. The change may then be committed only if the user has
+    confirmed that the primary's host is off.
+    """
+
+    change: Change | None
+    group: VolumeGroup
+    standby: VolumeStandby
+    needs_confirmation: bool
+
+
+def plan_failover(
+    view: View, namespace: str, name: str, order_id: str, now_ms: int, *, confirmed: bool = False
+) -> FailoverPlan:
+    """Plan a user's request to promote the standby of a volume's group. Raises NotFound or Conflict."""
+    group = _get_failed_group(view, namespace, name)
+    standby = find_complete_standby(view, group)
+    if (obstacle := find_failover_obstacle(view, group)) or standby is None:
+        raise Conflict(f"volume {name} cannot fail over: {obstacle}")
+    needs_confirmation = not is_fenced(view, group)
+    confirmed = confirmed and needs_confirmation  # A fence is more reliable than a confirmation.
+    change = None
+    if not all(map(is_failing_over, group.records)):
+        change = start_failover(view, group, VolumeSwitch(order=order_id, ordered_at_ms=now_ms, confirmed=confirmed))
+    elif (active := get_switch(group.records[0])).automatic or (confirmed and not active.confirmed):
+        change = update_switch(group, automatic=False, confirmed=confirmed)
+    return FailoverPlan(change, group, standby, needs_confirmation)
+
+
+def start_failover(view: View, group: VolumeGroup, request: VolumeSwitch) -> Change:
+    """Store a request to promote the recorded snapshot, unless a newer snapshot is recorded in the meantime."""
+    standby = find_complete_standby(view, group)
+    assert standby is not None, "cannot start the failover: the standby is incomplete"
+    switch = replace(
+        request,
+        kind=SwitchKind.FAILOVER,
+        node_id=standby.node_id,
+        agent_id=standby.agent_id,
+        snapshot_id=standby.snapshot_id,
+        captured_at_ms=standby.captured_at_ms,
+    )
+    guards = tuple(build_standby_precondition(view, group.namespace, name) for name in group.names)
+    return merge_changes(start_switch(view, group, switch), Change(preconditions=guards))
+
+
+def is_fenced(view: View, group: VolumeGroup) -> bool:
+    """Return whether the leader can determine without a user that the group's tasks have stopped."""
+    return is_automatic(group)
+
+
+def is_automatic(group: VolumeGroup) -> bool:
+    protection = group.protection
+    return protection is not None and protection.failover is FailoverMode.AUTO
+
+
+def check_primary(view: View, group: VolumeGroup) -> str:
+    """Return why the group's current data is unavailable, or "" if it is available."""
+    if reason := check_pool(view, group.node_id, group.agent_id):
+        return reason
+    for record in group.records:
+        standby = find_standby(view, record)
+        if standby is not None and standby.snapshot_id and find_directory(view, record.node_id, record.id) is None:
+            return f"node {record.node_id} no longer has the directory of volume {record.name}"
+    return ""
+
+
+def find_failover_obstacle(view: View, group: VolumeGroup) -> str:
+    """Return why not even a user could promote the standby if the primary were lost, or "" if a user could."""
+    standby = find_complete_standby(view, group)
+    if standby is None:
+        return _describe_incomplete_standby(view, group)
+    if reason := check_pool(view, standby.node_id, standby.agent_id):
+        return f"the standby is unavailable, because {reason}"
+    if unreported := [node_id for node_id in list_stale_nodes(view) if node_id != group.node_id]:
+        return (
+            f"node {unreported[0]} has not reported its volumes since the cluster restore and may have newer data. If "
+            "the node is permanently lost, run `cloudless node remove`"
+        )
+    for record in group.records:
+        is_moving = record.move is not None and not record.move.fault
+        if is_moving or find_restore(record) or (find_switch(record) and not is_failing_over(record)):
+            return f"volume {record.name} is being moved, restored or reverted"
+        if newer := describe_newer_copy(view, record):
+            return newer
+    return ""
+
+
+def find_automatic_obstacle(view: View, group: VolumeGroup, lag_s: float) -> str:
+    """Return why the leader would not promote the standby, or "". `lag_s` is the lag at the primary's last contact."""
+    protection, standby = group.protection, find_complete_standby(view, group)
+    if protection is None or protection.failover is not FailoverMode.AUTO:
+        return "automatic failover is not enabled"
+    if (obstacle := find_failover_obstacle(view, group)) or standby is None:
+        return obstacle
+    if lag_s * 1000 >= UNKNOWN_AGE_MS:
+        return "the standby's lag at the primary's last contact is unknown"
+    if lag_s > protection.max_lag_s:
+        return f"the standby was more than {protection.max_lag_s:g} s behind at the primary's last contact"
+    # Free resources are not required, because tasks may finish or be preempted.
+    return check_workloads(view, group, standby.node_id, needs_room=False)
+
+
+def _get_failed_group(view: View, namespace: str, name: str) -> VolumeGroup:
+    if find_volume(view, namespace, name) is None:
+        raise NotFound(f"volume {name} does not exist", hint="run `cloudless volume list` to see all volumes")
+    group, full_name = find_volume_group(view, namespace, name), qualified(namespace, name)
+    if group is None or group.protection is None:
+        raise Conflict(
+            f"volume {name} cannot fail over, because it {'has no data' if group is None else 'is not protected'}",
+            hint=f"if the volume has backups, run `cloudless backup restore {full_name}`",
+        )
+    if not check_primary(view, group):
+        standby = find_complete_standby(view, group)
+        raise Conflict(
+            f"volume {name} does not need a failover, because its node {group.node_id} is online",
+            hint=f"run `cloudless volume move {full_name} --to {standby.node_id if standby else 'NODE'}`, which loses "
+            "no data",
+        )
+    return group
+
+
+def _describe_incomplete_standby(view: View, group: VolumeGroup) -> str:
+    snapshot_ids = {
+        record.name: standby.snapshot_id if (standby := find_standby(view, record)) else "" for record in group.records
+    }
+    if not any(snapshot_ids.values()):
+        return "the volume has no complete standby"
+    name = min(snapshot_ids, key=lambda name: snapshot_ids[name])
+    return (
+        f"volume {name} must fail over at the same time, but is not part of the latest snapshot. To continue without "
+        f"its data, run `cloudless volume release {qualified(group.namespace, name)}`"
+    )

@@ -1,0 +1,119 @@
+"""Find the groups of volumes that are captured, replicated and switched together.
+
+A group consists of the volumes on one disk that must stay on the same node. Groups are not stored. They are derived
+from the workloads, so a volume that a later release adds becomes part of the group.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from cloudless.core.keys import Kind
+from cloudless.core.model import HeldVolume, VolumeProtection, VolumeRecord, VolumeStandby
+from cloudless.core.orchestration.volumes.colocation import select_colocated_names
+from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.volumes.claims import list_stored_volumes
+from cloudless.core.volumes.standby_state import combine_protections, find_standby
+from cloudless.core.volumes.status import find_tasks_using
+from cloudless.core.volumes.volume_lookup import StoredVolume, find_volume
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeGroup:
+    """One or more volumes on the same disk, sorted by name."""
+
+    volumes: tuple[StoredVolume, ...]
+
+    @property
+    def records(self) -> tuple[VolumeRecord, ...]:
+        return tuple(volume.record for volume in self.volumes)
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        return tuple(volume.record.name for volume in self.volumes)
+
+    @property
+    def ids(self) -> tuple[str, ...]:
+        return tuple(volume.record.id for volume in self.volumes)
+
+    @property
+    def namespace(self) -> str:
+        return self.volumes[0].record.namespace
+
+    @property
+    def node_id(self) -> str:
+        return self.volumes[0].record.node_id
+
+    @property
+    def agent_id(self) -> str:
+        return self.volumes[0].record.agent_id
+
+    @property
+    def protection(self) -> VolumeProtection | None:
+        """The settings that apply to the whole group, or None if no volume is protected."""
+        return combine_protections(record.protection for record in self.records)
+
+    def describe(self) -> str:
+        return f"volume {', '.join(self.names)}"
+
+
+def find_volume_group(view: View, namespace: str, name: str) -> VolumeGroup | None:
+    """Return the group of any volume, or None if the volume does not exist or has no node."""
+    stored = find_volume(view, namespace, name)
+    if stored is None or not stored.record.node_id:
+        return None
+    groups = _list_disk_groups(view, namespace, stored.record.node_id, stored.record.agent_id)
+    return next(group for group in groups if name in group.names)
+
+
+def list_protected_groups(view: View) -> list[VolumeGroup]:
+    """Return the groups that contain a protected volume."""
+    protected = (record for record in list_volume_records(view) if record.protection is not None and record.node_id)
+    disks = sorted({(record.namespace, record.node_id, record.agent_id) for record in protected})
+    return [group for disk in disks for group in _list_disk_groups(view, *disk) if group.protection is not None]
+
+
+def list_volume_records(view: View) -> list[VolumeRecord]:
+    records = (entry.record for _, entry in sorted(view.entries_of(Kind.VOLUME).items()))
+    return [record for record in records if isinstance(record, VolumeRecord)]
+
+
+def find_complete_standby(view: View, group: VolumeGroup) -> VolumeStandby | None:
+    """Return the standby of the first volume if one node has the same snapshot of all volumes, or None otherwise."""
+    standbys = [find_standby(view, record) for record in group.records]
+    copies = {(standby.agent_id, standby.snapshot_id) if standby is not None else None for standby in standbys}
+    first = standbys[0]
+    return first if len(copies) == 1 and first is not None and first.snapshot_id else None
+
+
+def list_group_tasks(view: View, group: VolumeGroup) -> Sequence[Task]:
+    """Return the tasks that may still be using a volume of the group."""
+    tasks = {task.id: task for volume_id in group.ids for task in find_tasks_using(view, volume_id, group.node_id)}
+    return tuple(tasks.values())
+
+
+def find_directory(view: View, node_id: str, volume_id: str) -> HeldVolume | None:
+    """Return a directory as its node last reported it."""
+    node = view.nodes.get(node_id)
+    reported = node.info.volumes if node is not None and node.info is not None else ()
+    return next((directory for directory in reported if directory.id == volume_id), None)
+
+
+def is_pooled(view: View, record: VolumeRecord) -> bool:
+    directory = find_directory(view, record.node_id, record.id)
+    return directory is not None and directory.pooled
+
+
+def _list_disk_groups(view: View, namespace: str, node_id: str, agent_id: str) -> list[VolumeGroup]:
+    volumes = {
+        volume.record.name: volume
+        for volume in list_stored_volumes(view, namespace)
+        if (volume.record.node_id, volume.record.agent_id) == (node_id, agent_id)
+    }
+    groups: list[set[str]] = []
+    for name in volumes:  # Colocation is not transitive, so overlapping sets are merged.
+        names = {name} | select_colocated_names(view, namespace, name, list(volumes))
+        merged = names.union(*(group for group in groups if group & names))
+        groups = [*(group for group in groups if not group & names), merged]
+    return [VolumeGroup(tuple(volumes[name] for name in sorted(group))) for group in groups]

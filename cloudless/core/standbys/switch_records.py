@@ -1,0 +1,167 @@
+"""Build the changes that start, update, abort and complete a `VolumeSwitch`. Each change covers a whole group."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Any
+
+from cloudless.core import keys
+from cloudless.core.keys import Kind
+from cloudless.core.model import (
+    BackupRepository,
+    Desired,
+    SwitchKind,
+    SwitchPhase,
+    VolumeFailover,
+    VolumeRecord,
+    VolumeSwitch,
+)
+from cloudless.core.orchestration.restores.steps import write_records
+from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.standbys.groups import VolumeGroup, list_group_tasks
+from cloudless.core.standbys.standby_records import build_current_standby, retire, write_standbys
+from cloudless.core.state.cluster_view import View
+from cloudless.core.volumes.deletions import schedule_deletion
+from cloudless.core.volumes.standby_state import find_switch, mark_switch_failed
+from cloudless.core.volumes.volume_lookup import StoredVolume, monotonic_timestamp_ms
+
+FAILOVERS_MAX = 20
+"""The number of unacknowledged failovers that a volume's record lists."""
+
+
+def list_active_switches(view: View) -> list[VolumeGroup]:
+    """Return the volumes of each active switch."""
+    switches: dict[tuple[str, str], list[StoredVolume]] = {}
+    for _, entry in sorted(view.entries_of(Kind.VOLUME).items()):
+        record = entry.record
+        if isinstance(record, VolumeRecord) and (switch := find_switch(record)) is not None:
+            switches.setdefault((record.namespace, switch.order), []).append(StoredVolume(record, entry.mod_revision))
+    return [VolumeGroup(tuple(volumes)) for volumes in switches.values()]
+
+
+def get_switch(record: VolumeRecord) -> VolumeSwitch:
+    assert record.switch is not None, "expected a switch in the volume's record"
+    return record.switch
+
+
+def build_directory_id(*seeds: object) -> str:
+    return hashlib.blake2b("\0".join(map(str, seeds)).encode(), digest_size=10).hexdigest()
+
+
+def start_switch(view: View, group: VolumeGroup, switch: VolumeSwitch) -> Change:
+    """Store a request in all volumes of a group, with a new directory ID for each volume."""
+    records = []
+    for volume in group.volumes:
+        record = volume.record
+        # The directory must be newer than the volume despite clock skew, or a restored older state would ignore it.
+        since_ms = max(switch.ordered_at_ms, monotonic_timestamp_ms(view, record.namespace, record.name, volume, 0) + 1)
+        new_id = build_directory_id(record.id, switch.order, volume.mod_revision, since_ms)
+        directory_id = record.id if switch.kind is SwitchKind.CONVERT else new_id
+        records.append(replace(record, switch=replace(switch, id=directory_id, ordered_at_ms=since_ms)))
+    return write_group(group, records, f"{_describe(group, switch)} starts on node {switch.node_id}")
+
+
+def update_switch(group: VolumeGroup, **fields: Any) -> Change:
+    records = [replace(record, switch=replace(get_switch(record), **fields)) for record in group.records]
+    switch = get_switch(records[0])
+    return write_group(group, records, f"{_describe(group, switch)}: {switch.message or switch.phase.value}")
+
+
+def abort_switch(view: View, group: VolumeGroup, error: str) -> Change:
+    """Mark a switch as failed and delete its new directories, which no task has used."""
+    records, to_delete = [], {}
+    for record in group.records:
+        switch, failed = get_switch(record), mark_switch_failed(record, error)
+        if switch.kind is not SwitchKind.CONVERT:
+            to_delete[switch.id] = switch.node_id
+            # A directory that is reported late must not be mistaken for a newer volume.
+            failed = replace(failed, created_at_ms=max(record.created_at_ms, switch.ordered_at_ms))
+        records.append(failed)
+    change = write_group(group, records, f"{_describe(group, get_switch(records[0]))} failed: {error}")
+    return schedule_deletion(view, to_delete, change)
+
+
+def complete_switch(view: View, group: VolumeGroup, now_ms: int) -> Change:
+    """Point the volumes of a failover or revert to their new directories. The previous directories become copies.
+
+    The caller must ensure that no task still writes to the previous directories.
+    """
+    switch = get_switch(group.records[0])
+    records = [_build_switched_record(view, volume, now_ms) for volume in group.volumes]
+    node = view.nodes[switch.node_id]
+    changes = [
+        write_group(group, records, f"{_describe(group, switch)} is complete on node {node.id}"),
+        write_standbys(view, [retire(build_current_standby(view, record)) for record in group.records], ""),
+        Change(preconditions=(Precondition(keys.node_info(node.id), node.info_revision),)),
+    ]
+    if switch.kind is SwitchKind.FAILOVER:
+        changes += [_give_up_tasks(view, group, now_ms), _move_backups(view, group)]
+    return merge_changes(*changes)
+
+
+def write_group(group: VolumeGroup, records: Iterable[VolumeRecord], reason: str) -> Change:
+    volumes = [replace(volume, record=record) for volume, record in zip(group.volumes, records, strict=True)]
+    return write_records(volumes, reason)
+
+
+def merge_changes(*changes: Change) -> Change:
+    """Combine changes to different keys into one transaction, which has the reason of the first change."""
+    return replace(
+        changes[0],
+        puts=tuple(put for change in changes for put in change.puts),
+        deletes=tuple(key for change in changes for key in change.deletes),
+        preconditions=tuple(dict.fromkeys(condition for change in changes for condition in change.preconditions)),
+    )
+
+
+def _build_switched_record(view: View, volume: StoredVolume, now_ms: int) -> VolumeRecord:
+    record, switch = volume.record, get_switch(volume.record)
+    if switch.kind is SwitchKind.FAILOVER:
+        failover = VolumeFailover(
+            from_node_id=record.node_id,
+            to_node_id=switch.node_id,
+            displaced_id=record.id,
+            captured_at_ms=switch.captured_at_ms,
+            completed_at_ms=now_ms,
+            automatic=switch.automatic,
+        )
+        record = replace(record, failovers=(*record.failovers, failover)[-FAILOVERS_MAX:])
+    return replace(
+        record,
+        id=switch.id,
+        node_id=switch.node_id,
+        agent_id=switch.agent_id,
+        created_at_ms=monotonic_timestamp_ms(view, record.namespace, record.name, volume, switch.ordered_at_ms),
+        move=None,
+        restore=None,
+        replaced_id="",
+        switch=replace(switch, phase=SwitchPhase.COMPLETED, message=""),
+    )
+
+
+def _give_up_tasks(view: View, group: VolumeGroup, now_ms: int) -> Change:
+    """Stop the old tasks, so that they are replaced immediately and a returning node does not restart them."""
+    reason = f"{group.describe()} failed over to node {get_switch(group.records[0]).node_id}"
+    puts, preconditions = [], []
+    for task in list_group_tasks(view, group):
+        key = keys.task_desired(task.id)
+        stopped = replace(task.desired, desired=Desired.STOPPED, given_up=True, reason=reason, stopped_at_ms=now_ms)
+        puts.append(PutRecord(key, stopped))
+        preconditions.append(Precondition(key, task.desired_revision))
+    return Change(puts=tuple(puts), preconditions=tuple(preconditions))
+
+
+def _move_backups(view: View, group: VolumeGroup) -> Change:
+    new_ids = {record.id: get_switch(record).id for record in group.records}
+    puts, preconditions = [], []
+    for _, entry in sorted(view.entries_of(Kind.BACKUP_REPOSITORY).items()):
+        if isinstance(entry.record, BackupRepository) and entry.record.volume_id in new_ids:
+            puts.append(PutRecord(entry.key, replace(entry.record, volume_id=new_ids[entry.record.volume_id])))
+            preconditions.append(Precondition(entry.key, entry.mod_revision))
+    return Change(puts=tuple(puts), preconditions=tuple(preconditions))
+
+
+def _describe(group: VolumeGroup, switch: VolumeSwitch) -> str:
+    return f"the {'conversion' if switch.kind is SwitchKind.CONVERT else switch.kind.value} of {group.describe()}"
