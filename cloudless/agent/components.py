@@ -27,7 +27,7 @@ from cloudless.adapters.host import tar_stream
 from cloudless.adapters.host.system_stats import raise_open_files_limit
 from cloudless.adapters.host.tmpfs_files import find_memory_dir
 from cloudless.adapters.process import ProcessExecutor
-from cloudless.adapters.watchdog import Watchdog
+from cloudless.adapters.watchdog import FenceWatchdog, Watchdog
 from cloudless.agent.api.artifacts import AgentArtifacts
 from cloudless.agent.api.authorizer import CoordinatorAuthorizer
 from cloudless.agent.api.server import start_server
@@ -36,6 +36,7 @@ from cloudless.agent.config import AgentLimits, build_node_info, read_boot_id
 from cloudless.agent.coordinators.artifacts import ArtifactFetcher, ArtifactReporter
 from cloudless.agent.coordinators.assignments import AssignmentGate
 from cloudless.agent.coordinators.contact_monitor import ContactMonitor
+from cloudless.agent.coordinators.fence_monitor import FenceMonitor
 from cloudless.agent.coordinators.session_dependencies import SessionDependencies
 from cloudless.agent.coordinators.session_pool import SessionPool
 from cloudless.agent.coordinators.session_stream import grpc_dial
@@ -159,6 +160,7 @@ class Components:
             self._docker.run(),
             self._docker_health.run(),
             self._contact.run(self._links.send_heartbeats),
+            self._fences.run(self._links.send_heartbeats),
             self._disk_space.run(),
             self._memory.run(),
             self._build_image_collector().run(),
@@ -369,11 +371,7 @@ class Components:
         self._gate.on_feature_level = self._set_feature_level
         self._gate.on_standby_downloads = self._start_standby_downloader
         self._authorizer.find_enrolled = lambda: self._gate.head.enrolled
-        watchdog = Watchdog(settings.data_dir / "tasks", settings.docker_host, head.agent_id)
-        self._stack.callback(watchdog.close)
-        self._contact: ContactMonitor = ContactMonitor(
-            self._gate, self.runner, self._clock, read_boot_id(), watchdog.feed
-        )
+        self._build_contact_monitors(head.agent_id)
         awaited = await self._docker.find_pending_executors(tasks)
         await self.runner.recover(
             tasks, incarnation=head.incarnation, awaited=awaited, on_known=self._contact.stop_overdue_tasks
@@ -384,6 +382,16 @@ class Components:
         self._docker_health = DockerHealth(self._docker, containers, self._clock, self._on_changed)
         await self._docker_health.check_at_startup()
         await self._image_upkeep.databases.scan()  # the first report must not omit a known database
+
+    def _build_contact_monitors(self, agent_id: str) -> None:
+        settings, boot_id = self._settings, read_boot_id()
+        targets = settings.data_dir / "tasks", settings.docker_host, agent_id, str(self._process.groups.scope)
+        watchdog, fence_watchdog = Watchdog(*targets), FenceWatchdog(*targets)
+        self._stack.callback(watchdog.close)
+        self._stack.callback(fence_watchdog.close)
+        self._contact: ContactMonitor = ContactMonitor(self._gate, self.runner, self._clock, boot_id, watchdog.feed)
+        self._fences = FenceMonitor(self._gate, self.runner, self._clock, boot_id, fence_watchdog.send_deadlines)
+        self.runner.fences = self._fences
 
     def _set_feature_level(self, level: str) -> None:
         self._image_upkeep.set_feature_level(level)
@@ -486,6 +494,7 @@ class Components:
             on_cordoned=self._reachability.set_cordoned,
             logins=self._logins,
             network=self.network,
+            fences=self._fences,
         )
 
 

@@ -40,7 +40,7 @@ from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.host import procfs
 from cloudless.adapters.host.tmpfs_files import find_memory_dir, remove_files
 from cloudless.adapters.process.attempt_directory import Attempt, State, kill_leftovers
-from cloudless.adapters.watchdog.client import PROCESS_MARKER
+from cloudless.adapters.watchdog.client import FENCE_PROCESS_MARKER, PROCESS_MARKER
 from cloudless.cli.dev.processes import rss_mb, send
 from cloudless.client.transport.rpc_catalog import (
     APPLY_WORKLOAD,
@@ -359,9 +359,10 @@ class LocalCluster:
                 os.kill(pid, signal.SIGKILL)
 
     def watchdogs(self, agent: str) -> list[int]:
-        """Return what ends an agent's tasks in its place: one process at most, but while the agent restarts."""
-        mark = [PROCESS_MARKER, str(self.processes[agent].data_dir.resolve() / "tasks")]
-        return [pid for pid in procfs.pids() if procfs.argv_of(pid)[-2:] == mark]
+        """Return the PIDs of an agent's watchdogs for `stopAfter` timeouts and volume fences."""
+        tasks_dir = str(self.processes[agent].data_dir.resolve() / "tasks")
+        marks = [[PROCESS_MARKER, tasks_dir], [FENCE_PROCESS_MARKER, tasks_dir]]
+        return [pid for pid in procfs.pids() if procfs.argv_of(pid)[-2:] in marks]
 
     def freeze_machine(self, agent: str) -> list[psutil.Process]:
         """Stop an agent and all that runs on its node, as a pause of the machine would; return what to resume."""

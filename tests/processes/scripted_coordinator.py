@@ -162,7 +162,8 @@ class ScriptedCoordinator(AgentServiceServicer):
             match message.WhichOneof("body"):
                 case "heartbeat":
                     stream.heartbeats += 1
-                    stream.send(heartbeat_ack=agent_pb2.HeartbeatAck(sequence=message.heartbeat.sequence))
+                    ack = agent_pb2.HeartbeatAck(sequence=message.heartbeat.sequence, reachable_revision=1)
+                    stream.send(heartbeat_ack=ack)
                 case "change_role":
                     stream.role = message.change_role.role
                     stream.changes.append(message.change_role)

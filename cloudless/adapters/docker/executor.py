@@ -68,6 +68,7 @@ from cloudless.adapters.docker.storage.volume_initializer import create_volumes
 from cloudless.adapters.docker.storage.writable_layer import inherit_files
 from cloudless.adapters.docker.task_logs import read_batches, request_logs
 from cloudless.adapters.docker.volume_drivers import check_named_volumes
+from cloudless.adapters.host.container_id_files import ContainerIdFiles
 from cloudless.core.model import Instance, Probe, TaskSpec
 from cloudless.core.tasks.resource_usage import Usage
 from cloudless.errors import ImageMissing, NotFound, TemporaryError
@@ -107,7 +108,9 @@ class DockerExecutor:
         artifacts: ArtifactProvider | None = None,
         pulled_images: PulledImageLedger | None = None,
         add_warning: Callable[[str, str], None] = lambda task_id, text: None,
+        id_files: ContainerIdFiles | None = None,
     ) -> None:
+        self._id_files = id_files
         self._add_warning = add_warning
         self._engine = engine
         self._agent_id = agent_id
@@ -231,6 +234,9 @@ class DockerExecutor:
         as running, and `wait` reports the actual state later.
         """
         rows = await self._list()
+        for row in rows:
+            if self._id_files is not None and row["State"] in ACTIVE_STATES:
+                await asyncio.to_thread(self._id_files.write, row["Labels"][LABEL_TASK], row["Id"])
         instances = {row_name(row): read_row(row) for row in rows}
         inspections = [asyncio.create_task(self._adopt(row, instances)) for row in rows]
         try:
@@ -267,6 +273,8 @@ class DockerExecutor:
                 raise TemporaryError(f"task {task_id} is still running")
             for row in rows:
                 await self._remove(row_name(row), row["Id"], keep_volumes=row["State"] != "created")
+            if self._id_files is not None:
+                await asyncio.to_thread(self._id_files.delete, task_id)
             filters = {"label": [f"{LABEL_AGENT}={self._agent_id}", f"{LABEL_TASK}={task_id}"]}
             volumes = await self._engine.call(lambda client: client.volumes(filters=filters))
             for volume in volumes.get("Volumes") or ():
@@ -402,6 +410,7 @@ class DockerExecutor:
                 with tracing.child("create container"):
                     await self._create(name, document)
             await self._inherit_files(request, name, document)
+            await self._record_container_id(request.task_id, name)
             with tracing.child("start container"):
                 await self._start_container(name, document, request.networks)
             started = await self._find_owned(name)
@@ -411,6 +420,11 @@ class DockerExecutor:
         if started is None or not started.started:
             raise TemporaryError(f"the container of task {request.task_id} disappeared right after it was started")
         return started.instance
+
+    async def _record_container_id(self, task_id: str, name: str) -> None:
+        """Record every container for the watchdog, because a task can get a volume fence while it is running."""
+        if self._id_files is not None and (document := await self._inspect(name)):
+            await asyncio.to_thread(self._id_files.write, task_id, document["Id"])
 
     async def _inherit_files(self, request: StartRequest, name: str, document: dict[str, Any]) -> None:
         """Copy the files that a task wrote in its previous container into its new container. If the copy fails, the

@@ -180,6 +180,11 @@ class ControlGroups:
                 self.missing[name] = error
                 del self._hierarchies[name]
 
+    @property
+    def scope(self) -> Path:
+        """The parent of the tasks' cgroups, relative to the mount point of a hierarchy."""
+        return self._scope
+
     def find(self, task_id: str) -> TaskGroup:
         """Return the existing cgroups of a task."""
         paths = {name: candidate.mount / self._scope / task_id for name, candidate in self._hierarchies.items()}

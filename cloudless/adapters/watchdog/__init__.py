@@ -1,7 +1,5 @@
-"""Stop tasks that exceed their `stopAfter` timeout, even if the agent has crashed or hangs. The entry point is
-`client`.
-"""
+"""Enforce `stopAfter` timeouts and volume fences even if the agent hangs or has crashed. See `client`."""
 
-from cloudless.adapters.watchdog.client import Watchdog
+from cloudless.adapters.watchdog.client import FenceWatchdog, Watchdog
 
-__all__ = ["Watchdog"]
+__all__ = ["FenceWatchdog", "Watchdog"]

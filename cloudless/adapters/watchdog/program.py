@@ -1,5 +1,4 @@
-"""Run the watchdog process, which enforces the `stopAfter` timeout of tasks. It works even if the agent has crashed or
-hangs.
+"""Run the watchdog process, which enforces `stopAfter` timeouts or volume fences even if the agent hangs or is dead.
 
 The watchdog is idle most of the time, so it runs in a bare interpreter (`python -I -S`) and does not import cloudless.
 The agent sends it one JSON document per line on standard input. A document contains the time of the last coordinator
@@ -12,8 +11,11 @@ contact, so a task that is overdue after a pause of the whole host is killed imm
 A coordinator contact that occurs after `stop_after_s` has elapsed does not save a task. After the agent has exited, the
 watchdog exits once none of the tasks is running.
 
+For volume fences, a document instead contains the `deadlines` of all tasks, which replace the previous deadlines.
+
 Process tasks are stopped through their shims (see `adapters.process`). Containers are stopped through the Docker engine
-in a separate thread, so that a hung engine does not delay other tasks.
+in a separate thread, so that a hung engine does not delay other tasks. After the grace period, a task is also killed
+through its cgroup, which needs neither the shim nor Docker.
 """
 
 from __future__ import annotations
@@ -40,6 +42,8 @@ LINGER_S = 15.0
 """How long an orphaned watchdog waits after the last task exits, because the agent may have died during a start."""
 ORPHANED_MAX_S = 3600.0
 """How long an orphaned watchdog keeps trying after the last deadline."""
+CGROUP_ROOT = "/sys/fs/cgroup"
+CONTAINER_ID_LENGTH = 64
 
 
 def now_s() -> float:
@@ -49,7 +53,8 @@ def now_s() -> float:
 class Watchdog:
     """Monitor the process tasks under `tasks_dir` and the containers that are labeled with the agent's ID."""
 
-    def __init__(self, tasks_dir: str, engine: str, agent_id: str) -> None:
+    def __init__(self, tasks_dir: str, engine: str, agent_id: str, ids_dir: str = "", cgroup_scope: str = "") -> None:
+        self.cgroups = Cgroups(ids_dir, cgroup_scope)
         self.shims = Shims(tasks_dir)
         self.containers = Containers(engine, agent_id)
         self.heard_s = 0.0
@@ -65,6 +70,9 @@ class Watchdog:
         """Update the watchdog's state with a message from the agent. Tasks whose `stopAfter` limit elapsed before the
         reported coordinator contact are marked as expired.
         """
+        if "deadlines" in update:
+            self.replace_deadlines(update["deadlines"])
+            return
         if update["heard_s"] > self.heard_s > 0:
             for task_id in self.tentatively_expired:  # the contact may have been in time, and only its report delayed
                 del self.expired[task_id]
@@ -74,6 +82,16 @@ class Watchdog:
         self.tasks = update.get("tasks", self.tasks)
         self.container_tasks = {id for id in self.container_tasks if id in self.expired}
         self.container_tasks |= {id for id, task in self.tasks.items() if task["executor"] == "docker"}
+
+    def replace_deadlines(self, deadlines: list[dict[str, Any]]) -> None:
+        """Apply the deadlines of volume fences. `heard_s` stays 0, so the timeouts count from the boot."""
+        self.tasks = {
+            entry["task_id"]: {"stop_after_s": entry["stop_at_s"], "grace_s": entry["kill_at_s"] - entry["stop_at_s"]}
+            for entry in deadlines
+        }
+        self.container_tasks = {entry["task_id"] for entry in deadlines if entry["executor"] == "docker"}
+        self.expired.clear()
+        self.tentatively_expired.clear()
 
     def mark_expired(self, at_s: float) -> None:
         """Mark the tasks that have exceeded their `stopAfter` timeout as expired. `at_s` is the time at which the
@@ -89,6 +107,8 @@ class Watchdog:
         tasks are still running.
         """
         for task_id, kill_at_s in self.expired.items():
+            if now_s() >= kill_at_s:
+                self.cgroups.kill(task_id)
             self.shims.stop(task_id, kill_at_s)
         if not (self.expired or self.orphaned) or now_s() - self.checked_at_s < RETRY_S:
             return
@@ -97,6 +117,7 @@ class Watchdog:
         if self.container_tasks:
             self.containers.start_check(set(self.container_tasks), dict(self.expired))
         running = {task_id for task_id in known if task_id in self.containers.running or self.shims.find(task_id)}
+        running |= {task_id for task_id in known - running if any(map(read_members, self.cgroups.find(task_id)))}
         self.expired = {id: at_s for id, at_s in self.expired.items() if id in running or id in self.tasks}
         self.tentatively_expired &= self.expired.keys()
         if running or not self.orphaned:
@@ -108,6 +129,70 @@ class Watchdog:
             return True
         last_s = max(self.expired.values(), default=0.0) if len(self.expired) == len(self.tasks) else float("inf")
         return self.orphaned and (now_s() - self.busy_s > linger_s or now_s() - last_s > ORPHANED_MAX_S)
+
+
+class Cgroups:
+    """Find and kill tasks through cgroups of version 1 or 2.
+
+    `ids_dir` contains a file with the container ID of each task. `scope` is the parent cgroup of the process tasks.
+    """
+
+    def __init__(self, ids_dir: str, scope: str) -> None:
+        self.ids_dir = ids_dir
+        self.scope = scope
+
+    def kill(self, task_id: str) -> None:
+        cgroups = self.find(task_id)
+        for cgroup in cgroups:
+            # Version 1 has no `cgroup.kill`. Freezing keeps its processes from forking while they are being killed.
+            if read_members(cgroup) and not write_control(f"{cgroup}/cgroup.kill", "1"):
+                write_control(f"{cgroup}/freezer.state", "FROZEN")
+                for pid in read_members(cgroup):
+                    with suppress(OSError):
+                        os.kill(pid, signal.SIGKILL)
+        for cgroup in cgroups:  # in version 1, a killed process exits only after it is thawed
+            write_control(f"{cgroup}/freezer.state", "THAWED")
+
+    def find(self, task_id: str) -> list[str]:
+        """Return the directories of a task's cgroups, including nested cgroups."""
+        is_unified = os.path.exists(f"{CGROUP_ROOT}/cgroup.controllers")
+        hierarchies = [CGROUP_ROOT] if is_unified else [f"{CGROUP_ROOT}/freezer", f"{CGROUP_ROOT}/pids"]
+        if container_id := self._read_container_id(task_id):
+            return [path for root in hierarchies for path, _, _ in os.walk(root) if container_id in path]
+        roots = [f"{hierarchy}/{self.scope}/{task_id}" for hierarchy in hierarchies] if self.scope else []
+        return [path for root in roots for path, _, _ in os.walk(root)]
+
+    def _read_container_id(self, task_id: str) -> str:
+        with suppress(OSError, ValueError), open(f"{self.ids_dir}/{task_id}") as file:
+            if len(container_id := file.read()) == CONTAINER_ID_LENGTH:  # a partial ID could match other cgroups
+                return container_id
+        return ""
+
+
+def read_members(cgroup: str) -> list[int]:
+    """Return the PIDs in a cgroup. The kernel lists a process of another PID namespace as 0."""
+    with suppress(OSError), open(f"{cgroup}/cgroup.procs") as file:
+        return [pid for pid in map(int, file.read().split()) if pid]
+    return []
+
+
+def write_control(path: str, value: str) -> bool:
+    """Write to an existing cgroup file, and return whether the kernel accepted the value."""
+    with suppress(OSError), open(os.open(path, os.O_WRONLY), "wb", buffering=0) as file:
+        return bool(file.write(value.encode()))
+    return False
+
+
+def leave_service_cgroup() -> None:
+    """Leave the agent's systemd unit, because `systemctl kill` and `systemctl freeze` affect all of its processes.
+
+    In a system container, the root cgroup may not accept processes. The cgroup of systemd itself does.
+    """
+    with suppress(OSError), open("/proc/self/cgroup", "rb") as file:
+        if b"/cloudless-agent.service" in file.read():
+            for hierarchy in (CGROUP_ROOT, f"{CGROUP_ROOT}/unified", f"{CGROUP_ROOT}/systemd"):
+                if not write_control(f"{hierarchy}/cgroup.procs", "0"):
+                    write_control(f"{hierarchy}/init.scope/cgroup.procs", "0")
 
 
 class Shims:
@@ -231,8 +316,10 @@ def main() -> None:
     for number in (signal.SIGINT, signal.SIGHUP, signal.SIGTERM):
         # A signal that stops the agent or its cgroup must not disable the limits of tasks that keep running.
         signal.signal(number, lambda number, frame: received_signals.append(number))
-    engine, agent_id, _, tasks_dir = sys.argv[1:]
-    watchdog = Watchdog(tasks_dir, engine, agent_id)
+    leave_service_cgroup()
+    # An agent of an earlier release, whose files were upgraded while it was running, passes no cgroup arguments.
+    engine, agent_id, *cgroup_arguments, _, tasks_dir = sys.argv[1:]
+    watchdog = Watchdog(tasks_dir, engine, agent_id, *cgroup_arguments)
     buffer, timeout_s = b"", 0.0
     while not watchdog.is_done(RETRY_S if received_signals else LINGER_S):
         if select.select([] if watchdog.orphaned else [0], [], [], timeout_s)[0]:

@@ -168,6 +168,9 @@ class AssignmentGate:
     async def save_last_contact(self, contact: LastContact) -> None:
         await self._save_head(replace(self.head, last_contact=contact))
 
+    async def save_fence_lease(self, renewal: LastContact) -> None:
+        await self._save_head(replace(self.head, fence_lease=renewal))
+
     async def learn_coordinators(self, known: tuple[KnownCoordinator, ...]) -> None:
         await self._save_head(replace(self.head, coordinators=known))
 

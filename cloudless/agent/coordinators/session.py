@@ -457,6 +457,8 @@ class Session:
             return
         await self._parts.gate.apply(message.assignments, self._cursor, self._parts.runner)
         self._parts.start_guard.release()
+        if self._parts.fences is not None:
+            self._parts.fences.record_assignments(message.assignments.revision)
 
     async def _on_map(self, message: agent_pb2.CoordinatorMessage) -> None:
         if self.role == PRIMARY and self._maps is not None:
@@ -473,6 +475,8 @@ class Session:
         sent_s = self._heartbeat_times.pop(message.heartbeat_ack.sequence, None)
         if sent_s is not None:
             self._parts.on_round_trip(self._now_s() - sent_s)
+            if self._parts.fences is not None and (revision := message.heartbeat_ack.reachable_revision):
+                self._parts.fences.record_reachable(sent_s - message.heartbeat_ack.reachable_age_s, revision)
 
     async def _on_reports_ack(self, message: agent_pb2.CoordinatorMessage) -> None:
         for entry in message.reports_ack.entries:

@@ -8,6 +8,7 @@ from random import Random
 
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.coordinators.assignments import AssignmentGate, AssignmentHandler
+from cloudless.agent.coordinators.fence_monitor import FenceMonitor
 from cloudless.agent.coordinators.session_stream import Dial
 from cloudless.agent.coordinators.task_start_guard import StartGuard
 from cloudless.agent.network.service_network import ServiceNetwork
@@ -33,6 +34,7 @@ class SessionDependencies:
     - `on_cordoned` receives whether the node is cordoned.
     - `secrets` lists the secrets to request, and `logins` stores registry credentials.
     - `network` applies the service map.
+    - `fences` receives the messages that renew the lease for volume fences.
     """
 
     info: Callable[[], NodeInfo]
@@ -54,3 +56,4 @@ class SessionDependencies:
     on_cordoned: Callable[[bool], None] = lambda cordoned: None
     logins: RegistryLogins | None = None
     network: ServiceNetwork | None = None
+    fences: FenceMonitor | None = None

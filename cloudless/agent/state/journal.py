@@ -57,6 +57,7 @@ class AgentState:
     coordinators: tuple[KnownCoordinator, ...] = ()
     agent_id: str = ""
     last_contact: LastContact = field(default_factory=LastContact)
+    fence_lease: LastContact = field(default_factory=LastContact)
     place: str = ""
     enrolled: EnrolledCoordinators = field(default_factory=EnrolledCoordinators)
 
@@ -97,6 +98,8 @@ class Journal:
             agent_id=head.agent_id,
             heard_s=head.last_contact.heard_s,
             heard_boot_id=head.last_contact.boot_id,
+            lease_renewed_s=head.fence_lease.heard_s,
+            lease_boot_id=head.fence_lease.boot_id,
             place=head.place,
             coordinators=[
                 agent_pb2.LearnedCoordinator(
@@ -163,6 +166,7 @@ def _read_head(path: Path) -> AgentState:
         coordinators=_read_learned(entry),
         agent_id=entry.agent_id,
         last_contact=LastContact(entry.heard_s, entry.heard_boot_id),
+        fence_lease=LastContact(entry.lease_renewed_s, entry.lease_boot_id),
         place=entry.place,
         enrolled=decode_enrolled(entry.enrolled),
     )
@@ -205,6 +209,7 @@ def _to_entry(task: LocalTask) -> agent_pb2.JournaledTask:
         ailing=task.unhealthy,
         unready=task.unready,
         held_up=task.held_up,
+        fence_expired=task.fence_expired,
     )
 
 
@@ -236,6 +241,7 @@ def _from_entry(name: str, entry: agent_pb2.JournaledTask) -> LocalTask:
         unhealthy=entry.ailing,
         unready=entry.unready,
         held_up=entry.held_up,
+        fence_expired=entry.fence_expired,
         repeated=max(0, observed.attempt - 1 - observed.restarts),
     )
 

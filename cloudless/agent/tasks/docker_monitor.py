@@ -26,6 +26,7 @@ from cloudless.adapters.docker import DockerExecutor, Engine
 from cloudless.adapters.docker.engine_info import EngineInfo
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
 from cloudless.adapters.docker.volume_drivers import find_drivers
+from cloudless.adapters.host.container_id_files import ContainerIdFiles
 from cloudless.agent.tasks.exec_tasks.executor import ExecTaskExecutor
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
 from cloudless.agent.tasks.runner import TaskRunner
@@ -66,6 +67,7 @@ class DockerMonitor:
         self._enabled = self._accepts = settings.docker != "false"
         self._expected = settings.docker == "true"
         self.host = settings.docker_host
+        self._id_files = ContainerIdFiles(settings.data_dir)
         self._exec_tasks_dir = settings.data_dir / "exec-tasks"
         self._agent_id = agent_id
         self._runner = runner
@@ -150,6 +152,7 @@ class DockerMonitor:
             artifacts=self._artifacts,
             pulled_images=self._pulled_images,
             add_warning=self._runner.add_warning,
+            id_files=self._id_files,
             exec_tasks_dir=self._exec_tasks_dir,
         )
         running = asyncio.create_task(executor.run(), name="docker-executor")

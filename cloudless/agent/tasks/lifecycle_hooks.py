@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from cloudless.core.model import Instance, Port, TaskDesired
+from cloudless.core.model import Instance, Port, TaskDesired, VolumeFence
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.ports import StartRequest
 
@@ -62,3 +62,30 @@ class TaskHooks(StartHook):
 
     def forget(self, task_id: str) -> None:
         """Discard the state of a task that has ended and is no longer assigned."""
+
+
+class FenceHooks:
+    """The calls through which the runner enforces volume fences. `coordinators.fence_monitor` implements them."""
+
+    def after_step(self, task: LocalTask) -> None:
+        """Handle a change of a task."""
+
+    def has_expired(self, task: LocalTask) -> bool:
+        """Return whether the node's lease has expired during the task's current attempt."""
+        return False
+
+    def limit_grace_s(self, task: LocalTask, grace_s: float) -> float:
+        """Shorten a grace period so that it ends at the deadline of the task's fence."""
+        return grace_s
+
+    def awaits_lease(self, task: LocalTask) -> bool:
+        """Return whether the task's next attempt must wait until the node has a lease."""
+        return False
+
+    async def find_start_blocker(self, task: LocalTask) -> str:
+        """Pass the fence of a task to the watchdog. Return the reason why the task cannot start, or "" if it can."""
+        return ""
+
+    def find_acknowledged(self, task_id: str) -> VolumeFence | None:
+        """Return the fence that is enforced even if the agent crashes."""
+        return None

@@ -38,7 +38,7 @@ from cloudless.agent.tasks.file_injection import TaskFiles
 from cloudless.agent.tasks.freeze_gate import FreezeGate
 from cloudless.agent.tasks.gpu_allocator import GpuAllocator
 from cloudless.agent.tasks.images.prefetcher import ImagePrefetcher
-from cloudless.agent.tasks.lifecycle_hooks import TaskHooks
+from cloudless.agent.tasks.lifecycle_hooks import FenceHooks, TaskHooks
 from cloudless.agent.tasks.log_hooks import LogHooks
 from cloudless.agent.tasks.mount_sources import TaskMounts
 from cloudless.agent.tasks.port_allocator import ResolvePorts, resolve_ports
@@ -64,6 +64,8 @@ from cloudless.core.tasks.state_machine_types import (
     BackoffOver,
     Event,
     Exited,
+    FenceAcknowledged,
+    FenceExpired,
     Interrupted,
     LocalTask,
     Moment,
@@ -147,6 +149,7 @@ class TaskRunner:
         self._drives = drives
         self._volume_locks = VolumeLocks(self._tasks)
         self.freeze_gate = FreezeGate()
+        self.fences = FenceHooks()
         self._writers = WriterGuard(
             self._tasks, clock, inspect_claim, self._executors.find_image_command, self.set_note
         )
@@ -175,6 +178,7 @@ class TaskRunner:
             self._sidecars,
             self._prefetcher,
             self.freeze_gate,
+            has_fence_expired=lambda task: self.fences.has_expired(task),
         )
         self._background: set[asyncio.Task[None]] = set()
         self._discovery = PortDiscovery(
@@ -205,6 +209,9 @@ class TaskRunner:
     def list_orphans(self) -> list[str]:
         """Return the IDs of the tasks that have a process or container but no journal entry."""
         return sorted(self._stopping_orphans | self._orphans.keys())
+
+    def is_journaled(self, task_id: str) -> bool:
+        return task_id not in self._unsaved
 
     def count_states(self) -> Counter[TaskState]:
         return Counter(task.state for task in self._tasks.values())
@@ -277,7 +284,7 @@ class TaskRunner:
         self._prefetcher.set_progress(task_id, note)
         self._post_event(task_id, StatusMessageChanged(attempt, note))
 
-    def post_observation(self, task_id: str, event: Probed | Exited) -> None:
+    def post_observation(self, task_id: str, event: Probed | Exited | FenceExpired | FenceAcknowledged) -> None:
         """Apply the result of a check that was made without the task's executor."""
         self._post_event(task_id, event)
 
@@ -458,28 +465,35 @@ class TaskRunner:
     async def _handle_event(self, task_id: str, event: Event) -> None:
         """Apply one event to a task. The events of a task are processed one at a time, in order."""
         async with self._lock(task_id):
-            before = self._tasks.get(task_id)
-            if before is None or self._detached:
-                return
-            after, actions = step(before, event, self._now())
-            if after == before and not actions:
-                return
-            if after != before and not await self._save(after) and any(isinstance(a, Start) for a in actions):
-                # Never start an attempt that is not in the journal. Treat the start as failed instead.
-                self._blocked.add(task_id)
-                fault = StartFailed(after.attempt, StartFault.AGENT, self.journal_fault)
-                after, actions = step(after, fault, self._now())
-            self._tasks[task_id] = after
-            self.transitions.record(before, after)
-            self._hooks.after_step(after)
-            self._logs.after_step(after)
-            self._sidecars.after_step(after)
-            self._prefetcher.update(after)
-            for action in actions:
-                self._execute_action(after, action)
-            if self.find_executor(task_id) is not None:
-                self.probes.update(after)
-            self._discovery.update(after)
+            # The fence comes first, because the event may be an exit that the watchdog has caused.
+            if (task := self._tasks.get(task_id)) is not None and self.fences.has_expired(task):
+                await self._apply_event(task_id, FenceExpired(task.attempt))
+            await self._apply_event(task_id, event)
+
+    async def _apply_event(self, task_id: str, event: Event) -> None:
+        before = self._tasks.get(task_id)
+        if before is None or self._detached:
+            return
+        after, actions = step(before, event, self._now())
+        if after == before and not actions:
+            return
+        if after != before and not await self._save(after) and any(isinstance(a, Start) for a in actions):
+            # Never start an attempt that is not in the journal. Treat the start as failed instead.
+            self._blocked.add(task_id)
+            fault = StartFailed(after.attempt, StartFault.AGENT, self.journal_fault)
+            after, actions = step(after, fault, self._now())
+        self._tasks[task_id] = after
+        self.transitions.record(before, after)
+        self._hooks.after_step(after)
+        self._logs.after_step(after)
+        self._sidecars.after_step(after)
+        self.fences.after_step(after)
+        self._prefetcher.update(after)
+        for action in actions:
+            self._execute_action(after, action)
+        if self.find_executor(task_id) is not None:
+            self.probes.update(after)
+        self._discovery.update(after)
 
     async def _save(self, task: LocalTask) -> bool:
         try:
@@ -522,6 +536,8 @@ class TaskRunner:
         report = observe(task, node_id=self._settings.node_id, host=host)
         if self._mounts is not None:
             report = self._mounts.annotate(report)
+        if fence := self.fences.find_acknowledged(task.id):
+            report = replace(report, fence=fence)
         self._reports.put(
             replace(report, gpus=self._gpus.get_allocated(task), prefetch=self._prefetcher.find_status(task.id))
         )
@@ -546,12 +562,21 @@ class TaskRunner:
                 or await self._writers.find_blocker(task)
                 or self._gpus.find_blocker(task.desired)
                 or await self._find_fault()
+                or await self._find_fence_blocker(task.id)
             )
             if not blocker and self._drives is not None:
                 blocker = await self._drives.find_fault(task.desired.spec.volumes)
         if blocker:
             self._blocked.add(task.id)
         return blocker
+
+    async def _find_fence_blocker(self, task_id: str) -> str:
+        task = self._tasks.get(task_id)
+        if task is None or task.desired.fence is None:
+            return ""
+        blocker = await self.fences.find_start_blocker(task)
+        async with self._lock(task_id):  # a stop that arrived together with the lease must take effect first
+            return blocker
 
     def _find_volume_conflict(self, task: LocalTask) -> str:
         """Return a status message if the task must wait for an exclusive volume, or "" otherwise. The task must wait if
@@ -575,6 +600,10 @@ class TaskRunner:
         await self._handle_event(task.id, Exited(instance))
 
     async def _stop(self, task: LocalTask, attempt: int, grace_s: float) -> None:
+        if task.fence_expired:  # the deadline leaves no time to wait for connections, sidecars or a freeze
+            grace_s = self.fences.limit_grace_s(task, grace_s)
+            await self._executors.stop(task, attempt, grace_s, self._limits.wait_retry_s)
+            return
         timeout_s = self._stop_timeouts.find(task)
         if timeout_s != 0:
             await self._hooks.before_stop(task)
@@ -594,10 +623,12 @@ class TaskRunner:
         await self._handle_event(task_id, BackoffOver(attempt))
 
     async def _awaits_assignments(self, task_id: str) -> bool:
-        """Return whether a task that a shutdown interrupted must wait for the first assignments after the boot. A start
-        that is blocked for this reason would be reported as a failed attempt.
+        """Return whether a task must wait for a lease or, if a shutdown interrupted it, for the first assignments after
+        the boot. A start that is blocked for this reason would be reported as a failed attempt.
         """
         task = self._tasks.get(task_id)
+        if task is not None and task.wanted and self.fences.awaits_lease(task):
+            return True
         if task is None or not task.interrupted or self._listed is not None:
             return False
         return needs_confirmation(task) or bool(await self._find_fault())

@@ -66,7 +66,9 @@ class Starter:
         sidecars: Sidecars | None = None,
         prefetcher: ImagePrefetcher | None = None,
         freeze_gate: FreezeGate | None = None,
+        has_fence_expired: Callable[[LocalTask], bool] = lambda task: False,
     ) -> None:
+        self._has_fence_expired = has_fence_expired
         self._freeze_gate = freeze_gate or FreezeGate()
         self._prefetcher = prefetcher
         self._sidecars = sidecars
@@ -162,6 +164,8 @@ class Starter:
         current = self._tasks.get(task.id)
         if current is None or (current.state, current.attempt) != (TaskState.STARTING, attempt):
             raise TemporaryError("the task was stopped before it started")
+        if self._has_fence_expired(current):
+            raise ExecutorUnavailable("the task mounts a protected volume and waits for contact with the coordinators")
 
     async def _obtain_folders(self, task: LocalTask, attempt: int) -> None:
         """Download the folders that the task mounts from the cluster to this node. Raises ExecutorError if fetching

@@ -35,6 +35,8 @@ from cloudless.core.tasks.state_machine_types import (
     Discovered,
     Event,
     Exited,
+    FenceAcknowledged,
+    FenceExpired,
     Interrupted,
     LocalTask,
     Moment,
@@ -65,6 +67,7 @@ BACKOFF_MAX_S = 60.0
 
 RESTARTED = "restarted by a user"
 INTERRUPTED = "interrupted by a shutdown of the host"
+FENCE_EXPIRED = "stopped by the fence of a protected volume, because the node lost contact with the coordinators"
 
 _S = TaskState
 
@@ -193,8 +196,15 @@ def _interrupt(task: LocalTask, event: Interrupted, now: Moment) -> Outcome:
     return _update_message(ending), (Stop(task.attempt, task.desired.spec.stop_grace_s), Report())
 
 
+def _fence_expired(task: LocalTask, event: FenceExpired, now: Moment) -> Outcome:
+    """Interrupt an attempt. A stop that is already in progress is repeated, because it must now end sooner."""
+    if event.attempt != task.attempt or task.fence_expired:
+        return task, ()
+    return _interrupt(replace(task, fence_expired=True, unhealthy=""), Interrupted(FENCE_EXPIRED), now)
+
+
 def _suspend(task: LocalTask) -> Outcome:
-    """Let an interrupted task wait for the next boot or, if it is a sidecar, for its owner.
+    """Let an interrupted task wait for the next boot, for a lease or, if it is a sidecar, for its owner.
 
     The interruption caused the exit, so the exit status is discarded. A task that is never restarted fails only after
     the wait, because the leader would not replace a task that has already finished.
@@ -244,6 +254,7 @@ def _reset_attempt_state(task: LocalTask) -> LocalTask:
         note="",
         attempt_started_s=0.0,
         held_up=False,
+        fence_expired=False,
     )
 
 
@@ -267,6 +278,8 @@ def _started(task: LocalTask, event: Started, now: Moment) -> Outcome:
         started_at_ms=instance.started_at_ms,
         attempt_started_s=now.monotonic_s - instance.ran_s,
     )
+    if task.fence_expired:  # the earlier stop request found nothing to stop
+        return _update_message(running), (Watch(task.attempt), Stop(task.attempt, task.desired.spec.stop_grace_s))
     return running, (Watch(task.attempt),)
 
 
@@ -286,6 +299,8 @@ def _start_failed(task: LocalTask, event: StartFailed, now: Moment) -> Outcome:
     if event.attempt != task.attempt:
         return task, ()
     task = replace(task, finished_at_ms=now.wall_ms)
+    if task.fence_expired:
+        return _wait(replace(task, unhealthy=""), 0.0, event.message, now)
     if event.fault is StartFault.PERMANENT:
         return replace(task, state=_S.FAILED, message=event.message), ()
     if event.fault is StartFault.AGENT:
@@ -368,10 +383,20 @@ def _wait(task: LocalTask, wait_s: float, message: str, now: Moment) -> Outcome:
 def _backoff_over(task: LocalTask, event: BackoffOver, now: Moment) -> Outcome:
     if event.attempt != task.attempt:
         return task, ()
-    if task.interrupted and task.desired.spec.restart_policy.condition is RestartCondition.NEVER:
+    if task.interrupted and not _may_resume(task):
         message = f"{task.unhealthy}; the restart policy does not allow a restart"
         return replace(task, state=_S.FAILED, message=message, unhealthy="", held_up=False), ()
     return _start_attempt(task, now)
+
+
+def _may_resume(task: LocalTask) -> bool:
+    """Return whether an interrupted task starts again.
+
+    A volume fence overrides the restart policy of a replica, but not of a run, which may be unsafe to repeat.
+    """
+    if (task.fence_expired or task.desired.fence is not None) and not task.desired.run:
+        return True
+    return task.desired.spec.restart_policy.condition is not RestartCondition.NEVER
 
 
 def _status_message_changed(task: LocalTask, event: StatusMessageChanged, now: Moment) -> Outcome:
@@ -381,7 +406,7 @@ def _status_message_changed(task: LocalTask, event: StatusMessageChanged, now: M
     return after, (Report(),) if after.message != task.message else ()
 
 
-def _annotated(task: LocalTask, event: Annotated, now: Moment) -> Outcome:
+def _annotated(task: LocalTask, event: Annotated | FenceAcknowledged, now: Moment) -> Outcome:
     return task, (Report(),)
 
 
@@ -536,7 +561,7 @@ def describe_end(instance: Instance) -> str:
 Handler = Callable[[LocalTask, Any, Moment], Outcome]
 
 # Unlisted combinations use `_keep`, which records the event but takes no action. Discovered and Interrupted apply
-# only in RUNNING.
+# only in RUNNING. FenceExpired stops the attempt in STARTING, RUNNING and STOPPING.
 #
 #          Assigned     StopRequested Unlisted Started    StartFailed  Exited  BackoffOver Message Probed     Adopted
 # ACCEPTED start        STOPPED       STOPPED                                                                 start
@@ -578,6 +603,8 @@ _TABLE: dict[tuple[TaskState, type[Any]], Handler] = {
     (_S.STOPPING, Exited): _exited,
     (_S.STOPPING, StatusMessageChanged): _status_message_changed,
     (_S.STOPPING, Adopted): _adopted_stopping,
+    **{(state, FenceExpired): _fence_expired for state in (_S.STARTING, _S.RUNNING, _S.STOPPING)},
+    **{(state, FenceAcknowledged): _annotated for state in _S if not is_final(state)},
     (_S.COMPLETED, Adopted): _adopted_final,
     (_S.FAILED, Adopted): _adopted_final,
     (_S.STOPPED, Adopted): _adopted_final,

@@ -38,6 +38,7 @@ class LocalTask:
     - `held_up`: whether an agent problem blocked the last attempt, or the attempt was interrupted. The next attempt
       then does not count as a restart.
     - `repeated`: the number of attempts that replaced a blocked attempt.
+    - `fence_expired`: whether the task's volume fence expired during the last attempt.
     """
 
     desired: TaskDesired
@@ -63,6 +64,7 @@ class LocalTask:
     attempt_started_s: float = 0.0
     held_up: bool = False
     repeated: int = 0
+    fence_expired: bool = False
 
     @property
     def id(self) -> str:
@@ -217,6 +219,18 @@ class Annotated:
     """Event: the details that the agent adds to the task's reports have changed."""
 
 
+@dataclass(frozen=True, slots=True)
+class FenceExpired:
+    """Event: the node's lease has expired, so the attempt must stop. The task waits until the lease is renewed."""
+
+    attempt: int
+
+
+@dataclass(frozen=True, slots=True)
+class FenceAcknowledged:
+    """Event: the node has started to enforce the task's current volume fence."""
+
+
 Event = (
     Assigned
     | StopRequested
@@ -231,6 +245,8 @@ Event = (
     | Discovered
     | Annotated
     | Adopted
+    | FenceExpired
+    | FenceAcknowledged
 )
 
 

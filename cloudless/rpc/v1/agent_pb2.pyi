@@ -1097,6 +1097,7 @@ class JournaledTask(_message.Message):
     AILING_FIELD_NUMBER: _builtins.int
     UNREADY_FIELD_NUMBER: _builtins.int
     HELD_UP_FIELD_NUMBER: _builtins.int
+    FENCE_EXPIRED_FIELD_NUMBER: _builtins.int
     format: _builtins.int
     retries: _builtins.int
     """The number of consecutive restarts without a minute of stable running between them."""
@@ -1110,6 +1111,8 @@ class JournaledTask(_message.Message):
     """The reason why the running attempt is not ready, if known."""
     held_up: _builtins.bool
     """Whether the agent was unable to try the last attempt. If so, the next attempt does not count as a restart."""
+    fence_expired: _builtins.bool
+    """Whether the volume fence expired during the last attempt."""
     @_builtins.property
     def desired(self) -> _objects_pb2.TaskDesired: ...
     @_builtins.property
@@ -1126,10 +1129,11 @@ class JournaledTask(_message.Message):
         ailing: _builtins.str = ...,
         unready: _builtins.str = ...,
         held_up: _builtins.bool = ...,
+        fence_expired: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["desired", b"desired", "observed", b"observed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ailing", b"ailing", "backoff_until_s", b"backoff_until_s", "desired", b"desired", "format", b"format", "held_up", b"held_up", "listed", b"listed", "observed", b"observed", "retries", b"retries", "unready", b"unready"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ailing", b"ailing", "backoff_until_s", b"backoff_until_s", "desired", b"desired", "fence_expired", b"fence_expired", "format", b"format", "held_up", b"held_up", "listed", b"listed", "observed", b"observed", "retries", b"retries", "unready", b"unready"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

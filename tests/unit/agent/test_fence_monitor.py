@@ -1,0 +1,181 @@
+"""A task with a volume fence runs only while its node has a lease, and resumes when the lease is renewed."""
+
+import asyncio
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import pytest
+
+from cloudless.agent.coordinators.assignments import AssignmentGate
+from cloudless.agent.coordinators.fence_monitor import FenceMonitor
+from cloudless.agent.network.component_interface import NetworkParts
+from cloudless.agent.state.journal import AgentState
+from cloudless.core.model import Desired, RestartCondition, RestartPolicy, TaskState, VolumeFence
+from tests.harness.fake_executor import FakeMachine
+from tests.harness.virtual_time import running, virtually
+from tests.unit.agent.test_host_shutdown import CLOCK, Agent, build_task, no_threads  # noqa: F401
+
+FENCE = VolumeFence(stop_after_s=15, stop_grace_s=5)
+NEVER = RestartPolicy(condition=RestartCondition.NEVER)
+DB = replace(build_task("db", ports=(), command=("stubborn",), restart_policy=NEVER, stop_grace_s=600), fence=FENCE)
+
+
+class SlowJournal:
+    def __init__(self):
+        self.tasks, self.head, self.is_full = {}, AgentState(), False
+
+    async def save(self, task):
+        await CLOCK.sleep(0.1)
+        if self.is_full:
+            raise OSError("no space left")
+        self.tasks[task.id] = task
+
+    async def save_head(self, head):
+        self.head = head
+
+
+class FencedAgent(Agent):
+    def __init__(self, directory, machine, journal, boot_id):
+        super().__init__(directory, machine, journal)
+        gate = AssignmentGate(journal.head, journal, "n1")
+        self.fences = self.runner.fences = FenceMonitor(gate, self.runner, CLOCK, boot_id, self._send_deadlines)
+        self.deadlines, self.has_watchdog = [], True
+
+    async def _send_deadlines(self, deadlines):
+        if not self.has_watchdog:
+            raise OSError("too many processes")
+        self.deadlines = deadlines
+
+    def assign(self, task, revision=1):
+        self.runner.assign(task)
+        self.runner.unassign_others({task.id})
+        self.fences.record_assignments(revision)
+
+    async def stay_in_contact(self, seconds, revision=1):
+        for _ in range(seconds):
+            self.fences.record_reachable(CLOCK.monotonic_s(), revision)
+            await CLOCK.sleep(1)
+
+    @property
+    def state(self):
+        return self.report("db").state
+
+
+@asynccontextmanager
+async def run_agent(directory, task=DB, previous=None, boot_id="boot-1"):
+    machine, journal = (previous.machine, previous.journal) if previous else (FakeMachine(CLOCK), SlowJournal())
+    agent = FencedAgent(directory, machine, journal, boot_id)
+    await agent.network.load(NetworkParts())
+    await agent.runner.recover(list(journal.tasks.values()), incarnation=1)
+    async with running(agent.fences.run(lambda: None)), running(agent.runner.run()):
+        try:
+            if previous is None:
+                agent.assign(task)
+                await agent.stay_in_contact(5)
+                assert agent.state is TaskState.RUNNING
+            yield agent
+        finally:
+            agent.runner.detach()
+
+
+@pytest.mark.parametrize(("run", "expected"), [(0, TaskState.RUNNING), (1, TaskState.FAILED)])
+@virtually
+async def test_a_task_is_killed_at_the_deadline_and_resumes_unless_it_is_a_run(tmp_path, run, expected):
+    async with run_agent(tmp_path, replace(DB, run=run)) as agent:
+        await CLOCK.sleep(13.9)
+        assert not agent.executor.signaled_s
+        await CLOCK.sleep(5.3)
+        assert agent.state is TaskState.BACKOFF
+        await CLOCK.sleep(600)
+        assert agent.machine.starts == 1
+        await agent.stay_in_contact(3)
+        assert (agent.state, agent.report("db").restarts) == (expected, 0)
+
+
+@virtually
+async def test_a_node_that_returns_after_a_failover_never_restarts_the_task(tmp_path):
+    async with run_agent(tmp_path) as agent:
+        await CLOCK.sleep(30)
+        await agent.stay_in_contact(10, revision=9)
+        agent.assign(replace(DB, desired=Desired.STOPPED), revision=9)
+        await agent.stay_in_contact(3, revision=9)
+        assert (agent.state, agent.machine.starts, agent.deadlines) == (TaskState.STOPPED, 1, [])
+
+
+@virtually
+async def test_the_fence_shortens_a_stop_that_is_in_progress(tmp_path):
+    async with run_agent(tmp_path) as agent:
+        agent.assign(replace(DB, desired=Desired.STOPPED))
+        await CLOCK.sleep(20)
+        assert agent.state is TaskState.STOPPED
+
+
+@virtually
+async def test_a_renewal_does_not_extend_the_deadline_of_an_expired_attempt(tmp_path):
+    async with run_agent(tmp_path) as agent:
+        agent.executor.hung = True
+        await CLOCK.sleep(16)
+        expired = agent.deadlines
+        await agent.stay_in_contact(10)
+        assert agent.deadlines == expired
+
+
+@virtually
+async def test_a_short_restart_of_the_agent_stops_nothing(tmp_path):
+    async with run_agent(tmp_path) as first:
+        await first.stay_in_contact(60)
+    async with run_agent(tmp_path, previous=first) as agent:
+        await CLOCK.sleep(10)
+        agent.assign(DB)
+        await agent.stay_in_contact(30)
+        assert not agent.executor.signaled_s
+
+
+@pytest.mark.parametrize(("boot_id", "downtime_s"), [("boot-2", 1), ("boot-1", 30)])
+@virtually
+async def test_after_a_reboot_or_a_stop_by_the_watchdog_the_task_waits_for_a_lease(tmp_path, boot_id, downtime_s):
+    async with run_agent(tmp_path) as first:
+        pass
+    await CLOCK.sleep(downtime_s)
+    first.machine.end("db", 1, exit_code=0)
+    async with run_agent(tmp_path, previous=first, boot_id=boot_id) as agent:
+        await CLOCK.sleep(600)
+        assert (agent.state, agent.machine.starts) == (TaskState.BACKOFF, 1)
+        agent.assign(DB)
+        await agent.stay_in_contact(3)
+        assert agent.state is TaskState.RUNNING
+
+
+@pytest.mark.parametrize("fault", ["journal", "watchdog"])
+@virtually
+async def test_a_new_fence_is_acknowledged_only_when_it_survives_a_crash_of_the_agent(tmp_path, fault):
+    async with run_agent(tmp_path, replace(DB, fence=None)) as agent:
+        agent.journal.is_full, agent.has_watchdog = fault == "journal", fault != "watchdog"
+        agent.assign(DB)
+        await agent.stay_in_contact(3)
+        assert agent.report("db").fence is None
+        agent.journal.is_full, agent.has_watchdog = False, True
+        await agent.stay_in_contact(30)
+        assert (agent.report("db").fence, agent.machine.starts) == (FENCE, 1)
+
+
+@virtually
+async def test_a_task_whose_fence_was_removed_needs_no_lease(tmp_path):
+    async with run_agent(tmp_path) as agent:
+        agent.assign(replace(DB, fence=None))
+        await CLOCK.sleep(60)
+        assert (agent.state, agent.deadlines) == (TaskState.RUNNING, [])
+
+
+@virtually
+async def test_a_start_that_outlasts_the_lease_is_postponed_even_for_a_run(tmp_path):
+    async with run_agent(tmp_path) as agent:
+        pulled = asyncio.Event()
+        agent.executor.prepare = lambda request: pulled.wait()
+        agent.runner.assign(replace(DB, id="migration", run=1))
+        await CLOCK.sleep(30)
+        pulled.set()
+        await CLOCK.sleep(30)
+        assert agent.machine.starts == 1
+        await agent.stay_in_contact(3)
+        assert agent.report("migration").state is TaskState.RUNNING
