@@ -31,6 +31,7 @@ COORDINATOR_SERVICES = (
     "TaskService",
     "UsageService",
     "VolumeBackupService",
+    "VolumeProtectionService",
     "VolumeRestoreService",
     "VolumeService",
     "WorkloadService",

@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 
+from cloudless.cli.commands import volume_protection
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options import confirmation
 from cloudless.cli.options.confirmation import accepts_yes
@@ -60,10 +61,11 @@ def list_volumes(deleted: bool) -> None:
 @volume.command("get", cls=Command)
 @click.argument("name", type=VOLUME)
 def get(name: str) -> None:
-    """Show volume NAME and its copies."""
-    from cloudless.cli.output.formats import show_list, show_plain
+    """Show volume NAME, its copies and its standby."""
+    from cloudless.cli.output.formats import show_fields, show_list, show_plain
     from cloudless.cli.output.object_views import VOLUMES
     from cloudless.cli.output.serialization import to_plain
+    from cloudless.cli.output.standby_views import describe_protection
     from cloudless.client.operations.volumes.volume_lookup import get_volume
 
     options = current()
@@ -73,6 +75,15 @@ def get(name: str) -> None:
     if options.output in ("json", "yaml"):
         return show_plain(options, to_plain(response))
     show_list(options, VOLUMES, [*([response.volume] if response.HasField("volume") else []), *response.copies])
+    if options.output != "name" and (details := list(describe_protection(response.volume))):
+        click.echo()
+        show_fields(options, details)
+
+
+volume.add_command(volume_protection.protect)
+volume.add_command(volume_protection.unprotect)
+volume.add_command(volume_protection.failover)
+volume.add_command(volume_protection.acknowledge)
 
 
 @volume.command("import", cls=Command)

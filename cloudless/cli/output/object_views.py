@@ -102,6 +102,17 @@ def _describe_restore(volume: PersistentVolume) -> str:
     return restore.message or f"{100 * restore.restored_bytes // max(1, restore.source.size_bytes)}%"
 
 
+def describe_standby(volume: PersistentVolume) -> str:
+    """Return the standby's node and lag, as in "on h2, 4s behind", and its state unless the standby is ready."""
+    standby = volume.standby
+    parts = (
+        standby.state if standby.state != "READY" else "",
+        f"on {standby.node_id}" if standby.node_id else "",
+        f"{format_duration(round(standby.lag_s)).replace('.0s', 's')} behind" if standby.HasField("lag_s") else "",
+    )
+    return ", ".join(filter(None, parts)) or "-"
+
+
 VOLUMES: Listing[PersistentVolume] = Listing(
     kind="volume",
     name=lambda v: qualified(v.namespace, v.name),
@@ -118,6 +129,7 @@ VOLUMES: Listing[PersistentVolume] = Listing(
         Column("BACKUP", lambda v: format_age(v.last_backup_at_ms, now_ms())),
         Column("VERIFIED", lambda v: format_age(v.last_verified_at_ms, now_ms())),
         Column("RESTORE", _describe_restore),
+        Column("STANDBY", describe_standby),
         Column("ID", lambda v: v.id or "-", wide=True),
         Column("REVISION", lambda v: str(v.revision or "-"), wide=True),
     ],

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1 import usage_pb2
     from cloudless.rpc.v1 import volume_pb2
     from cloudless.rpc.v1 import volume_backup_pb2
+    from cloudless.rpc.v1 import volume_protection_pb2
     from cloudless.rpc.v1 import volume_restore_pb2
     from cloudless.rpc.v1 import workload_pb2
 
@@ -146,6 +147,10 @@ DISABLE_VOLUME_BACKUPS: Method[volume_backup_pb2.DisableVolumeBackupsRequest, vo
 RUN_VOLUME_BACKUP: Method[volume_backup_pb2.RunVolumeBackupRequest, volume_backup_pb2.RunVolumeBackupResponse] = Method("VolumeBackupService/RunVolumeBackup", "volume_backup")
 LIST_VOLUME_BACKUPS: Method[volume_backup_pb2.ListVolumeBackupsRequest, volume_backup_pb2.ListVolumeBackupsResponse] = Method("VolumeBackupService/ListVolumeBackups", "volume_backup")
 DELETE_VOLUME_BACKUPS: Method[volume_backup_pb2.DeleteVolumeBackupsRequest, volume_backup_pb2.DeleteVolumeBackupsResponse] = Method("VolumeBackupService/DeleteVolumeBackups", "volume_backup")
+PROTECT_VOLUME: Method[volume_protection_pb2.ProtectVolumeRequest, volume_protection_pb2.ProtectVolumeResponse] = Method("VolumeProtectionService/ProtectVolume", "volume_protection")
+UNPROTECT_VOLUME: Method[volume_protection_pb2.UnprotectVolumeRequest, volume_protection_pb2.UnprotectVolumeResponse] = Method("VolumeProtectionService/UnprotectVolume", "volume_protection")
+FAIL_OVER_VOLUME: Method[volume_protection_pb2.FailOverVolumeRequest, volume_protection_pb2.FailOverVolumeResponse] = Method("VolumeProtectionService/FailOverVolume", "volume_protection")
+ACKNOWLEDGE_FAILOVER: Method[volume_protection_pb2.AcknowledgeFailoverRequest, volume_protection_pb2.AcknowledgeFailoverResponse] = Method("VolumeProtectionService/AcknowledgeFailover", "volume_protection")
 RESTORE_VOLUME_BACKUP: Method[volume_restore_pb2.RestoreVolumeBackupRequest, volume_restore_pb2.RestoreVolumeBackupResponse] = Method("VolumeRestoreService/RestoreVolumeBackup", "volume_restore", attempt_s=6.0)
 CANCEL_VOLUME_RESTORE: Method[volume_restore_pb2.CancelVolumeRestoreRequest, volume_restore_pb2.CancelVolumeRestoreResponse] = Method("VolumeRestoreService/CancelVolumeRestore", "volume_restore")
 EXPORT_VOLUME: Method[volume_restore_pb2.ExportVolumeRequest, volume_restore_pb2.ExportVolumeResponse] = Method("VolumeRestoreService/ExportVolume", "volume_restore")

@@ -30,6 +30,7 @@ from cloudless.rpc.v1 import secret_pb2
 from cloudless.rpc.v1 import usage_pb2
 from cloudless.rpc.v1 import volume_backup_pb2
 from cloudless.rpc.v1 import volume_pb2
+from cloudless.rpc.v1 import volume_protection_pb2
 from cloudless.rpc.v1 import volume_restore_pb2
 from cloudless.rpc.v1 import workload_pb2
 
@@ -58,6 +59,7 @@ SERVICES: dict[str, ServiceDescriptor] = {
     "usage": usage_pb2.DESCRIPTOR.services_by_name["UsageService"],
     "volumes": volume_pb2.DESCRIPTOR.services_by_name["VolumeService"],
     "volume-backups": volume_backup_pb2.DESCRIPTOR.services_by_name["VolumeBackupService"],
+    "volume-protection": volume_protection_pb2.DESCRIPTOR.services_by_name["VolumeProtectionService"],
     "volume-restores": volume_restore_pb2.DESCRIPTOR.services_by_name["VolumeRestoreService"],
     "workloads": workload_pb2.DESCRIPTOR.services_by_name["WorkloadService"],
     "tasks": workload_pb2.DESCRIPTOR.services_by_name["TaskService"],
@@ -89,6 +91,10 @@ LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("volume-backups", "RunVolumeBackup"): "volume_backups.backups.VolumeBackupHandlers",
     ("volume-backups", "ListVolumeBackups"): "volume_backups.backups.VolumeBackupHandlers",
     ("volume-backups", "DeleteVolumeBackups"): "volume_backups.backups.VolumeBackupHandlers",
+    ("volume-protection", "ProtectVolume"): "storage.volume_protection.ProtectionHandlers",
+    ("volume-protection", "UnprotectVolume"): "storage.volume_protection.ProtectionHandlers",
+    ("volume-protection", "FailOverVolume"): "storage.volume_protection.ProtectionHandlers",
+    ("volume-protection", "AcknowledgeFailover"): "storage.volume_protection.ProtectionHandlers",
     ("volume-restores", "RestoreVolumeBackup"): "volume_backups.restores.RestoreHandlers",
     ("volume-restores", "CancelVolumeRestore"): "volume_backups.restores.RestoreHandlers",
     ("volume-restores", "ExportVolume"): "volume_backups.export.ExportHandler",

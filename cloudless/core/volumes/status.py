@@ -6,11 +6,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from cloudless.core.keys import Kind
-from cloudless.core.model import VolumeMove, VolumeRecord, VolumeRestore
+from cloudless.core.model import VolumeFailover, VolumeMove, VolumeProtection, VolumeRecord, VolumeRestore, VolumeSwitch
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.core.volumes.network_drive_volumes import DriveVolume, list_drive_volumes
 from cloudless.core.volumes.restore_state import find_restore, has_unfinished_restore
+from cloudless.core.volumes.standby_state import find_switch
 from cloudless.core.volumes.volume_lookup import VolumeCopy, find_move, list_copies, matches_record
 
 
@@ -37,6 +38,9 @@ class VolumeStatus:
     restore: VolumeRestore | None = None
     deleted_at_ms: int = 0
     expires_at_ms: int = 0
+    protection: VolumeProtection | None = None
+    switch: VolumeSwitch | None = None
+    failovers: tuple[VolumeFailover, ...] = ()
 
 
 def list_volumes(view: View) -> list[VolumeStatus]:
@@ -52,6 +56,8 @@ def list_volumes(view: View) -> list[VolumeStatus]:
                 arriving.add(move.id)
             if (restore := find_restore(entry.record)) is not None:
                 arriving.add(restore.id)
+            if (switch := find_switch(entry.record)) is not None and switch.id != entry.record.id:
+                arriving.add(switch.id)
     copies = [
         _describe_copy(view, copy)
         for copy in list_copies(view)
@@ -89,6 +95,9 @@ def describe_volume(view: View, record: VolumeRecord, revision: int) -> VolumeSt
         revision=revision,
         move=record.move,
         restore=record.restore,
+        protection=record.protection,
+        switch=record.switch,
+        failovers=record.failovers,
     )
 
 

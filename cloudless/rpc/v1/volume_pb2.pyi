@@ -42,6 +42,10 @@ class PersistentVolume(_message.Message):
     LAST_BACKUP_AT_MS_FIELD_NUMBER: _builtins.int
     LAST_VERIFIED_AT_MS_FIELD_NUMBER: _builtins.int
     BACKUP_TARGET_FIELD_NUMBER: _builtins.int
+    PROTECTION_FIELD_NUMBER: _builtins.int
+    STANDBY_FIELD_NUMBER: _builtins.int
+    SWITCH_FIELD_NUMBER: _builtins.int
+    FAILOVERS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it, or the plain name of a claim."""
@@ -79,6 +83,22 @@ class PersistentVolume(_message.Message):
     def restore(self) -> _objects_pb2.VolumeRestore:
         """The most recent request to restore the volume from a backup. Since 0.9."""
 
+    @_builtins.property
+    def protection(self) -> _objects_pb2.VolumeProtection:
+        """The settings of a protected volume. This field and the following fields exist since 0.10."""
+
+    @_builtins.property
+    def standby(self) -> Global___StandbyStatus:
+        """Absent if the volume is not protected or has no data."""
+
+    @_builtins.property
+    def switch(self) -> _objects_pb2.VolumeSwitch:
+        """The most recent conversion, failover or revert."""
+
+    @_builtins.property
+    def failovers(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.VolumeFailover]:
+        """The failovers that no user has acknowledged."""
+
     def __init__(
         self,
         *,
@@ -98,10 +118,14 @@ class PersistentVolume(_message.Message):
         last_backup_at_ms: _builtins.int | None = ...,
         last_verified_at_ms: _builtins.int | None = ...,
         backup_target: _builtins.str | None = ...,
+        protection: _objects_pb2.VolumeProtection | None = ...,
+        standby: Global___StandbyStatus | None = ...,
+        switch: _objects_pb2.VolumeSwitch | None = ...,
+        failovers: _abc.Iterable[_objects_pb2.VolumeFailover] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "backup_target", b"backup_target", "deleted_at_ms", b"deleted_at_ms", "expires_at_ms", b"expires_at_ms", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "restore", b"restore"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "_protection", b"_protection", "_standby", b"_standby", "_switch", b"_switch", "backup_target", b"backup_target", "deleted_at_ms", b"deleted_at_ms", "expires_at_ms", b"expires_at_ms", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "protection", b"protection", "restore", b"restore", "standby", b"standby", "switch", b"switch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "backup_target", b"backup_target", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "drive", b"drive", "expires_at_ms", b"expires_at_ms", "id", b"id", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "restore", b"restore", "revision", b"revision", "state", b"state", "task_ids", b"task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "_protection", b"_protection", "_standby", b"_standby", "_switch", b"_switch", "backup_target", b"backup_target", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "drive", b"drive", "expires_at_ms", b"expires_at_ms", "failovers", b"failovers", "id", b"id", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "protection", b"protection", "restore", b"restore", "revision", b"revision", "standby", b"standby", "state", b"state", "switch", b"switch", "task_ids", b"task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__backup_target: _TypeAlias = _typing.Literal["backup_target"]  # noqa: Y015
     _WhichOneofArgType__backup_target: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target"]  # noqa: Y015
@@ -113,6 +137,12 @@ class PersistentVolume(_message.Message):
     _WhichOneofArgType__last_backup_at_ms: _TypeAlias = _typing.Literal["_last_backup_at_ms", b"_last_backup_at_ms"]  # noqa: Y015
     _WhichOneofReturnType__last_verified_at_ms: _TypeAlias = _typing.Literal["last_verified_at_ms"]  # noqa: Y015
     _WhichOneofArgType__last_verified_at_ms: _TypeAlias = _typing.Literal["_last_verified_at_ms", b"_last_verified_at_ms"]  # noqa: Y015
+    _WhichOneofReturnType__protection: _TypeAlias = _typing.Literal["protection"]  # noqa: Y015
+    _WhichOneofArgType__protection: _TypeAlias = _typing.Literal["_protection", b"_protection"]  # noqa: Y015
+    _WhichOneofReturnType__standby: _TypeAlias = _typing.Literal["standby"]  # noqa: Y015
+    _WhichOneofArgType__standby: _TypeAlias = _typing.Literal["_standby", b"_standby"]  # noqa: Y015
+    _WhichOneofReturnType__switch: _TypeAlias = _typing.Literal["switch"]  # noqa: Y015
+    _WhichOneofArgType__switch: _TypeAlias = _typing.Literal["_switch", b"_switch"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__backup_target) -> _WhichOneofReturnType__backup_target | None: ...
     @_typing.overload
@@ -123,8 +153,66 @@ class PersistentVolume(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__last_backup_at_ms) -> _WhichOneofReturnType__last_backup_at_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__last_verified_at_ms) -> _WhichOneofReturnType__last_verified_at_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__protection) -> _WhichOneofReturnType__protection | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__standby) -> _WhichOneofReturnType__standby | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__switch) -> _WhichOneofReturnType__switch | None: ...
 
 Global___PersistentVolume: _TypeAlias = PersistentVolume  # noqa: Y015
+
+@_typing.final
+class StandbyStatus(_message.Message):
+    """The status of a protected volume's copy on another node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STATE_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
+    LAG_S_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    GROUP_FIELD_NUMBER: _builtins.int
+    state: _builtins.str
+    """PREPARING (the first copy or the fence is not in place yet), READY, LAGGING (beyond the lag limit), BROKEN (the
+    standby cannot be created, updated or used), PRIMARY_DOWN (and no failover has started) or FAILING_OVER.
+    """
+    node_id: _builtins.str
+    """Empty until a node has been chosen."""
+    captured_at_ms: _builtins.int
+    """The time and the age of the newest complete snapshot on the standby. Absent if there is no such snapshot."""
+    lag_s: _builtins.float
+    message: _builtins.str
+    """The reason for a state other than READY."""
+    @_builtins.property
+    def group(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of all volumes that are replicated together, including this volume."""
+
+    def __init__(
+        self,
+        *,
+        state: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        captured_at_ms: _builtins.int | None = ...,
+        lag_s: _builtins.float | None = ...,
+        message: _builtins.str = ...,
+        group: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_captured_at_ms", b"_captured_at_ms", "_lag_s", b"_lag_s", "captured_at_ms", b"captured_at_ms", "lag_s", b"lag_s"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_captured_at_ms", b"_captured_at_ms", "_lag_s", b"_lag_s", "captured_at_ms", b"captured_at_ms", "group", b"group", "lag_s", b"lag_s", "message", b"message", "node_id", b"node_id", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__captured_at_ms: _TypeAlias = _typing.Literal["captured_at_ms"]  # noqa: Y015
+    _WhichOneofArgType__captured_at_ms: _TypeAlias = _typing.Literal["_captured_at_ms", b"_captured_at_ms"]  # noqa: Y015
+    _WhichOneofReturnType__lag_s: _TypeAlias = _typing.Literal["lag_s"]  # noqa: Y015
+    _WhichOneofArgType__lag_s: _TypeAlias = _typing.Literal["_lag_s", b"_lag_s"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__captured_at_ms) -> _WhichOneofReturnType__captured_at_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__lag_s) -> _WhichOneofReturnType__lag_s | None: ...
+
+Global___StandbyStatus: _TypeAlias = StandbyStatus  # noqa: Y015
 
 @_typing.final
 class ListVolumesRequest(_message.Message):

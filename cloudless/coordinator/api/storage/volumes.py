@@ -58,6 +58,7 @@ class VolumeHandlers:
             ]
         messages = [to_volume_message(volume) for volume in matches if may_see(volume.namespace)]
         _add_backup_times(view, messages)
+        _add_standbys(view, messages, self._access.clock.wall_ms())
         return pb.ListVolumesResponse(header=self._access.header(), volumes=messages)
 
     async def GetVolume(self, request: pb.GetVolumeRequest, context: Any) -> pb.GetVolumeResponse:
@@ -73,6 +74,7 @@ class VolumeHandlers:
             copies=[to_volume_message(volume) for volume in matches if volume.state == COPY],
         )
         _add_backup_times(view, [response.volume, *response.copies])
+        _add_standbys(view, [response.volume], self._access.clock.wall_ms())
         return response
 
     async def InspectVolumes(self, request: pb.InspectVolumesRequest, context: Any) -> pb.InspectVolumesResponse:
@@ -245,6 +247,13 @@ def _add_backup_times(view: View, messages: list[pb.PersistentVolume]) -> None:
         add_backup_times(view, messages)
 
 
+def _add_standbys(view: View, messages: list[pb.PersistentVolume], now_ms: int) -> None:
+    if any(message.HasField("protection") for message in messages):  # other clusters do not load the standby code
+        from cloudless.coordinator.api.storage.standby_messages import add_standbys
+
+        add_standbys(view, messages, now_ms)
+
+
 def to_volume_message(volume: VolumeStatus) -> pb.PersistentVolume:
     return pb.PersistentVolume(
         namespace=volume.namespace,
@@ -260,4 +269,7 @@ def to_volume_message(volume: VolumeStatus) -> pb.PersistentVolume:
         deleted_at_ms=volume.deleted_at_ms or None,
         expires_at_ms=volume.expires_at_ms or None,
         move=codec.to_message(volume.move, objects_pb2.VolumeMove) if volume.move is not None else None,
+        protection=codec.to_message(volume.protection, objects_pb2.VolumeProtection) if volume.protection else None,
+        switch=codec.to_message(volume.switch, objects_pb2.VolumeSwitch) if volume.switch else None,
+        failovers=[codec.to_message(failover, objects_pb2.VolumeFailover) for failover in volume.failovers],
     )

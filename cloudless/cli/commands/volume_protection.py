@@ -1,0 +1,160 @@
+"""The `volume` commands that manage standbys: `protect`, `unprotect`, `failover` and `acknowledge`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from cloudless.cli.options.confirmation import accepts_yes
+from cloudless.cli.options.durations import Duration
+from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.name_completion import VOLUME
+from cloudless.cli.options.volume_backups import request_id_option, wait_options
+
+_if_revision_option = click.option(
+    "--if-revision", default=0, metavar="N", help="Apply the change only if the volume is still at revision N."
+)
+
+
+@click.command(cls=Command)
+@click.argument("name", type=VOLUME)
+@click.option(
+    "--failover",
+    type=click.Choice(["manual", "auto"]),
+    help="Whether you or the cluster promotes the standby if the volume's node fails. Default: manual.",
+)
+@click.option("--interval", "interval_s", type=Duration(), help="Time between updates of the standby. Default: 10s.")
+@click.option(
+    "--max-lag",
+    "max_lag_s",
+    type=Duration(),
+    help="Report a standby that is further behind, and do not promote it automatically. Default: 60s, but at least "
+    "twice the interval.",
+)
+@click.option(
+    "--stop-after",
+    "stop_after_s",
+    type=Duration(),
+    help="With automatic failover, stop the tasks if their node is isolated for this long. Default: 15s.",
+)
+@click.option(
+    "--stop-grace", "stop_grace_s", type=Duration(), help="Time that an isolated task has to exit. Default: 5s."
+)
+@click.option("--dry-run", is_flag=True, help="Show the guarantees and the price without changing anything.")
+@wait_options
+@_if_revision_option
+@request_id_option
+@accepts_yes
+def protect(
+    name: str, dry_run: bool, wait: bool, wait_timeout: float, if_revision: int, request_id: str, **settings: Any
+) -> None:
+    """Keep a standby copy of volume NAME on another node.
+
+    The volumes that must be on the same node are protected too. Their tasks restart once while the data moves to Btrfs.
+    Replication is asynchronous, so a failover loses the most recent writes. A standby does not replace backups.
+
+    Run the command again to change settings. The settings that you omit keep their values.
+    """
+    from cloudless.cli.output.formats import show_fields
+    from cloudless.cli.output.standby_views import describe_guarantees, show_outcome
+    from cloudless.client.operations.volumes.volume_protection import protect_volume, wait_protected
+    from cloudless.core.text.qualified_names import qualified
+
+    if dry_run and wait:
+        raise click.UsageError("--dry-run cannot be combined with --wait")
+    options = current()
+    namespace, name = options.target(name)
+    with options.client() as client:
+        response = protect_volume(
+            client, namespace, name, settings, dry_run=dry_run, request_id=request_id, if_revision=if_revision
+        )
+        if options.output not in ("json", "yaml", "name"):
+            show_fields(options, describe_guarantees(response, qualified(namespace, name)))
+        volumes = wait_protected(client, namespace, name, wait_timeout) if wait else response.volumes
+    is_ready = all(volume.standby.state == "READY" for volume in volumes)
+    outcome = "is protected" if is_ready else "will be protected when its standby is ready; see `cloudless volume list`"
+    show_outcome(options, response, volumes, "would be protected (dry run)" if dry_run else outcome)
+
+
+@click.command(cls=Command)
+@click.argument("name", type=VOLUME)
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@_if_revision_option
+@request_id_option
+def unprotect(name: str, yes: bool, **write: Any) -> None:
+    """Stop replicating volume NAME, and delete its standby and its snapshots.
+
+    This also applies to the volumes that are protected together with NAME. The tasks keep running, and the data stays
+    on Btrfs.
+    """
+    from cloudless.cli.interaction.volume_prompts import build_prompt, confirm
+    from cloudless.cli.output.formats import show_done
+    from cloudless.client.operations.volumes.volume_protection import unprotect_volume
+    from cloudless.core.text.qualified_names import qualified
+
+    options = current()
+    namespace, name = options.target(name)
+    with options.client() as client:
+        if not yes and (affected := unprotect_volume(client, namespace, name, dry_run=True)):
+            question = "Delete the standby and the snapshots? A failover will no longer be possible."
+            confirm(build_prompt(client, affected, question))
+        volumes = unprotect_volume(client, namespace, name, **write)
+    for volume in volumes:
+        show_done(options, "volume", qualified(namespace, volume.name), "is no longer protected")
+    if not volumes:
+        show_done(options, "volume", qualified(namespace, name), "is not protected")
+
+
+@click.command(cls=Command)
+@click.argument("name", type=VOLUME)
+@click.option(
+    "--yes",
+    "-y",
+    is_flag=True,
+    help="Do not ask for confirmation. If no fence stops the old tasks, this also confirms that their host is off.",
+)
+@wait_options
+@_if_revision_option
+@request_id_option
+def failover(name: str, yes: bool, wait: bool, wait_timeout: float, **write: Any) -> None:
+    """Promote the standby of volume NAME after its node has failed.
+
+    The tasks start on the standby's node, without the writes that the standby had not received. If the old node
+    returns, its data is kept as a copy. While the node is online, use `volume move`, which loses nothing.
+    """
+    from cloudless.cli.interaction.failover_prompt import confirm_failover
+    from cloudless.cli.output.standby_views import describe_loss, show_outcome
+    from cloudless.client.operations.volumes.volume_protection import plan_failover, start_failover, wait_failed_over
+
+    options = current()
+    namespace, name = options.target(name)
+    with options.client() as client:
+        host_is_off = yes or confirm_failover(client, plan_failover(client, namespace, name))
+        response = start_failover(client, namespace, name, host_is_off=host_is_off, **write)
+        for line in describe_loss(response) if yes else ():
+            click.echo(line, err=True)
+        volumes = wait_failed_over(client, namespace, name, response.order, wait_timeout) if wait else response.volumes
+    action = "failed over" if all(volume.node_id == response.to_node_id for volume in volumes) else "is failing over"
+    show_outcome(options, response, volumes, f"{action} to node {response.to_node_id}")
+
+
+@click.command(cls=Command)
+@click.argument("name", type=VOLUME)
+@_if_revision_option
+@request_id_option
+@accepts_yes
+def acknowledge(name: str, **write: Any) -> None:
+    """Remove the failovers of volume NAME from the problem list. No data is deleted."""
+    from cloudless.cli.output.formats import show_done
+    from cloudless.client.operations.volumes.volume_protection import acknowledge_failover
+    from cloudless.core.text.qualified_names import qualified
+
+    options = current()
+    namespace, name = options.target(name)
+    with options.client() as client:
+        volumes = acknowledge_failover(client, namespace, name, **write)
+    for volume in volumes:
+        show_done(options, "volume", qualified(namespace, volume.name), "failover acknowledged")
+    if not volumes:
+        show_done(options, "volume", qualified(namespace, name), "has no failover to acknowledge")

@@ -1,0 +1,110 @@
+"""Compute the status of standbys, which `volume list`, the problem list and the metrics all report."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum
+
+from cloudless.core.model import VolumeProtection, VolumeStandby
+from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
+from cloudless.core.standbys.failover import check_primary, find_failover_obstacle, is_automatic
+from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, is_pooled, list_protected_groups
+from cloudless.core.standbys.standby_choice import check_pool
+from cloudless.core.standbys.standby_records import is_failing_over
+from cloudless.core.standbys.switch_records import get_switch
+from cloudless.core.state.cluster_view import View
+from cloudless.core.volumes.standby_state import find_standby
+from cloudless.core.volumes.volume_fencing import is_fence_enforced, list_writers
+
+
+class StandbyState(Enum):
+    """The state of a group's standby.
+
+    PREPARING     the first copy or the fence is not in place yet
+    READY         the standby is complete and within the lag limit
+    LAGGING       the standby is complete, but exceeds the lag limit
+    BROKEN        the standby cannot be created, updated or used
+    PRIMARY_DOWN  the current data is unavailable, and no failover has started
+    FAILING_OVER  the standby is being promoted
+    """
+
+    PREPARING = "PREPARING"
+    READY = "READY"
+    LAGGING = "LAGGING"
+    BROKEN = "BROKEN"
+    PRIMARY_DOWN = "PRIMARY_DOWN"
+    FAILING_OVER = "FAILING_OVER"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StandbyStatus:
+    """The status of a group's standby. `lag_s` is None without a complete copy, and `message` explains the state."""
+
+    group: VolumeGroup
+    settings: VolumeProtection
+    state: StandbyState
+    node_id: str
+    captured_at_ms: int
+    lag_s: float | None
+    message: str
+
+
+def list_standby_statuses(view: View, now_ms: int) -> list[StandbyStatus]:
+    return [_build_status(view, group, now_ms) for group in list_protected_groups(view)]
+
+
+def _build_status(view: View, group: VolumeGroup, now_ms: int) -> StandbyStatus:
+    settings, complete = group.protection, find_complete_standby(view, group)
+    assert settings is not None, "cannot describe the standby: the group is not protected"
+    standbys = [standby for record in group.records if (standby := find_standby(view, record))]
+    lag_s = _compute_lag_s(complete, now_ms) if complete else None
+    state, message = (
+        _find_outage(view, group, standbys)
+        or _find_error(view, standbys)
+        or _find_progress(view, group, settings, lag_s)
+    )
+    return StandbyStatus(
+        group=group,
+        settings=settings,
+        state=state,
+        node_id=next((standby.node_id for standby in standbys if standby.node_id), ""),
+        captured_at_ms=complete.captured_at_ms if complete else 0,
+        lag_s=lag_s,
+        message=message,
+    )
+
+
+def _compute_lag_s(standby: VolumeStandby, now_ms: int) -> float:
+    """Return the age of the snapshot. The leader's measurement is a lower bound that does not depend on wall clocks."""
+    return max(now_ms - standby.captured_at_ms, standby.age_ms if standby.age_ms < UNKNOWN_AGE_MS else 0) / 1000
+
+
+def _find_outage(view: View, group: VolumeGroup, standbys: list[VolumeStandby]) -> tuple[StandbyState, str] | None:
+    for record in filter(is_failing_over, group.records):
+        return StandbyState.FAILING_OVER, get_switch(record).message
+    if not (cause := check_primary(view, group)):
+        return None
+    wait = next((standby.failover_wait for standby in standbys if standby.failover_wait), "")
+    detail = find_failover_obstacle(view, group) or (wait if is_automatic(group) else "failover is set to manual")
+    return StandbyState.PRIMARY_DOWN, f"{cause}; {detail}" if detail else cause
+
+
+def _find_error(view: View, standbys: list[VolumeStandby]) -> tuple[StandbyState, str] | None:
+    for standby in standbys:
+        if error := standby.error or (standby.node_id and check_pool(view, standby.node_id, standby.agent_id)):
+            return StandbyState.BROKEN, error
+    return None
+
+
+def _find_progress(
+    view: View, group: VolumeGroup, settings: VolumeProtection, lag_s: float | None
+) -> tuple[StandbyState, str]:
+    if not all(is_pooled(view, record) for record in group.records):
+        return StandbyState.PREPARING, f"moving the data into the pool of node {group.node_id}"
+    if lag_s is None:
+        return StandbyState.PREPARING, "transferring the first copy"
+    if lag_s > settings.max_lag_s:
+        return StandbyState.LAGGING, f"the lag exceeds the limit of {settings.max_lag_s:g} s"
+    if is_automatic(group) and not all(map(is_fence_enforced, list_writers(view, group.records))):
+        return StandbyState.PREPARING, f"waiting for node {group.node_id} to acknowledge the fence"
+    return StandbyState.READY, ""
