@@ -51,6 +51,7 @@ from cloudless.agent.network.component_factory import build_parts
 from cloudless.agent.network.service_map_disk_cache import MapFiles
 from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.agent.node_description import NodeDescription
+from cloudless.agent.pool.loader import PoolLoader
 from cloudless.agent.state.artifacts import ArtifactStore
 from cloudless.agent.state.database_file_detection import inspect_claim
 from cloudless.agent.state.devices import DeviceMonitor
@@ -129,6 +130,7 @@ class Components:
         self.network = ServiceNetwork(host, self._clock, self._on_changed, lambda: self._contact.unanswered_s())
         self._build_stores()
         self._build_runner()
+        self._build_pool()
 
     async def open(self) -> None:
         """Start the servers, recover the existing tasks, and prepare the coordinator sessions. Raises StartupError."""
@@ -141,6 +143,7 @@ class Components:
         self._node = await self._describe(head)
         self._node.condition_sources.append(self._docker_health.list_conditions)
         self._node.condition_sources.append(self.network.list_conditions)
+        self._node.condition_sources.append(self._pool.list_conditions)
         snap = DockerSnapWarning(self._settings.data_dir, lambda: self._docker.engine_info.snap, self._clock.wall_ms)
         self._node.condition_sources.append(snap.list_conditions)
         self._build_links()
@@ -166,6 +169,7 @@ class Components:
             self._build_image_collector().run(),
             self._logs.run(),
             self._trash.run(),
+            self._pool.run(),
             self._image_upkeep.run(),
             self._devices.run(),
             self._drives.run(),
@@ -274,6 +278,13 @@ class Components:
             logs=self._logs,
         )
 
+    def _build_pool(self) -> None:
+        data_dir, reserve_mb = self._settings.data_dir, self._settings.disk_reserve_mb
+        self._pool = PoolLoader(
+            data_dir, reserve_mb, self._volumes, self.runner, self._image_volumes, self._clock, self._on_changed
+        )
+        self._volumes.pool = self._pool
+
     def _find_namespace(self, task_id: str) -> str | None:
         task = self.runner.tasks.get(task_id)
         return task.desired.namespace if task is not None else None
@@ -339,6 +350,7 @@ class Components:
             head.place, get_location_id(self._settings.data_dir, read_boot_id()), self._clock.monotonic_s()
         )
         head = await start_incarnation(head, self._journal, self._clock.wall_ms(), secrets.token_hex(8))
+        await self._pool.open()
         await self._volumes.load(head.agent_id)
         await self._trash.load()
         await self._logs.load()
@@ -396,6 +408,7 @@ class Components:
     def _set_feature_level(self, level: str) -> None:
         self._image_upkeep.set_feature_level(level)
         self._logs.set_feature_level(level)
+        self._pool.set_feature_level(level)
 
     def _start_standby_downloader(self, downloads: Collection[StandbyDownload]) -> None:
         """Create the downloader when the node gets its first standby. The downloader receives all later lists."""
@@ -435,6 +448,7 @@ class Components:
             self._drives,
             counts_gpus=self._settings.capacity.gpus == DETECT,
             describe_network=self.network.describe,
+            describe_pool=self._pool.describe_features,
             condition_sources=[self._disk_space.list_conditions, self._memory.list_conditions, reserve.list_conditions],
         )
 

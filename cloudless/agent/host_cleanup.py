@@ -2,19 +2,22 @@
 
 The private keys of routes and the containers of finished tasks are always removed. Secrets, registry logins and loaded
 images are removed only if no tasks are running; a reinstalled agent fetches them again. The journal, the identity and
-the volumes are kept.
+the volumes are kept. An unused volume pool is unmounted.
 """
 
 from __future__ import annotations
 
+import asyncio
 import shutil
 from contextlib import closing
 from dataclasses import dataclass
 
+from cloudless.adapters.btrfs.pool_file import PoolFile
 from cloudless.adapters.docker import DockerExecutor, Engine
 from cloudless.adapters.docker.images.pushed_images import list_tags, remove_tags
 from cloudless.agent.network.service_map_disk_cache import SECRETS_DIRECTORY
 from cloudless.agent.state.journal import Journal
+from cloudless.agent.state.pool_layout import POOL, POOL_FILE
 from cloudless.core.network.kernel.local_task_ports import ACTIVE_STATES
 from cloudless.errors import ExecutorError
 from cloudless.settings import AgentSettings
@@ -53,6 +56,12 @@ async def clean_up_host(settings: AgentSettings) -> CleanupResult:
                 f"cannot remove the secrets in directory {directory}; delete the directory manually before you "
                 "decommission this host"
             )
+    if not running:
+        mount_point = settings.data_dir / POOL
+        try:
+            await asyncio.to_thread(PoolFile(settings.data_dir / POOL_FILE, mount_point).unmount)
+        except OSError as error:
+            faults.append(f"cannot unmount the volume pool ({error.strerror}): run `umount {mount_point}`")
     return CleanupResult(tuple(sorted(running)), tuple(faults))
 
 

@@ -55,6 +55,7 @@ class NodeDescription:
     restarting: bool = False
     shutdown: NodeCondition | None = None
     describe_network: Callable[[], NodeNetwork | None] = lambda: None
+    describe_pool: Callable[[], dict[str, str]] = dict
     condition_sources: list[Callable[[], Iterable[NodeCondition]]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -73,8 +74,8 @@ class NodeDescription:
             faults[START] = self.shutdown.message
         containers = self.docker.offered
         gpus = max(self.start.capacity.gpus, len(self.devices.gpus) if self.counts_gpus else 0)
-        gpu_faults = self._find_gpu_problems(gpus)
-        faults |= gpu_faults
+        features = self._find_gpu_problems(gpus) | self.describe_pool()
+        faults |= features
         drivers = [DRIVER + name for name in self.docker.volume_drivers] if containers else []
         return replace(
             self.start,
@@ -91,7 +92,7 @@ class NodeDescription:
                 *self.start.capabilities,
                 *self.drives.features,
                 *drivers,
-                *(feature for feature, fault in gpu_faults.items() if not fault),
+                *(feature for feature, fault in features.items() if not fault),
             ),
         )
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO
+
+_AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 
 def write_durably(path: Path, content: str | bytes) -> None:
@@ -44,6 +47,19 @@ def remove_durably(path: Path) -> None:
     """Remove `path` if it exists, and sync its directory to disk."""
     path.unlink(missing_ok=True)
     sync_directory(path.parent)
+
+
+def exchange_durably(first: Path, second: Path) -> None:
+    """Atomically swap two entries of one directory, and sync the directory to disk. Raises OSError."""
+    import ctypes
+
+    libc = ctypes.CDLL(None, use_errno=True)
+    if not hasattr(libc, "renameat2"):
+        raise OSError(errno.ENOSYS, "the C library does not support renameat2")
+    if libc.renameat2(_AT_FDCWD, os.fsencode(first), _AT_FDCWD, os.fsencode(second), _RENAME_EXCHANGE) != 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number), str(second))
+    sync_directory(second.parent)
 
 
 def sync_filesystem(path: Path) -> None:

@@ -43,7 +43,7 @@ def check_copy_support() -> str:
 
 async def measure(directory: Path) -> int:
     """Return the disk usage of a directory in bytes. Unreadable files are not counted."""
-    arguments = ("du", "-sk", str(directory))
+    arguments = ("du", "-skH", str(directory))
     process = await asyncio.create_subprocess_exec(*arguments, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     try:
         output, _ = await process.communicate()

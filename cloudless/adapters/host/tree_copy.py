@@ -61,6 +61,8 @@ def install(tree: Path, top: Path, path: str) -> None:
     have it mounted. After a crash it may have only some of the entries; installing another copy adds the rest.
     """
     relative = PurePosixPath(path)
+    if not relative.name:
+        top = top.resolve()  # a protected volume is a symlink into the pool
     parent_top, name = (top, relative.name) if relative.name else (top.parent, top.name)
     with _open_directory(parent_top, str(relative.parent)) as parent:
         if not os.path.lexists(parent / name):

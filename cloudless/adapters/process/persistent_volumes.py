@@ -37,6 +37,7 @@ def lock_volumes(
             path = request.volumes.get(volume.name)
             if path is None:
                 continue
+            path = path.resolve()  # a protected volume is a symlink into the pool
             path.mkdir(mode=MODE, exist_ok=True)
             handle = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
             stack.callback(os.close, handle)

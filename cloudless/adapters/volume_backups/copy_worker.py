@@ -53,6 +53,10 @@ class CopyWorker:
             self._run_pass(live=True)
         return {"method": "reflink" if can_clone else "freeze"}
 
+    def update_live(self) -> dict[str, Any]:
+        self._run_pass(live=True)
+        return {"updated": True}
+
     def copy_frozen(self) -> dict[str, Any]:
         started_at_ms = time.time_ns() // 1_000_000
         self._run_pass(live=False)
@@ -94,7 +98,12 @@ class CopyWorker:
 def main() -> None:
     try:
         worker = CopyWorker(**json.loads(sys.stdin.readline()))
-        steps = {"copy_live": worker.copy_live, "copy_frozen": worker.copy_frozen, "finish": worker.finish}
+        steps = {
+            "copy_live": worker.copy_live,
+            "update_live": worker.update_live,
+            "copy_frozen": worker.copy_frozen,
+            "finish": worker.finish,
+        }
         for line in sys.stdin:
             _send(steps[json.loads(line)]())
     except BackupError as error:

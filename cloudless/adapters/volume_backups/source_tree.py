@@ -63,6 +63,7 @@ class TreeUsage:
     size_bytes: int = 0
     disk_bytes: int = 0
     inodes: int = 0
+    file_count: int = 0
     devices: set[int] = field(default_factory=set)
 
     def add(self, entry: SourceEntry, on_entry: Callable[[], None]) -> None:
@@ -70,6 +71,7 @@ class TreeUsage:
         status = entry.status
         self.inodes += 1
         if stat.S_ISREG(status.st_mode):
+            self.file_count += 1
             self.size_bytes += status.st_size
             self.disk_bytes += status.st_blocks * 512 // max(1, status.st_nlink)
         elif stat.S_ISDIR(status.st_mode):

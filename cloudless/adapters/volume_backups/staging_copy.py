@@ -36,6 +36,10 @@ class StagingCopy:
         result = await self._run_step("copy_live")
         self.method, self.captured_at_ms = result["method"], result.get("captured_at_ms", 0)
 
+    async def update_live(self) -> None:
+        """Run a single live pass, which reuses the files that an earlier worker has copied."""
+        await self._run_step("update_live")
+
     async def copy_frozen(self) -> None:
         """Make the copy consistent. Nothing may write to the volumes during this call."""
         self.captured_at_ms = (await self._run_step("copy_frozen"))["captured_at_ms"]

@@ -45,6 +45,7 @@ class TreeSync:
     def run(self, source: Path, *, live: bool) -> None:
         """Run one pass. Raises BackupError or OSError."""
         self._live, self.file_count, self.size_bytes = live, 0, 0
+        remove_tree(self._links)  # left by an interrupted pass
         self._links.mkdir()
         with open_entry(source) as top, _open(self._staging, os.O_DIRECTORY) as staging_fd:
             self._sync_entry(top, staging_fd, COPY_NAME)

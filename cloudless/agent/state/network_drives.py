@@ -16,6 +16,7 @@ from pathlib import Path
 from loguru import logger
 
 from cloudless.adapters.host.mounts import AUTOMOUNT, Mount, find_drives
+from cloudless.agent.state.pool_layout import POOL
 from cloudless.core.model import Volume
 from cloudless.core.tasks.network_drives import MOUNT
 
@@ -38,6 +39,7 @@ class DriveMonitor:
         find: Callable[[Iterable[Path]], Mapping[str, Mount]] = find_drives,
     ) -> None:
         self._local_dirs = (Path("/"), *local_dirs)
+        self._pools = {str(directory.resolve() / POOL) for directory in self._local_dirs[1:]}
         self._on_change = on_change
         self._find = find
         self._pending_checks: dict[str, asyncio.Future[None]] = {}
@@ -51,7 +53,7 @@ class DriveMonitor:
         except OSError as error:
             logger.warning("cannot read the mount table of this host: {}", error)
             drives = {}
-        features = tuple(MOUNT + path for path in sorted(drives))
+        features = tuple(MOUNT + path for path in sorted(drives) if path not in self._pools)
         if features != self.features:
             self.features = features
             self._on_change()

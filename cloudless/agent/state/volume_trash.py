@@ -37,6 +37,8 @@ HEADROOM_BYTES, HEADROOM_SHARE = 1 << 30, 0.05
 """Purging starts when the free space above the disk reserve falls below the smaller of these values, so that it happens
 before tasks are affected.
 """
+POOL_PURGE_PERIOD_S = 60.0
+"""How long a pool must be full before each purge, because Btrfs frees the space of deleted data in the background."""
 PURGE_REPORTS_MAX = 100
 """The part of `NODE_TRASH_MAX` that is reserved for reporting early purges."""
 PURGE_REPORT_S = 7 * 24 * 3600.0
@@ -82,6 +84,7 @@ class VolumeTrash:
         self._lock = asyncio.Lock()
         self._is_changed = False
         self._checkpoint_due_s = 0.0
+        self._pool_purge_due_s = clock.monotonic_s() + POOL_PURGE_PERIOD_S
         self._wall_offset_ms = self._measure_wall_offset()
 
     def has(self, volume_id: str) -> bool:
@@ -217,6 +220,7 @@ class VolumeTrash:
         await self._expire(now_s)
         await self._remove_purged_data()
         await self._relieve_shortage()
+        await self._relieve_pool_shortage(now_s)
         await self._update_fault()
         if self._entries and abs(self._measure_wall_offset() - self._wall_offset_ms) > CLOCK_DRIFT_MAX_MS:
             self._mark_changed()
@@ -240,6 +244,8 @@ class VolumeTrash:
             metadata = self._entries[volume_id].metadata
             if sum(map(self.has, self._entries)) > retained_max:
                 reason = f"the node exceeded its limit of {retained_max} deleted volumes in the trash"
+            elif self._volumes.is_pooled(volume_id):
+                continue  # a pool file does not return space to the disk
             elif not (reason := await self._confirm_disk_shortage()):
                 return
             elif not await asyncio.to_thread(self._files.has_data, metadata):
@@ -248,6 +254,15 @@ class VolumeTrash:
             with suppress(OSError):  # the report must survive a crash during a long removal, but the disk may be full
                 await self._write_checkpoint()
             await self._remove_purged_data()
+
+    async def _relieve_pool_shortage(self, now_s: float) -> None:
+        if self._volumes.pool is not None and self._volumes.pool.is_full:
+            if now_s < self._pool_purge_due_s:
+                return
+            pooled = (id for id in self._entries if self._volumes.is_pooled(id) and id not in self._unresolved)
+            if oldest := next(filter(self.has, pooled), ""):
+                await self.purge(oldest, "the node's volume pool was almost full")
+        self._pool_purge_due_s = now_s + POOL_PURGE_PERIOD_S
 
     async def _update_fault(self) -> None:
         has_volumes = await asyncio.to_thread(self._volumes_dir.is_dir)

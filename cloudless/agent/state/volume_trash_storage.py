@@ -13,7 +13,6 @@ Deleting and purging only rename the metadata file, so both work on a full disk.
 from __future__ import annotations
 
 import json
-import shutil
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -22,6 +21,14 @@ from pathlib import Path
 from loguru import logger
 
 from cloudless.adapters.host.durable_files import sync_directory, write_durably
+from cloudless.agent.state.pool_layout import (
+    CONTENT,
+    POOL_STAGING,
+    SUBVOLUMES,
+    is_pooled,
+    link_subvolume,
+    remove_volume_directory,
+)
 from cloudless.agent.state.volumes import (
     CLAIM_DATA,
     METADATA_DIR,
@@ -32,6 +39,7 @@ from cloudless.agent.state.volumes import (
     encode_metadata,
     volume_path,
 )
+from cloudless.core.model import HeldVolume
 from cloudless.core.volumes.names import is_claim
 
 DELETED, PURGING, RESTORING = ".deleted", ".purging", ".restoring"
@@ -106,10 +114,7 @@ class TrashFiles:
     def remove_data(self, volume_id: str) -> None:
         """Remove the directory of a volume that is marked as purging. Raises OSError."""
         sync_directory(self._metadata_dir)  # after a crash, a partly removed volume must not appear restorable
-        path = volume_path(self._data_dir, volume_id)
-        if path.is_dir():
-            shutil.rmtree(path)
-            sync_directory(path.parent)
+        remove_volume_directory(volume_path(self._data_dir, volume_id))
         with suppress(FileNotFoundError):
             self._metadata_path(volume_id, PURGING).rename(self._metadata_path(volume_id, TOMBSTONE_SUFFIX))
 
@@ -122,7 +127,9 @@ class TrashFiles:
         source, target = self._find_rename(deleted, restored)
         document = {**json.loads(encode_metadata(restored)), "source": json.loads(encode_metadata(deleted))}
         write_durably(self._metadata_path(restored.volume.id, RESTORING), json.dumps(document))
-        if restored.created:
+        if restored.created and is_pooled(volume_path(self._data_dir, deleted.volume.id)):
+            self._restore_subvolume(deleted.volume, restored.volume)
+        elif restored.created:
             target.parent.mkdir(mode=MODE, exist_ok=True)
             source.rename(target)
         self._finish_restore(deleted, restored)
@@ -160,6 +167,25 @@ class TrashFiles:
                 )
                 results.append((deleted.volume.id, None))
         return results
+
+    def _restore_subvolume(self, deleted: HeldVolume, restored: HeldVolume) -> None:
+        """Restore a volume in the pool from a snapshot. Creating the symlink is the commit point."""
+        from cloudless.adapters.btrfs.subvolumes import create_snapshot, delete_subvolume
+
+        staging = self._data_dir / POOL_STAGING / f"undelete-{restored.id}"
+        delete_subvolume(staging)
+        create_snapshot(self._data_dir / SUBVOLUMES / deleted.id, staging, read_only=False)
+        if is_claim(deleted.name) != is_claim(restored.name):
+            content = staging / CONTENT
+            previous = content.rename(staging / f".{deleted.id}")
+            if is_claim(deleted.name):
+                (previous / CLAIM_DATA).rename(content)
+            else:
+                content.mkdir(mode=MODE)
+                previous.rename(content / CLAIM_DATA)
+        delete_subvolume(self._data_dir / SUBVOLUMES / restored.id)  # left by an attempt that was rolled back
+        staging.rename(self._data_dir / SUBVOLUMES / restored.id)
+        link_subvolume(self._data_dir, restored.id, volume_path(self._data_dir, restored.id))
 
     def _finish_restore(self, deleted: VolumeMetadata, restored: VolumeMetadata) -> None:
         if restored.created:

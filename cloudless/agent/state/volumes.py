@@ -8,6 +8,8 @@
     <data>/volume-notes/<id>.whole  the metadata of a copy from another node, until its directory has been renamed
     <data>/volume-notes/<id>.gone   a tombstone; keeps a task restored from a backup from getting an empty volume
 
+For a volume in the Btrfs pool, `<data>/volumes/<id>` is a symlink (see `pool_layout`).
+
 Deleted volumes that can still be restored are managed by `trash`. Only the agent's user can access `volumes/`; tasks
 reach their volumes through bind mounts.
 
@@ -26,16 +28,17 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 from loguru import logger
 
-from cloudless.adapters.host.durable_files import sync_directory, write_durably
+from cloudless.adapters.host.durable_files import sync_directory, sync_filesystem, write_durably
 from cloudless.adapters.host.permissions import restrict_directory
+from cloudless.agent.state.pool_layout import is_pooled, remove_volume_directory
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume, TaskDesired, Volume
 from cloudless.core.volumes.names import NODE_VOLUMES_MAX, build_volume_name, is_claim
-from cloudless.errors import Conflict, PermanentError, TemporaryError
+from cloudless.errors import Conflict, NotFound, PermanentError, TemporaryError
 
 STAGING_PREFIX = "."
 """The name prefix of a directory that is still being created. Such directories are removed when the agent starts."""
@@ -54,6 +57,25 @@ class VolumeMetadata:
 
     volume: HeldVolume
     created: bool = False
+
+
+class Pool(Protocol):
+    """The node's Btrfs pool, which stores protected volumes."""
+
+    @property
+    def is_full(self) -> bool: ...
+
+    @property
+    def is_broken(self) -> bool: ...
+
+    async def require(self) -> None:
+        """Raise ExecutorUnavailable unless the node's own pool is mounted and writable."""
+
+    async def try_create(self, volume_id: str) -> None:
+        """Put a volume that has no directory yet into the pool, if that is possible."""
+
+    async def admit(self, desired: TaskDesired, notify: Callable[[str], None]) -> None:
+        """Move a task's unused protected volumes into the pool. Every task must call this before it opens volumes."""
 
 
 def volume_path(data_dir: Path, volume_id: str) -> Path:
@@ -78,6 +100,8 @@ class VolumeStore:
         self._deleting: set[str] = set()
         self._databases: dict[str, str] = {}
         self._reserved = 0
+        self._pooled_ids: set[str] = set()
+        self.pool: Pool | None = None
         self._metadata_lock = asyncio.Lock()
         self.deleted_ids: set[str] = set()
         """The IDs of volumes that were deleted or are due for deletion. These volumes are never imported or created
@@ -87,7 +111,7 @@ class VolumeStore:
     @property
     def volumes(self) -> tuple[HeldVolume, ...]:
         """All volumes on this node, sorted by namespace and name."""
-        volumes = [metadata.volume for metadata in self._metadata.values()]
+        volumes = [self._describe(volume_id) for volume_id in self._metadata]
         volumes = [
             replace(volume, database=self._databases[volume.id]) if volume.id in self._databases else volume
             for volume in volumes
@@ -114,7 +138,8 @@ class VolumeStore:
         for volume in (volume for volume in desired.spec.volumes if volume.name in desired.volume_ids):
             volume_id, name = desired.volume_ids[volume.name], build_volume_name(desired.workload, volume, desired.slot)
             await self.open_volume(
-                HeldVolume(id=volume_id, namespace=desired.namespace, name=name, created_at_ms=desired.created_at_ms)
+                HeldVolume(id=volume_id, namespace=desired.namespace, name=name, created_at_ms=desired.created_at_ms),
+                protected=volume_id in desired.protected_volume_ids,
             )
             if volume.claim or volume.sub_path:
                 await self._ensure_data_directory(volume_id, volume)
@@ -130,9 +155,9 @@ class VolumeStore:
                 hint="to start the task with new, empty volumes, run `cloudless volume release`",
             )
 
-    async def open_volume(self, volume_info: HeldVolume) -> None:
+    async def open_volume(self, volume_info: HeldVolume, *, protected: bool = False) -> None:
         """Write the metadata file for a volume that is new on this node. For an existing volume, check that its
-        directory still exists.
+        directory still exists. A new volume that is `protected` is created in the pool.
 
         Raises ExecutorError, OSError.
         """
@@ -142,9 +167,17 @@ class VolumeStore:
                 hint="run `cloudless volume list` and `cloudless volume list --deleted` to find the data, or "
                 "run `cloudless volume release` to start with an empty volume",
             )
+        if self.pool is not None and self.is_pooled(volume_info.id):
+            await self.pool.require()
         if volume_info.id in self._metadata:
             await self._require_directory(self._metadata[volume_info.id])
-            return
+        else:
+            await self._register(volume_info)
+        is_new = self.has(volume_info.id) and not self._metadata[volume_info.id].created
+        if self.pool is not None and protected and is_new:
+            await self.pool.try_create(volume_info.id)
+
+    async def _register(self, volume_info: HeldVolume) -> None:
         if self._is_full():
             raise PermanentError(
                 f"this node already has {len(self._metadata)} persistent volumes, which is the limit",
@@ -181,23 +214,42 @@ class VolumeStore:
         """Return whether a volume exists on this node and is not being deleted."""
         return volume_id in self._metadata and volume_id not in self._deleting
 
-    async def import_volume(self, volume_info: HeldVolume, staging_dir: Path) -> None:
+    def get(self, volume_id: str) -> HeldVolume:
+        if not self.has(volume_id):
+            raise NotFound(f"the volume with ID {volume_id[:63]!r} is not stored on this node")
+        return self._describe(volume_id)
+
+    def is_pooled(self, volume_id: str) -> bool:
+        """Return whether an active or deleted volume is stored in the pool."""
+        return volume_id in self._pooled_ids
+
+    async def link_to_pool(self, volume_id: str, create_link: Callable[[], None]) -> None:
+        """Run the blocking function that makes a volume's path a symlink into the pool. Raises NotFound, OSError."""
+        async with self._metadata_lock:
+            self.get(volume_id)
+            try:
+                await asyncio.to_thread(create_link)
+            finally:
+                self._detect_pooled(volume_id)
+                self._on_change()
+
+    async def import_volume(self, volume_info: HeldVolume, staging_dir: Path, *, created: bool = True) -> None:
         """Turn the data that was copied into `staging_dir` into a persistent volume on this node.
 
-        The directory must already be synced to disk. Raises OSError, Conflict.
+        The directory must already be synced to disk. It may be a symlink into the pool, whose target does not exist
+        yet unless `created` is true. Raises OSError, Conflict.
         """
         if volume_info.id in self.deleted_ids:
             raise Conflict(f"the copy of volume {volume_info.name} to this node was canceled")
         if self._is_full():  # coordinators would reject the node's report
             raise Conflict(f"this node already has {len(self._metadata)} persistent volumes, which is the limit")
-        await asyncio.to_thread(self._install_copy, volume_info, staging_dir)
-        self._metadata[volume_info.id] = VolumeMetadata(volume_info, created=True)
+        metadata = VolumeMetadata(replace(volume_info, pooled=False), created)
+        await asyncio.to_thread(self._install_copy, metadata, staging_dir)
+        self.attach(metadata)
         if volume_info.id in self.deleted_ids:  # a delete request arrived in the meantime and found no volume
             await self.delete(volume_info.id)
             raise Conflict(f"the copy of volume {volume_info.name} to this node was canceled")
-        logger.info(
-            "received volume {}/{} ({}) from another node", volume_info.namespace, volume_info.name, volume_info.id
-        )
+        logger.info("installed a copy of volume {}/{} ({})", volume_info.namespace, volume_info.name, volume_info.id)
         self._on_change()
 
     async def delete(self, volume_id: str) -> None:
@@ -207,6 +259,8 @@ class VolumeStore:
             return
         self._deleting.add(volume_id)
         try:
+            async with self._metadata_lock:
+                pass  # wait for a running `link_to_pool`
             await asyncio.to_thread(self._delete, volume_id)
             self.deleted_ids.add(volume_id)
             del self._metadata[volume_id]
@@ -238,6 +292,7 @@ class VolumeStore:
         exist on disk. The caller reports the change.
         """
         self._metadata[metadata.volume.id] = metadata
+        self._detect_pooled(metadata.volume.id)
 
     @contextmanager
     def reserve(self) -> Iterator[None]:
@@ -254,6 +309,14 @@ class VolumeStore:
             yield
         finally:
             self._reserved -= 1
+
+    def _describe(self, volume_id: str) -> HeldVolume:
+        volume = self._metadata[volume_id].volume
+        return replace(volume, pooled=True) if self.is_pooled(volume_id) else volume
+
+    def _detect_pooled(self, volume_id: str) -> None:
+        if is_pooled(volume_path(self._data_dir, volume_id)):
+            self._pooled_ids.add(volume_id)
 
     def _is_full(self) -> bool:
         return len(self._metadata) + self._reserved >= NODE_VOLUMES_MAX
@@ -276,7 +339,7 @@ class VolumeStore:
 
     def _create_data_directory(self, volume_id: str, volume: Volume) -> None:
         """Create a volume's data directory if it is missing. Some volumes need it before the executor runs."""
-        path = data_path(self._data_dir, volume_id, volume)
+        path = data_path(self._data_dir, volume_id, volume).resolve()
         path.parent.mkdir(mode=0o700, exist_ok=True)
         with suppress(FileExistsError):
             path.mkdir()
@@ -287,6 +350,7 @@ class VolumeStore:
     def _require_path(self, metadata: VolumeMetadata) -> None:
         restrict_directory(self._data_dir / VOLUMES)
         path = volume_path(self._data_dir, metadata.volume.id)
+        self._detect_pooled(metadata.volume.id)  # the disk may have been mounted since the agent started
         if not path.is_dir():
             raise TemporaryError(
                 f"the directory of volume {metadata.volume.name} is missing: {path}",
@@ -296,32 +360,40 @@ class VolumeStore:
     def start_copy(self, volume_id: str) -> Path:
         """Create an empty staging directory for a volume copy, and return its path.
 
-        After a crash, the directory is removed at the next agent start. Raises TemporaryError if the directories of
-        existing volumes are missing, because their disk may be unmounted and would hide the copy when it is mounted
-        again.
+        After a crash, the directory is removed at the next agent start. Raises TemporaryError.
         """
-        for metadata in tuple(self._metadata.values()):
-            if metadata.created and metadata.volume.id not in self._deleting:
-                self._require_path(metadata)
-        self._create_directories()
+        self.prepare_import()
         return Path(tempfile.mkdtemp(prefix=f"{STAGING_PREFIX}{volume_id}.", dir=self._data_dir / VOLUMES))
 
-    def _install_copy(self, volume_info: HeldVolume, staging_dir: Path) -> None:
+    def prepare_import(self) -> None:
+        """Create the parent directories for a new volume.
+
+        Raises TemporaryError if the directories of existing volumes are missing, because their disk may be unmounted
+        and would hide the new volume when it is mounted again.
+        """
+        for metadata in tuple(self._metadata.values()):
+            path = volume_path(self._data_dir, metadata.volume.id)
+            if metadata.created and metadata.volume.id not in self._deleting and not is_pooled(path):
+                self._require_path(metadata)
+        self._create_directories()
+
+    def _install_copy(self, metadata: VolumeMetadata, staging_dir: Path) -> None:
         """Move a received copy of a volume from the staging directory to its final path, and write the volume's
         metadata file.
 
         A crash between two steps leaves either nothing or a complete copy, which the next agent start imports.
         """
-        pending_metadata = self._data_dir / METADATA_DIR / f"{volume_info.id}{COPIED_SUFFIX}"
-        write_durably(pending_metadata, encode_metadata(VolumeMetadata(volume_info, created=True)))
-        staging_dir.rename(volume_path(self._data_dir, volume_info.id))
+        pending_metadata = self._data_dir / METADATA_DIR / f"{metadata.volume.id}{COPIED_SUFFIX}"
+        write_durably(pending_metadata, encode_metadata(metadata))
+        staging_dir.rename(volume_path(self._data_dir, metadata.volume.id))
         sync_directory(staging_dir.parent)
         pending_metadata.rename(pending_metadata.with_suffix(".json"))
         sync_directory(pending_metadata.parent)
 
     def _finish_copies(self) -> None:
         for pending_metadata in (self._data_dir / METADATA_DIR).glob(f"*{COPIED_SUFFIX}"):
-            if volume_path(self._data_dir, pending_metadata.stem).is_dir():
+            path = volume_path(self._data_dir, pending_metadata.stem)
+            if is_pooled(path) or path.is_dir():
                 pending_metadata.rename(pending_metadata.with_suffix(".json"))
             else:
                 pending_metadata.unlink()
@@ -333,12 +405,13 @@ class VolumeStore:
 
     def _write(self, metadata: VolumeMetadata) -> None:
         self._create_directories()
+        if metadata.created and self.is_pooled(metadata.volume.id):
+            # The directory is on another file system, and must reach the disk before the record of its creation.
+            sync_filesystem(volume_path(self._data_dir, metadata.volume.id))
         write_durably(self._data_dir / METADATA_DIR / f"{metadata.volume.id}.json", encode_metadata(metadata))
 
     def _delete(self, volume_id: str) -> None:
-        path = volume_path(self._data_dir, volume_id)
-        if path.is_dir():
-            shutil.rmtree(path)
+        remove_volume_directory(volume_path(self._data_dir, volume_id))
         metadata_path = self._data_dir / METADATA_DIR / f"{volume_id}.json"
         with suppress(FileNotFoundError):
             metadata_path.rename(
@@ -365,6 +438,7 @@ class VolumeStore:
         self.deleted_ids.update(self._read_tombstones())
         for unfinished in (self._data_dir / VOLUMES).glob(f"{STAGING_PREFIX}*"):
             shutil.rmtree(unfinished, ignore_errors=True)
+        self._pooled_ids = {path.name for path in (self._data_dir / VOLUMES).glob("*") if is_pooled(path)}
         metadata_by_id: dict[str, VolumeMetadata] = {}
         for path in sorted((self._data_dir / METADATA_DIR).glob("*.json")):
             try:

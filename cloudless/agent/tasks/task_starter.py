@@ -121,6 +121,8 @@ class Starter:
             with tracing.child("prepare"):
                 await executor.prepare(replace(request, login=login))
             await self._obtain_folders(task, attempt)
+            if self._volumes is not None and self._volumes.pool is not None:
+                await self._volumes.pool.admit(task.desired, partial(self._set_note, task.id, attempt))
             if self._writers is not None:
                 await self._writers.admit(task, partial(self._require_wanted, task, attempt))
             # An exec task uses the mounts of its owner, and Docker rejects it while the owner is frozen.

@@ -6,7 +6,8 @@
                      ├─► live copy ──► freeze ──► clone or compare each file ──► thaw ─┤
                      └─► dump command ─────────────────────────────────────────────────┘
 
-The copy is stored in `<data>/volumes/.backup-<id>/volume`, on the same file system as the volume.
+The copy is stored in `<data>/volumes/.backup-<id>/volume`, on the same file system as the volume. Volumes in the
+pool are not copied: they are uploaded directly from snapshots (`pool_snapshots`).
 """
 
 from __future__ import annotations
@@ -21,18 +22,21 @@ from weakref import WeakValueDictionary
 
 from loguru import logger
 
+from cloudless.adapters.host.durable_files import sync_filesystem
 from cloudless.adapters.volume_backups.staging_copy import OnProgress, start_copy
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
 from cloudless.adapters.volume_backups.tree_sync import COPY_NAME, remove_tree
+from cloudless.agent.state.pool_layout import POOL, POOL_FILE
 from cloudless.agent.state.volumes import STAGING_PREFIX, VOLUMES, VolumeStore, volume_path
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.agent.volume_backups.crash_recovery import FREEZE_JOURNAL, SNAPSHOT
 from cloudless.agent.volume_backups.dump_command import DumpWriter, select_task
+from cloudless.agent.volume_backups.pool_snapshots import BackupSnapshots
 from cloudless.agent.volume_backups.space_monitor import abort_if_disk_fills
 from cloudless.agent.volume_backups.writers import VolumeWriters
 from cloudless.core.model import HeldVolume
-from cloudless.errors import BackupError, NotFound, Unavailable
+from cloudless.errors import BackupError, Unavailable
 
 FREEZE_TIMEOUT_S = 10.0
 DUMP_TIMEOUT_S = 6 * 3600.0
@@ -89,6 +93,13 @@ class VolumeCapture:
     ) -> AsyncIterator[Capture]:
         """Copy the volumes as they were at a single moment."""
         volumes = [self._get_volume(volume_id) for volume_id in sorted(set(volume_ids))]
+        pool = self._volumes.pool
+        # A snapshot needs a healthy pool, but the data in a full or read-only pool can still be copied.
+        if pool and not (pool.is_full or pool.is_broken) and all(volume.pooled for volume in volumes):
+            await pool.require()
+            async with self._open_snapshots(volumes, freeze_timeout_s or FREEZE_TIMEOUT_S) as capture:
+                yield capture
+            return
         async with AsyncExitStack() as stack:
             with _convert_os_errors():
                 for volume in volumes:
@@ -132,16 +143,51 @@ class VolumeCapture:
             totals = await copy.finish()
         captured = {}
         for volume, (file_count, size_bytes) in zip(volumes, totals, strict=True):
-            self._get_volume(volume.id)  # a deletion during the copy would have left the copy incomplete
+            # A deletion or a conversion during the copy would have left the copy incomplete.
+            if self._get_volume(volume.id).pooled != volume.pooled:
+                raise BackupError(
+                    f"volume {volume.name} was moved into the node's pool during the backup",
+                    hint="run the backup again",
+                )
             captured[volume.id] = CapturedVolume(self._staging_path(volume) / COPY_NAME, file_count, size_bytes)
         return Capture(copy.method, copy.captured_at_ms, freeze_s, time.monotonic() - started_s, captured)
+
+    @asynccontextmanager
+    async def _open_snapshots(self, volumes: Sequence[HeldVolume], timeout_s: float) -> AsyncIterator[Capture]:
+        snapshots = BackupSnapshots(self._data_dir, [volume.id for volume in volumes])
+        try:
+            with _convert_os_errors():
+                capture = await self._take_snapshots(snapshots, volumes, timeout_s)
+                has_file = await asyncio.to_thread((self._data_dir / POOL_FILE).exists)
+            space = StagingSpace(self._data_dir / POOL, 0 if has_file else self._space.reserve_bytes)
+            async with abort_if_disk_fills(space):
+                yield capture
+        finally:
+            await snapshots.delete()
+
+    async def _take_snapshots(
+        self, snapshots: BackupSnapshots, volumes: Sequence[HeldVolume], timeout_s: float
+    ) -> Capture:
+        started_s, freeze_s = time.monotonic(), 0.0
+        for volume in volumes:
+            await self._require_complete(volume)
+        if len(volumes) == 1:
+            await snapshots.create()
+        else:  # Btrfs cannot take snapshots of several subvolumes atomically
+            async with self._copy_lock:
+                await asyncio.to_thread(sync_filesystem, self._data_dir / POOL)  # shortens the freeze
+                writers = VolumeWriters(self._runner, volumes)
+                freeze_s = await writers.run_frozen(snapshots.create, timeout_s, self._data_dir / FREEZE_JOURNAL)
+        captured = {}
+        for volume in volumes:
+            usage = await snapshots.measure(volume.id)
+            captured[volume.id] = CapturedVolume(snapshots.path_of(volume.id), usage.file_count, usage.size_bytes)
+        return Capture("snapshot", snapshots.captured_at_ms, freeze_s, time.monotonic() - started_s, captured)
 
     def _get_volume(self, volume_id: str) -> HeldVolume:
         if not self._runner.tasks_loaded:
             raise Unavailable("the agent is still starting")
-        if not self._volumes.has(volume_id):
-            raise NotFound(f"the volume with ID {volume_id[:63]!r} is not stored on this node")
-        return next(volume for volume in self._volumes.volumes if volume.id == volume_id)
+        return self._volumes.get(volume_id)
 
     async def _require_complete(self, volume: HeldVolume) -> None:
         path = volume_path(self._data_dir, volume.id)

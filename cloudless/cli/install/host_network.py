@@ -8,10 +8,7 @@ Uninstalling an agent also removes its name server and its unused Docker network
 from __future__ import annotations
 
 import asyncio
-import os
-import shutil
 import socket
-import subprocess
 from contextlib import suppress
 from pathlib import Path
 
@@ -25,23 +22,12 @@ from cloudless.adapters.nftables.command_runner import find_program
 from cloudless.adapters.nftables.host_change_journal import has_footprint, keep_only_private_port_rules, remove_rules
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.cli.doctor.firewall import find_firewall_commands, find_internal_port
+from cloudless.cli.install.host_packages import install_packages
 from cloudless.cli.output.progress import Progress
 from cloudless.core.network.dns.docker_networks import BRIDGE_PREFIX, NODE
 from cloudless.core.network.kernel.host_network import is_loopback
 from cloudless.errors import CloudlessError
 from cloudless.settings import AgentSettings, CoordinatorSettings
-
-INSTALL_TIMEOUT_S = 300.0
-_COMMANDS = {
-    "apt-get": (
-        "apt-get update -qq",
-        "apt-get install -y -qq --no-install-recommends --no-upgrade -o DPkg::Lock::Timeout=60 nftables iproute2",
-    ),
-    "dnf": ("dnf install -y nftables iproute",),
-    "zypper": ("zypper --non-interactive install nftables iproute2",),
-    "pacman": ("pacman -S --needed --noconfirm nftables iproute2",),
-    "apk": ("apk add nftables iproute2",),
-}
 
 
 def install_network_tools(settings: AgentSettings, progress: Progress) -> bool:
@@ -52,12 +38,9 @@ def install_network_tools(settings: AgentSettings, progress: Progress) -> bool:
     address = settings.advertise_address or settings.listen_address
     if settings.service_network == "false" or is_loopback(address) or _has_tools():
         return False
-    commands = next((commands for program, commands in _COMMANDS.items() if shutil.which(program)), ())
     with progress.step("install nftables"):
-        for command in commands:
-            _run_quietly(command)
+        hint = install_packages("nftables", "iproute2")
     if not _has_tools():
-        hint = f"run `{commands[-1]}`" if commands else "install nftables and iproute2"
         click.echo(
             "warning: cannot install nftables. Without it, service addresses do not work on this node and task "
             f"ports are open to anyone. To fix this, {hint}, then restart the agent",
@@ -107,14 +90,6 @@ def remove_agent_rules(data_dir: Path, *, tasks_run: bool = False) -> None:
 
 def _has_tools() -> bool:
     return all(map(find_program, ("nft", "ip")))
-
-
-def _run_quietly(command: str) -> None:
-    environ = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
-    with suppress(OSError, subprocess.TimeoutExpired):
-        subprocess.run(
-            command.split(), input=b"", capture_output=True, timeout=INSTALL_TIMEOUT_S, env=environ, check=False
-        )
 
 
 def remove_name_server_and_networks(settings: AgentSettings | CoordinatorSettings) -> None:

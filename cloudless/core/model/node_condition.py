@@ -18,6 +18,8 @@ MEMORY_PRESSURE = "memory-pressure"
 DOCKER_FIREWALL_MISSING = "docker-firewall-missing"
 PROXY_DOWN = "proxy-down"
 NAME_SERVER_DOWN = "name-server-down"
+POOL_FULL = "pool-full"
+POOL_BROKEN = "pool-broken"
 SHUTTING_DOWN = "shutting-down"
 
 RUNTIME_FAILURES = frozenset({RUNTIME_DOWN, RUNTIME_HUNG})

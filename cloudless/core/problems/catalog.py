@@ -77,6 +77,8 @@ _CONDITIONS = (
         "Docker binds container ports to the loopback address, and the node runs in plain mode."),
     ProblemKind(node_condition.PROXY_DOWN, ERROR, "The node's proxy is not running."),
     ProblemKind(node_condition.NAME_SERVER_DOWN, ERROR, "The node's name server is not running."),
+    ProblemKind(node_condition.POOL_FULL, ERROR, "The pool for protected volumes is almost full and cannot grow."),
+    ProblemKind(node_condition.POOL_BROKEN, ERROR, "The pool for protected volumes is missing, damaged or read-only."),
     ProblemKind(node_condition.SHUTTING_DOWN, ERROR, "The host is shutting down or rebooting."),
 )
 _BACKUPS = (

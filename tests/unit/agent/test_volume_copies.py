@@ -125,7 +125,7 @@ async def test_a_copy_that_is_given_up_as_it_becomes_whole_goes(tmp_path, monkey
 
     def give_up(held, place):
         take_in(held, place)
-        target.volumes.deleted_ids.add(held.id)
+        target.volumes.deleted_ids.add(held.volume.id)
 
     monkeypatch.setattr(target.volumes, "_install_copy", give_up)
     with pytest.raises(Conflict, match=r"the copy of volume .* was canceled"):

@@ -100,6 +100,7 @@ def create_from_archive(volume: Path, archive: Iterable[bytes]) -> None:
 
     The first archive member must be the directory itself. An empty archive results in an empty directory.
     """
+    volume = volume.resolve()  # a protected volume is a symlink into the pool
     with _extract_to_temp_dir(volume, archive) as staging, _lock_directory(volume.parent):
         if not volume.is_dir():  # do not replace an empty volume that a task may have mounted
             staging.rename(volume)

@@ -14,7 +14,8 @@ import hashlib
 from pathlib import Path
 
 from cloudless.adapters.host.durable_files import sync_directory
-from cloudless.agent.state.volumes import VolumeStore, volume_path
+from cloudless.agent.state.pool_layout import SUBVOLUMES
+from cloudless.agent.state.volumes import STAGING_PREFIX, VolumeStore, volume_path
 from cloudless.agent.tasks.image_volumes.docker_volume_ledger import Entry
 from cloudless.core.model import HeldVolume, TaskDesired
 from cloudless.core.volumes.image_volumes import build_image_volume_name, find_image_volume_id
@@ -32,6 +33,13 @@ class ImageVolumeStore:
     def path_of(self, volume_id: str) -> Path:
         """Return the directory of a volume."""
         return volume_path(self._data_dir, volume_id)
+
+    def staging_of(self, volume_id: str) -> Path:
+        """Return a temporary path from which files can be renamed into a volume."""
+        name = f"{STAGING_PREFIX}{volume_id}.staging"
+        if self._volumes.is_pooled(volume_id):
+            return self._data_dir.absolute() / SUBVOLUMES / volume_id / name
+        return self.path_of(name)
 
     def find(self, task: TaskDesired) -> str:
         """Return the ID of the persistent volume that stores the task's `VOLUME` paths, or "" if the volume does not
@@ -56,7 +64,8 @@ class ImageVolumeStore:
         volume_id = self.find(task) or _derive_id(task.namespace, task.id, task.created_at_ms)
         name = build_image_volume_name(task.workload, task.slot)
         return await self._open(
-            HeldVolume(id=volume_id, namespace=task.namespace, name=name, created_at_ms=task.created_at_ms)
+            HeldVolume(id=volume_id, namespace=task.namespace, name=name, created_at_ms=task.created_at_ms),
+            protected=bool(task.protected_volume_ids),  # all volumes of a task fail over together
         )
 
     async def open_for(self, entry: Entry) -> str:
@@ -78,8 +87,8 @@ class ImageVolumeStore:
         named = ((volume, parse_name(volume.name)) for volume in self._volumes.volumes if self._volumes.has(volume.id))
         return [volume for volume, name in named if name is not None and name.volume == IMAGE_VOLUME]
 
-    async def _open(self, volume: HeldVolume) -> str:
-        await self._volumes.open_volume(volume)
+    async def _open(self, volume: HeldVolume, *, protected: bool = False) -> str:
+        await self._volumes.open_volume(volume, protected=protected)
         await asyncio.to_thread(_create_directory, self.path_of(volume.id))
         await self._volumes.record_created()
         self.opened.add(volume.id)
@@ -94,5 +103,6 @@ def _derive_id(namespace: str, task_id: str, created_at_ms: int) -> str:
 
 def _create_directory(path: Path) -> None:
     if not path.is_dir():
+        path = path.resolve()
         path.mkdir(mode=0o700, exist_ok=True)
         sync_directory(path.parent)

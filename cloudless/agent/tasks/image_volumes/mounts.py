@@ -15,7 +15,6 @@ from loguru import logger
 from cloudless.adapters.docker.storage.image_volumes import AnonymousVolumes
 from cloudless.adapters.host import bind_mounts, tree_copy
 from cloudless.adapters.host.safe_paths import open_beneath
-from cloudless.agent.state.volumes import STAGING_PREFIX
 from cloudless.agent.tasks.image_volumes import docker_volume_selection
 from cloudless.agent.tasks.image_volumes.concurrent_write_checks import WriterChecks
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
@@ -246,7 +245,7 @@ class ImageVolumeMounts:
         self._writer_checks.admit(start.task.id, request.attempt)
 
     def _staging_of(self, volume_id: str) -> Path:
-        return self.state.store.path_of(f"{STAGING_PREFIX}{volume_id}.staging")
+        return self.state.store.staging_of(volume_id)
 
 
 async def _populate_covering_volume(

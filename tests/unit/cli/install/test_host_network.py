@@ -6,9 +6,9 @@ import shutil
 
 import pytest
 
-from cloudless.cli.install import host_network
+from cloudless.cli.install import host_network, host_packages
 from cloudless.cli.output.progress import Progress
-from cloudless.settings import read_agent_settings
+from cloudless.settings import AgentSettings, read_agent_settings
 
 
 @pytest.fixture
@@ -33,6 +33,14 @@ def test_nftables_is_installed_once_and_only_for_an_agent_that_makes_rules(apt):
     assert not provide(AGENT_ADDR="127.0.0.1:8090")
     assert provide()
     assert not provide()
+
+
+@pytest.mark.parametrize("has_kernel_support", [True, False])
+def test_btrfs_progs_is_installed_only_if_the_kernel_supports_btrfs(apt, monkeypatch, capsys, has_kernel_support):
+    monkeypatch.setattr(host_packages, "has_programs", lambda: False)
+    monkeypatch.setattr(host_packages, "has_kernel_support", lambda: has_kernel_support)
+    host_packages.install_btrfs_tools(AgentSettings(node_id="n1", advertise_address="192.0.2.2:8090"), Progress())
+    assert ("btrfs-progs`" in capsys.readouterr().err) == has_kernel_support
 
 
 def test_a_failure_is_a_warning_with_the_command(apt, capsys):

@@ -1,0 +1,1 @@
+"""Manage Btrfs subvolumes, snapshots and pool files."""

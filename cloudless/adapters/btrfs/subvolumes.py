@@ -1,0 +1,71 @@
+"""Create and delete Btrfs subvolumes and snapshots through ioctls. The functions block and raise OSError."""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import os
+import shutil
+import stat
+import struct
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+_SUBVOL_CREATE, _SNAP_DESTROY, _SNAP_CREATE_V2 = 0x5000940E, 0x5000940F, 0x50009417
+_ARGUMENTS, _ARGUMENTS_V2 = struct.Struct("8x4088s"), struct.Struct("q8xQ32x4040s")
+_READ_ONLY = 2
+_LIBC = ctypes.CDLL(None, use_errno=True)
+_SUBVOLUME_INODE = 256
+
+
+def is_subvolume(path: Path) -> bool:
+    """Return whether a path on Btrfs is a subvolume. A symlink is not followed."""
+    try:
+        status = path.lstat()
+    except FileNotFoundError:
+        return False
+    return stat.S_ISDIR(status.st_mode) and status.st_ino == _SUBVOLUME_INODE
+
+
+def create_subvolume(path: Path) -> None:
+    call_ioctl(path.parent, _SUBVOL_CREATE, _ARGUMENTS.pack(os.fsencode(path.name)))
+
+
+def create_snapshot(source: Path, target: Path, *, read_only: bool) -> None:
+    """Take a snapshot of a subvolume. The snapshot is on disk when the function returns."""
+    with _open_directory(source) as source_fd:
+        arguments = _ARGUMENTS_V2.pack(source_fd, _READ_ONLY if read_only else 0, os.fsencode(target.name))
+        call_ioctl(target.parent, _SNAP_CREATE_V2, arguments)
+
+
+def delete_subvolume(path: Path) -> None:
+    """Delete a subvolume if it exists. Btrfs frees the space later, in the background."""
+    try:
+        call_ioctl(path.parent, _SNAP_DESTROY, _ARGUMENTS.pack(os.fsencode(path.name)))
+    except OSError as error:
+        if error.errno == errno.ENOTEMPTY:  # a task has created a nested subvolume
+            shutil.rmtree(path)
+        elif error.errno != errno.ENOENT:
+            raise
+
+
+def call_ioctl(directory: Path, request: int, arguments: bytes) -> bytes:
+    """Call an ioctl on a directory, and return the arguments as the kernel has updated them."""
+    buffer = bytearray(arguments)
+    with _open_directory(directory) as fd:
+        # `fcntl.ioctl` may hold the GIL if the buffer is this large, and a snapshot can take seconds.
+        pointer = (ctypes.c_char * len(buffer)).from_buffer(buffer)
+        if _LIBC.ioctl(fd, ctypes.c_ulong(request), pointer) < 0:
+            number = ctypes.get_errno()
+            raise OSError(number, os.strerror(number), str(directory))
+    return bytes(buffer)
+
+
+@contextmanager
+def _open_directory(path: Path) -> Iterator[int]:
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        yield fd
+    finally:
+        os.close(fd)
