@@ -30,6 +30,10 @@ class ReasonCode(StrEnum):
     """Marks the rejection of a port that cloudless listens on. The marker follows the port, as in `port 8080/tcp`."""
     NAMESPACE_FORBIDDEN = "cannot access namespace"
     """Marks the rejection of a request for a namespace that the caller's identity is not bound to."""
+    INCREMENT_FAILED = "the incremental transfer failed"
+    """Marks the error of a snapshot transfer that may succeed as a full copy."""
+    SOURCE_UNREACHABLE = "no direct connection to node"
+    """Marks the error of a snapshot transfer that may succeed if a coordinator relays it."""
 
     def matches(self, message: str) -> bool:
         """Return whether `message` contains this reason code."""

@@ -80,12 +80,12 @@ def _build_error(report: dict[str, Any], timeout_s: float) -> BackupError:
         case Outcome.EXPIRED:
             return BackupError(
                 f"the volume could not be copied within the freeze timeout of {timeout_s:g} s, so its tasks were "
-                "resumed and no backup was made",
+                "resumed and the copy was discarded",
                 hint=f"{DUMP_HINT}, or raise the freeze timeout",
             )
         case Outcome.FAILED:
             return BackupError(f"cannot freeze the tasks that write to the volume: {report['reason']}", hint=DUMP_HINT)
         case _:
             return BackupError(
-                "the freeze ended before the volume was copied, so no backup was made", hint="run the backup again"
+                "the freeze ended before the volume was copied, so the copy was discarded", hint="run the backup again"
             )

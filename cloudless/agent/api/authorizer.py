@@ -1,6 +1,7 @@
 """Authorize calls to the agent's API. Only enrolled coordinators are allowed.
 
 The agent receives the list of enrolled coordinators from the coordinators themselves. See `core.identity.enrolled`.
+The one exception is another agent that downloads a snapshot at the request of a coordinator.
 """
 
 from __future__ import annotations
@@ -12,8 +13,11 @@ from loguru import logger
 
 from cloudless.adapters.pki.certificate import read_peer
 from cloudless.core.identity.authorization import Forbidden
+from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.identity.trusted_coordinators import EnrolledCoordinators, authenticate_coordinator
 from cloudless.errors import Denied, Unauthenticated, Unavailable
+
+SEND_SNAPSHOT = "cloudless.rpc.v1.AgentSnapshotService/SendSnapshot"
 
 
 class CoordinatorAuthorizer:
@@ -24,10 +28,14 @@ class CoordinatorAuthorizer:
 
     def __init__(self, find_enrolled: Callable[[], EnrolledCoordinators | None] = lambda: None) -> None:
         self.find_enrolled = find_enrolled
+        self.has_snapshot_offer: Callable[[str], bool] = lambda node_id: False
 
     def enter(self, method: str, context: Any) -> None:
         certificates = context.auth_context().get("x509_pem_cert") or (b"",)
         peer = read_peer(bytes(certificates[0]))
+        is_agent = peer.identity.kind is IdentityKind.AGENT
+        if method == SEND_SNAPSHOT and is_agent and self.has_snapshot_offer(peer.identity.name):
+            return
         enrolled = self.find_enrolled()
         if enrolled is None:
             raise Unavailable(

@@ -25,11 +25,12 @@ class FreezeHold:
 
 class FreezeGate:
     """`starting` lists the tasks that have passed the gate and are being started. Set `hold` only if it applies to none
-    of them.
+    of them, and only while holding `lock`.
     """
 
     def __init__(self) -> None:
         self.hold: FreezeHold | None = None
+        self.lock = asyncio.Lock()
         self.starting: list[TaskDesired] = []
 
     async def wait(self, desired: TaskDesired) -> None:

@@ -49,7 +49,7 @@ class _Targets:
 
 
 class VolumeWriters:
-    """The writers of the volumes of one backup. Only one freeze may be in progress on a node."""
+    """The writers of the volumes of one backup or snapshot. The freezes on a node run one at a time."""
 
     def __init__(self, runner: TaskRunner, volumes: Sequence[HeldVolume]) -> None:
         self._runner = runner
@@ -57,15 +57,17 @@ class VolumeWriters:
 
     async def run_frozen(self, operation: Operation, timeout_s: float, journal: Path) -> float:
         """Run `operation` while nothing writes to the volumes. Return how long tasks were frozen, in seconds."""
-        await self._wait_until_settled()
-        hold = self._runner.freeze_gate.hold = FreezeHold(self._mounts_any, timeout_s)
-        try:
-            freeze_s = await self._freeze_writers(operation, timeout_s, journal)
-        finally:
-            self._runner.freeze_gate.release()
+        await self._wait_until_settled()  # without the lock first, so that a slow task does not delay other volumes
+        async with self._runner.freeze_gate.lock:
+            await self._wait_until_settled()
+            hold = self._runner.freeze_gate.hold = FreezeHold(self._mounts_any, timeout_s)
+            try:
+                freeze_s = await self._freeze_writers(operation, timeout_s, journal)
+            finally:
+                self._runner.freeze_gate.release()
         if hold.overrun_by:
             raise BackupError(
-                f"task {hold.overrun_by} had to start or stop while its volume was being copied, so no backup was made",
+                f"task {hold.overrun_by} had to start or stop while its volume was being copied, so the copy is invalid",
                 hint="run the backup again",
             )
         return freeze_s

@@ -35,7 +35,7 @@ from cloudless.core.identity.identity_uri import IdentityKind, server_name
 from cloudless.core.identity.trusted_coordinators import EnrolledCoordinators, list_coordinators
 from cloudless.core.model import Role
 from cloudless.rpc.call_cancellation import preserve_status
-from cloudless.rpc.v1 import agent_backup_pb2, agent_pb2, artifact_pb2, node_storage_pb2
+from cloudless.rpc.v1 import agent_backup_pb2, agent_pb2, agent_snapshot_pb2, artifact_pb2, node_storage_pb2
 from cloudless.settings import CoordinatorSettings
 from tests.architecture.tree import ROOT
 from tests.harness.builders import TestCluster
@@ -53,6 +53,7 @@ OF_AGENTS = [
 OF_AGENTS.append(artifact_pb2.DESCRIPTOR.services_by_name["AgentArtifactService"])
 OF_AGENTS.append(agent_backup_pb2.DESCRIPTOR.services_by_name["AgentBackupService"])
 OF_AGENTS.append(node_storage_pb2.DESCRIPTOR.services_by_name["AgentStorageService"])
+OF_AGENTS.append(agent_snapshot_pb2.DESCRIPTOR.services_by_name["AgentSnapshotService"])
 OF_ALL = [*health_pb2.DESCRIPTOR.services_by_name.values(), *reflection_pb2.DESCRIPTOR.services_by_name.values()]
 BY_ID = {
     *(f"TaskService/{name}" for name in ("GetTask", "RestartTask", "StopTask", "ExecTask", "ForwardPort")),
@@ -166,9 +167,9 @@ async def serving(cluster, folder):
         stack.push_async_callback(server.stop, 0)
 
         node = build(IdentityKind.AGENT, "n1")
-        agent = GrpcServer(
-            "127.0.0.1:0", "n1", credentials=lambda: node, authorizer=CoordinatorAuthorizer(lambda: enrolled)
-        )
+        authorizer = CoordinatorAuthorizer(lambda: enrolled)
+        authorizer.has_snapshot_offer = lambda node_id: node_id == "m1"
+        agent = GrpcServer("127.0.0.1:0", "n1", credentials=lambda: node, authorizer=authorizer)
         for service in OF_AGENTS:
             agent.add(service, find_handler(service))
         agent_port = await agent.start()

@@ -1,0 +1,210 @@
+"""Implement `StandbyStorage` by calling the agents.
+
+The target of a transfer downloads the snapshot directly from the source. If it cannot reach the source, this
+coordinator relays the stream. If Btrfs rejects an incremental stream, the transfer is repeated as a full copy.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import asdict
+from typing import Any
+
+import grpc.aio
+from loguru import logger
+
+from cloudless.adapters.grpc.channel import Dialer
+from cloudless.adapters.grpc.snapshot_calls import read_message
+from cloudless.coordinator.api.agent_channels import connect_to_node_agent
+from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.core.model import HeldVolume
+from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.state import View
+from cloudless.errors import AgentUnreachable, CloudlessError
+from cloudless.rpc import codec
+from cloudless.rpc.call_cancellation import BidirectionalCall, CallEnded
+from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
+from cloudless.rpc.v1 import objects_pb2
+from cloudless.rpc.v1.agent_snapshot_pb2_grpc import AgentSnapshotServiceStub
+
+QUERY_TIMEOUT_S = 20.0
+OPERATION_TIMEOUT_S = 300.0
+"""The limit for operations whose duration does not depend on the size of a volume."""
+DIRECT_RETRY_S = 300.0
+"""How long transfers between two nodes are relayed before a direct connection is tried again."""
+
+OnCopied = Callable[[int], None]
+
+
+class AgentStandbyStorage:
+    """The pools of all nodes. Canceling a call stops the operation on the nodes."""
+
+    def __init__(self, view: View, dialer: Dialer) -> None:
+        self._view = view
+        self._dialer = dialer
+        self._relay_until_s: dict[tuple[Disk, Disk], float] = {}
+
+    async def convert(self, disk: Disk, volume_id: str, *, final: bool) -> None:
+        request = pb.ConvertVolumeRequest(agent_id=disk.agent_id, volume_id=volume_id, final=final)
+        async with self._connect(disk) as agent:
+            await _wait_until_done(disk, agent.ConvertVolume(request))
+
+    async def capture(self, disk: Disk, snapshots: Sequence[Snapshot], *, final: bool = False) -> None:
+        request = pb.CaptureSnapshotsRequest(agent_id=disk.agent_id, snapshots=map(_encode, snapshots), final=final)
+        async with self._connect(disk, OPERATION_TIMEOUT_S) as agent:
+            await _wait_until_done(disk, agent.CaptureSnapshots(request))
+
+    async def clone(self, disk: Disk, volume_id: str, snapshot_id: str, directory: HeldVolume) -> None:
+        request = pb.CloneSnapshotRequest(
+            agent_id=disk.agent_id,
+            volume_id=volume_id,
+            snapshot_id=snapshot_id,
+            directory=codec.to_message(directory, objects_pb2.HeldVolume),
+        )
+        async with self._connect(disk, OPERATION_TIMEOUT_S) as agent:
+            await _wait_until_done(disk, agent.CloneSnapshot(request))
+
+    async def list_snapshots(self, disk: Disk) -> Sequence[Snapshot]:
+        async with self._connect(disk, QUERY_TIMEOUT_S) as agent:
+            response = await agent.ListPoolSnapshots(pb.ListPoolSnapshotsRequest(agent_id=disk.agent_id))
+        return [_decode(message) for message in response.snapshots]
+
+    async def delete_snapshots(self, disk: Disk, snapshot_ids: Mapping[str, Sequence[str]]) -> None:
+        snapshots = [pb.PoolSnapshot(volume_id=volume, id=id) for volume, ids in snapshot_ids.items() for id in ids]
+        request = pb.DeletePoolSnapshotsRequest(agent_id=disk.agent_id, snapshots=snapshots)
+        async with self._connect(disk, OPERATION_TIMEOUT_S) as agent:
+            await _wait_until_done(disk, agent.DeletePoolSnapshots(request))
+
+    async def transfer(self, source: Disk, target: Disk, snapshot: Snapshot, on_copied: OnCopied) -> None:
+        """Copy a snapshot. `on_copied` receives the number of bytes that the current attempt has copied so far."""
+        existing = await self.list_snapshots(target)
+        existing_ids = [other.id for other in existing if other.volume_id == snapshot.volume_id]
+        try:
+            await self._copy(source, target, snapshot, existing_ids, on_copied)
+        except CloudlessError as error:
+            if not ReasonCode.INCREMENT_FAILED.matches(error.message):
+                raise
+            logger.warning(
+                "sending volume {} to node {node} in full: {}", snapshot.volume_id, error, node=target.node_id
+            )
+            await self._copy(source, target, snapshot, (), on_copied)
+
+    async def _copy(
+        self, source: Disk, target: Disk, snapshot: Snapshot, existing_ids: Sequence[str], on_copied: OnCopied
+    ) -> None:
+        async def attempt(source_address: str) -> None:
+            start = pb.ReceiveSnapshotRequest.Start(
+                agent_id=target.agent_id,
+                snapshot=_encode(snapshot),
+                offer=await self._request_offer(source, target, snapshot, existing_ids),
+                source_node_id=source.node_id,
+                source_address=source_address,
+            )
+            await self._receive(source, target, start, on_copied)
+
+        if snapshot.id in existing_ids:
+            return
+        try:
+            await attempt(self._find_direct_address(source, target))
+        except AgentUnreachable as error:
+            if not ReasonCode.SOURCE_UNREACHABLE.matches(error.message):
+                raise
+            await attempt("")
+            logger.info("relaying the snapshots for node {node}: {}", error, node=target.node_id)
+            self._relay_until_s[source, target] = time.monotonic() + DIRECT_RETRY_S
+
+    def _find_direct_address(self, source: Disk, target: Disk) -> str:
+        """Return the address of the source, or "" if the transfer must be relayed."""
+        node = self._view.nodes.get(source.node_id)
+        if node is None or node.info is None or time.monotonic() < self._relay_until_s.get((source, target), 0.0):
+            return ""
+        return node.info.address
+
+    async def _request_offer(
+        self, source: Disk, target: Disk, snapshot: Snapshot, existing_ids: Sequence[str]
+    ) -> pb.SnapshotOffer:
+        request = pb.OfferSnapshotRequest(
+            agent_id=source.agent_id,
+            volume_id=snapshot.volume_id,
+            snapshot_id=snapshot.id,
+            existing_ids=existing_ids,
+            target_node_id=target.node_id,
+        )
+        async with self._connect(source, QUERY_TIMEOUT_S) as agent:
+            offer: pb.SnapshotOffer = await agent.OfferSnapshot(request)
+        return offer
+
+    async def _receive(
+        self, source: Disk, target: Disk, start: pb.ReceiveSnapshotRequest.Start, on_copied: OnCopied
+    ) -> None:
+        async with self._connect(target) as agent:
+            call = agent.ReceiveSnapshot()
+            writing = asyncio.create_task(self._write_requests(source, start, BidirectionalCall(call)))
+            reading = asyncio.create_task(_wait_until_done(target, call, on_copied))
+            try:
+                await asyncio.wait((writing, reading), return_when=asyncio.FIRST_COMPLETED)
+                if not reading.done():
+                    writing.result()
+                await reading
+            finally:
+                writing.cancel()
+                reading.cancel()
+                await asyncio.gather(writing, reading, return_exceptions=True)
+
+    async def _write_requests(
+        self, source: Disk, start: pb.ReceiveSnapshotRequest.Start, receiver: BidirectionalCall
+    ) -> None:
+        """Raise only the errors of the source. If the target ends the call, its response gives the reason."""
+        if not await _write(receiver, pb.ReceiveSnapshotRequest(start=start)) or start.source_address:
+            return
+        async with self._connect(source) as agent:
+            call = agent.SendSnapshot(pb.SendSnapshotRequest(token=start.offer.token))
+            while True:
+                chunk = await read_message(call, source.node_id)
+                if not await _write(receiver, pb.ReceiveSnapshotRequest(chunk=chunk)) or chunk.HasField("total_bytes"):
+                    return
+
+    @asynccontextmanager
+    async def _connect(self, disk: Disk, timeout_s: float | None = None) -> AsyncIterator[Any]:
+        try:
+            async with (
+                asyncio.timeout(timeout_s),
+                connect_to_node_agent(self._view, disk.node_id, self._dialer) as channel,
+            ):
+                yield AgentSnapshotServiceStub(channel)  # type: ignore[no-untyped-call]
+        except TimeoutError as error:
+            raise AgentUnreachable(
+                f"a snapshot operation on node {disk.node_id} timed out", hint="check the node's agent and its disk"
+            ) from error
+
+
+async def _write(receiver: BidirectionalCall, request: pb.ReceiveSnapshotRequest) -> bool:
+    """Send a request. Return False if the call has ended."""
+    with suppress(CallEnded, grpc.aio.AioRpcError):
+        await receiver.write(request)
+        return True
+    return False
+
+
+async def _wait_until_done(disk: Disk, call: Any, on_copied: OnCopied = lambda _: None) -> None:
+    progress = pb.PoolProgress()
+    while not progress.done:
+        progress = await read_message(call, disk.node_id)
+        on_copied(progress.copied_bytes)
+
+
+def _encode(snapshot: Snapshot) -> pb.PoolSnapshot:
+    return pb.PoolSnapshot(**asdict(snapshot))
+
+
+def _decode(message: pb.PoolSnapshot) -> Snapshot:
+    return Snapshot(
+        volume_id=message.volume_id,
+        id=message.id,
+        captured_at_ms=message.captured_at_ms,
+        undo=message.undo,
+        label=message.label,
+    )
