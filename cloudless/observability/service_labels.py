@@ -34,5 +34,6 @@ COORDINATOR_SERVICES = (
     "VolumeProtectionService",
     "VolumeRestoreService",
     "VolumeService",
+    "WhatIfService",
     "WorkloadService",
 )

@@ -6,9 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from cloudless.cli.doctor.coordinator_facts import gather_cluster
+from cloudless.cli.doctor.coordinator_facts import QUERY_TIMEOUT_S, gather_cluster
 from cloudless.cli.doctor.firewall import find_coordinator_firewall_commands
 from cloudless.cli.doctor.host_facts import find_addresses_to_join, gather_datadir, gather_host
+from cloudless.cli.doctor.loss_facts import add_loss_reports
 from cloudless.core.diagnosis import Facts
 from cloudless.ports import Credentials
 
@@ -45,6 +46,8 @@ def collect_facts(
         named = bool(coordinators)
     if not (data_dir or preflight) or named:
         cluster = gather_cluster(coordinators, timeout_s, credentials, named=named)
+    if cluster and not preflight:
+        cluster = add_loss_reports(cluster, min(QUERY_TIMEOUT_S, timeout_s), credentials)
     datadir = gather_datadir(data_dir, environ) if data_dir else None
     host = gather_host(preflight, environ) if preflight or not data_dir else None
     if host and coordinator_settings and not preflight:

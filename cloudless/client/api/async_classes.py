@@ -30,6 +30,7 @@ from cloudless.client.api.secrets import Secret, Secrets
 from cloudless.client.api.tasks import ExecResult, Task, Tasks
 from cloudless.client.api.volumes import Volume, Volumes
 from cloudless.client.api.workloads import Rollout, Workload, WorkloadChange, Workloads
+from cloudless.core.what_if.report import LossReport
 
 
 class AsyncBackups:
@@ -505,6 +506,14 @@ class AsyncNodes:
             WaitTimeout: The node still has tasks after `timeout`. The drain continues.
         """
         return await run_in_thread(lambda: self._blocking.drain(node_id, force=force, timeout=timeout))
+
+    async def what_if(self, name: str, *others: str) -> LossReport:
+        """Predict what happens if the named nodes, coordinators or zones fail together. Nothing is changed.
+
+        Raises:
+            NotFound: The cluster has no node, coordinator or zone with one of the names.
+        """
+        return await run_in_thread(lambda: self._blocking.what_if(name, *others))
 
 
 class AsyncRoutes:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from cloudless.client.api.session import SessionBound
 from cloudless.client.operations import node_drain, nodes
 from cloudless.client.progress import warn
+from cloudless.core.what_if.report import LossReport
 from cloudless.errors import Conflict
 from cloudless.rpc.v1 import node_pb2
 
@@ -96,6 +97,17 @@ class Nodes(SessionBound):
             if timeout:
                 node_drain.wait_drained(client, node_id, timeout)
             return _to_node(nodes.get_node(client, node_id))
+
+    def what_if(self, name: str, *others: str) -> LossReport:
+        """Predict what happens if the named nodes, coordinators or zones fail together. Nothing is changed.
+
+        Raises:
+            NotFound: The cluster has no node, coordinator or zone with one of the names.
+        """
+        from cloudless.client.operations.cluster.what_if import predict_losses
+
+        with self._session.operation() as client:
+            return predict_losses(client, (name, *others))[0]
 
 
 def _to_node(node: node_pb2.Node) -> Node:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.model import NodeNetwork
+from cloudless.core.what_if.report import LossReport
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -207,6 +208,7 @@ class ClusterFacts:
     - `nodes_unlimited` lists the nodes that cannot enforce memory limits, each with the reason.
     - `agents` lists the agent version of each node.
     - `nodes_away` lists the nodes that are offline or still enrolling, each with its phase.
+    - `losses` has a what-if report for each reachable node, and `losses_error` is the reason why the analysis failed.
     """
 
     coordinators: tuple[CoordinatorFacts, ...] = ()
@@ -223,6 +225,8 @@ class ClusterFacts:
     workload_ports: tuple[WorkloadPortFacts, ...] = ()
     port_conflicts: tuple[PortConflictFacts, ...] = ()
     volumes: tuple[VolumeFacts, ...] = ()
+    losses: tuple[LossReport, ...] = ()
+    losses_error: str = ""
 
     @property
     def answering(self) -> tuple[CoordinatorFacts, ...]:

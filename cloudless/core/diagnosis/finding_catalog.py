@@ -183,6 +183,12 @@ _STATE = (
         "cluster with one node first needs `cloudless backup target add NAME URL`",
         "If the node's disk fails, the data is lost. A directory that a move or a restore left behind is outdated, and "
         "does not count as a copy."),
+    FindingTemplate("single-point-of-failure", _N, "nodes that are a single point of failure: {count} of {total}",
+        "run `cloudless cluster what-if --lose NODE` to see the causes",
+        "Without such a node, the quorum is lost, a workload has no task left, or a volume has no copy left. The "
+        "doctor skips this check in a cluster with one node."),
+    FindingTemplate("what-if-failed", _N, "the check for single points of failure did not complete",
+        "run `cloudless cluster what-if`, which has a longer timeout"),
     FindingTemplate("backups-unwell", _W, "scheduled backups need attention: {reason}",
         "check the backup target, its free space and its permissions; the leader retries automatically",
         "You can list the available backups with `cloudless cluster snapshot list`."),

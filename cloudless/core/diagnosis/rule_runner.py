@@ -22,6 +22,7 @@ from cloudless.core.diagnosis.facts import ClusterFacts, Facts
 from cloudless.core.diagnosis.finding import Finding, Severity
 from cloudless.core.diagnosis.finding_catalog import create_finding
 from cloudless.core.diagnosis.host_rules import check_host, check_new_node
+from cloudless.core.diagnosis.loss_rules import check_single_points_of_failure
 from cloudless.core.diagnosis.member_rules import check_member_reports, check_members, check_versions
 from cloudless.core.diagnosis.network_rules import (
     check_firewall,
@@ -58,6 +59,7 @@ _CLUSTER_RULES: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     check_duplicate_nodes,
     check_clocks,
     check_volume_copies,
+    check_single_points_of_failure,
 )
 
 

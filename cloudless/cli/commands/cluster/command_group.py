@@ -43,6 +43,7 @@ _LAZY = {
         "Free the ports 8080, 3000, 8081 and 9090 for workloads.",
     ),
     "doctor": ("cloudless.cli.commands.cluster.doctor:doctor", "Diagnose cluster problems and suggest fixes."),
+    "what-if": ("cloudless.cli.commands.cluster.what_if:what_if", "Predict what happens if a node or a zone fails."),
     "debug": ("cloudless.cli.commands.cluster.debug:debug", "Collect diagnostics in an archive, without secrets."),
     "maintenance": (
         "cloudless.cli.commands.cluster.maintenance:maintenance",

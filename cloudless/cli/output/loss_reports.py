@@ -1,0 +1,92 @@
+"""Print the results of `cluster what-if`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import click
+
+from cloudless.cli.options.client_options import Options
+from cloudless.cli.output.formats import show_fields, show_plain, show_table
+from cloudless.cli.output.serialization import to_plain
+from cloudless.core.text.qualified_names import qualified
+from cloudless.core.unit_formatting import duration
+from cloudless.core.what_if.report import (
+    MOVES,
+    STANDBY_LOST,
+    STRANDED,
+    LossReport,
+    QuorumOutcome,
+    TaskOutcome,
+    VolumeOutcome,
+)
+from cloudless.core.what_if.summary import describe_damage
+from cloudless.rpc.loss_reports import encode_report
+
+
+def show_report(options: Options, report: LossReport) -> None:
+    if options.output in ("json", "yaml"):
+        show_plain(options, _to_document(report))
+        return
+    fields = {
+        "lost nodes": ", ".join(report.node_ids),
+        "lost coordinators": ", ".join(report.coordinator_ids),
+        "quorum": _describe_quorum(report.quorum),
+        "result": _describe_result(report),
+    }
+    show_fields(options, fields.items())
+    if report.tasks:
+        click.echo()
+        show_table(options, ("TASK", "OUTCOME", "FROM", "TO", "NOTE"), [_build_task_row(t) for t in report.tasks])
+    if report.volumes:
+        click.echo()
+        rows = [_build_volume_row(volume) for volume in report.volumes]
+        show_table(options, ("VOLUME", "OUTCOME", "TO", "DATA LOST", "NOTE"), rows)
+
+
+def show_summaries(options: Options, reports: Sequence[LossReport]) -> None:
+    if options.output in ("json", "yaml"):
+        show_plain(options, [_to_document(report) for report in reports])
+    elif reports:
+        show_table(options, ("NODE", "MOVED", "STRANDED", "RESULT"), [_build_summary_row(r) for r in reports])
+    else:
+        click.echo("the cluster has no reachable nodes", err=True)
+
+
+def _to_document(report: LossReport) -> Any:
+    return to_plain(encode_report(report))
+
+
+def _describe_quorum(quorum: QuorumOutcome) -> str:
+    state = "survives" if quorum.survives else "lost"
+    return f"{state} ({quorum.remaining} of {quorum.voters} voters left, {quorum.required} required)"
+
+
+def _describe_result(report: LossReport) -> str:
+    if damage := describe_damage(report):
+        return damage
+    if any(task.outcome == STRANDED for task in report.tasks):
+        return "some workloads continue with fewer replicas"
+    return "all workloads recover automatically" if report.tasks else "no task is affected"
+
+
+def _build_summary_row(report: LossReport) -> tuple[str, ...]:
+    outcomes = [task.outcome for task in report.tasks]
+    return report.node_ids[0], str(outcomes.count(MOVES)), str(outcomes.count(STRANDED)), _describe_result(report)
+
+
+def _build_task_row(task: TaskOutcome) -> tuple[str, ...]:
+    name = qualified(task.namespace, task.task_id)
+    return name, task.outcome, task.from_node_id, task.to_node_id or "-", task.reason
+
+
+def _build_volume_row(volume: VolumeOutcome) -> tuple[str, ...]:
+    name = qualified(volume.namespace, volume.name)
+    return name, volume.outcome, volume.to_node_id or "-", _describe_data_loss(volume), volume.reason
+
+
+def _describe_data_loss(volume: VolumeOutcome) -> str:
+    if volume.outcome == STANDBY_LOST:
+        return "none"
+    return "all" if volume.loss_s is None else f"last {duration(volume.loss_s)}"

@@ -1,0 +1,25 @@
+"""Request predictions of the effects of host failures."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from cloudless.client.transport.rpc_catalog import PREDICT_LOSS
+from cloudless.client.transport.sync_client import Client
+from cloudless.core.what_if.report import LossReport
+from cloudless.errors import MethodNotAllowed
+from cloudless.rpc.loss_reports import decode_report
+from cloudless.rpc.v1.common_pb2 import ReadOptions
+from cloudless.rpc.v1.what_if_pb2 import PredictLossRequest
+
+
+def predict_losses(client: Client, lose: Sequence[str] = (), read: ReadOptions | None = None) -> tuple[LossReport, ...]:
+    """Return one report for all hosts in `lose`, or a report for each reachable node if `lose` is empty."""
+    try:
+        response = client.call(PREDICT_LOSS, PredictLossRequest(read=read, lose=lose))
+    except MethodNotAllowed as error:
+        raise MethodNotAllowed(
+            "the coordinator cannot run a what-if analysis, because it is older than version 0.10",
+            hint="upgrade the coordinators",
+        ) from error
+    return tuple(map(decode_report, response.reports))

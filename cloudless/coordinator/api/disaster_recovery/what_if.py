@@ -1,0 +1,47 @@
+"""Handle PredictLoss. Any coordinator can serve it, because it only reads the state and the member list."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.identity.caller import current_actor
+from cloudless.core.state import View
+from cloudless.core.what_if.loss import resolve_loss
+from cloudless.core.what_if.prediction import predict_loss
+from cloudless.errors import TooLarge, Unavailable
+from cloudless.rpc.loss_reports import encode_report
+from cloudless.rpc.v1 import what_if_pb2 as pb
+
+PLANS_PER_REPORT = 5
+"""The typical number of plans for one report. The estimate decides whether planning runs in a separate thread."""
+
+
+class WhatIfHandler:
+    def __init__(self, context: HandlerContext) -> None:
+        self._access = context.access
+        self._members = context.members
+        self._planner = context.planner
+
+    async def PredictLoss(self, request: pb.PredictLossRequest, context: Any) -> pb.PredictLossResponse:
+        view = await self._access.read_view(request.read, context)
+        members, names = self._members.views(), dict.fromkeys(request.lose)
+        voters = {member.label: member.healthy for member in members if not member.learner}
+        if not voters:
+            raise Unavailable("the coordinator has not read the list of etcd members yet", hint="try again")
+
+        def predict(state: View) -> list[pb.LossReport]:
+            now_ms = self._access.clock.wall_ms()
+            cases = [list(names)] if names else [[id] for id, node in sorted(state.nodes.items()) if node.reachable]
+            losses = (resolve_loss(state, members, case) for case in cases)
+            return [encode_report(predict_loss(state, loss, voters, now_ms)) for loss in losses]
+
+        cost = PLANS_PER_REPORT * (len(view.tasks) + len(view.nodes)) * (1 if names else len(view.nodes))
+        try:
+            reports = await self._planner.make(view, cost, current_actor(), predict)
+        except TooLarge as error:
+            raise TooLarge(
+                "the what-if analysis exceeded its time limit",
+                hint="analyze one node with `--lose NODE`, or try again when the coordinator is less busy",
+            ) from error
+        return pb.PredictLossResponse(header=self._access.header(), reports=reports)
