@@ -73,7 +73,12 @@ def _describe_result(report: LossReport) -> str:
 
 def _build_summary_row(report: LossReport) -> tuple[str, ...]:
     outcomes = [task.outcome for task in report.tasks]
-    return report.node_ids[0], str(outcomes.count(MOVES)), str(outcomes.count(STRANDED)), _describe_result(report)
+    return (
+        ",".join(report.node_ids),
+        str(outcomes.count(MOVES)),
+        str(outcomes.count(STRANDED)),
+        _describe_result(report),
+    )
 
 
 def _build_task_row(task: TaskOutcome) -> tuple[str, ...]:

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1 import volume_backup_pb2
     from cloudless.rpc.v1 import volume_protection_pb2
     from cloudless.rpc.v1 import volume_restore_pb2
+    from cloudless.rpc.v1 import what_if_pb2
     from cloudless.rpc.v1 import workload_pb2
 
 PUSH_ARTIFACT: Method[artifact_pb2.PushArtifactRequest, artifact_pb2.PushArtifactResponse] = Method("ArtifactService/PushArtifact", "artifact")
@@ -154,6 +155,7 @@ ACKNOWLEDGE_FAILOVER: Method[volume_protection_pb2.AcknowledgeFailoverRequest, v
 RESTORE_VOLUME_BACKUP: Method[volume_restore_pb2.RestoreVolumeBackupRequest, volume_restore_pb2.RestoreVolumeBackupResponse] = Method("VolumeRestoreService/RestoreVolumeBackup", "volume_restore", attempt_s=6.0)
 CANCEL_VOLUME_RESTORE: Method[volume_restore_pb2.CancelVolumeRestoreRequest, volume_restore_pb2.CancelVolumeRestoreResponse] = Method("VolumeRestoreService/CancelVolumeRestore", "volume_restore")
 EXPORT_VOLUME: Method[volume_restore_pb2.ExportVolumeRequest, volume_restore_pb2.ExportVolumeResponse] = Method("VolumeRestoreService/ExportVolume", "volume_restore")
+PREDICT_LOSS: Method[what_if_pb2.PredictLossRequest, what_if_pb2.PredictLossResponse] = Method("WhatIfService/PredictLoss", "what_if", attempt_s=20.0)
 APPLY_WORKLOAD: Method[workload_pb2.ApplyWorkloadRequest, workload_pb2.ApplyWorkloadResponse] = Method("WorkloadService/ApplyWorkload", "workload")
 LIST_WORKLOADS: Method[workload_pb2.ListWorkloadsRequest, workload_pb2.ListWorkloadsResponse] = Method("WorkloadService/ListWorkloads", "workload")
 GET_WORKLOAD: Method[workload_pb2.GetWorkloadRequest, workload_pb2.GetWorkloadResponse] = Method("WorkloadService/GetWorkload", "workload")
