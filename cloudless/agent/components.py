@@ -21,6 +21,7 @@ from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.discovery.dns_lookup import NetworkLookup
 from cloudless.adapters.discovery.seed_resolver import SeedResolver
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
+from cloudless.adapters.docker.running_container import container_id_files
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.grpc.server import Resolve
 from cloudless.adapters.host import tar_stream
@@ -397,7 +398,8 @@ class Components:
 
     def _build_contact_monitors(self, agent_id: str) -> None:
         settings, boot_id = self._settings, read_boot_id()
-        targets = settings.data_dir / "tasks", settings.docker_host, agent_id, str(self._process.groups.scope)
+        ids_dir = str(settings.data_dir.resolve() / container_id_files.DIRECTORY)
+        targets = settings.data_dir / "tasks", settings.docker_host, agent_id, ids_dir, str(self._process.groups.scope)
         watchdog, fence_watchdog = Watchdog(*targets), FenceWatchdog(*targets)
         self._stack.callback(watchdog.close)
         self._stack.callback(fence_watchdog.close)

@@ -60,6 +60,7 @@ from cloudless.adapters.docker.injected_files import write_task_files
 from cloudless.adapters.docker.networks import join_networks
 from cloudless.adapters.docker.resource_usage import measure
 from cloudless.adapters.docker.response_stream import json_lines, request_stream
+from cloudless.adapters.docker.running_container.container_id_files import ContainerIdFiles
 from cloudless.adapters.docker.start_prerequisites import fetch_image, wait_for_engine
 from cloudless.adapters.docker.storage.image_volumes import AnonymousVolumes
 from cloudless.adapters.docker.storage.mount_points import create_mount_points
@@ -68,7 +69,6 @@ from cloudless.adapters.docker.storage.volume_initializer import create_volumes
 from cloudless.adapters.docker.storage.writable_layer import inherit_files
 from cloudless.adapters.docker.task_logs import read_batches, request_logs
 from cloudless.adapters.docker.volume_drivers import check_named_volumes
-from cloudless.adapters.host.container_id_files import ContainerIdFiles
 from cloudless.core.model import Instance, Probe, TaskSpec
 from cloudless.core.tasks.resource_usage import Usage
 from cloudless.errors import ImageMissing, NotFound, TemporaryError

@@ -27,7 +27,7 @@ from typing import Any
 
 from loguru import logger
 
-from cloudless.adapters.host import container_id_files, procfs
+from cloudless.adapters.host import procfs
 from cloudless.core.tasks.disconnect_timeout import TaskLimit
 from cloudless.core.tasks.fence_lease import FenceDeadline
 
@@ -46,15 +46,17 @@ SEND_TIMEOUT_S = 10.0
 class _WatchdogProcess:
     """A client for the watchdog that monitors the tasks under `tasks_dir` and the containers of `agent_id`.
 
-    `cgroup_scope` is the parent cgroup of the process tasks.
+    `ids_dir` contains the container ID of each task, and `cgroup_scope` is the parent cgroup of the process tasks.
     """
 
     _marker: str
     _purpose: str
 
-    def __init__(self, tasks_dir: Path, docker_host: str, agent_id: str, cgroup_scope: str = "") -> None:
+    def __init__(
+        self, tasks_dir: Path, docker_host: str, agent_id: str, ids_dir: str = "", cgroup_scope: str = ""
+    ) -> None:
         self._cgroup_scope = cgroup_scope
-        self._ids_dir = str(tasks_dir.parent.resolve() / container_id_files.DIRECTORY)
+        self._ids_dir = ids_dir
         self._tasks_dir = str(tasks_dir.resolve())
         self._engine = docker_host.removeprefix("unix://")
         self._agent_id = agent_id

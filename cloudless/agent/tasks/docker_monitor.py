@@ -25,8 +25,8 @@ from loguru import logger
 from cloudless.adapters.docker import DockerExecutor, Engine
 from cloudless.adapters.docker.engine_info import EngineInfo
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
+from cloudless.adapters.docker.running_container.container_id_files import ContainerIdFiles
 from cloudless.adapters.docker.volume_drivers import find_drivers
-from cloudless.adapters.host.container_id_files import ContainerIdFiles
 from cloudless.agent.tasks.exec_tasks.executor import ExecTaskExecutor
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
 from cloudless.agent.tasks.runner import TaskRunner
