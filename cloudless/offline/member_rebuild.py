@@ -32,8 +32,10 @@ from cloudless.adapters.etcd_process.membership_marker import Marker, MarkerStat
 from cloudless.adapters.etcd_process.raft_progress import LogProgress
 from cloudless.adapters.host.durable_files import write_durably
 from cloudless.core import keys
-from cloudless.core.model import BackupRepository, NodeInfo, Record, VolumeRecord
+from cloudless.core.model import BackupRepository, NodeInfo, Record, VolumeRecord, VolumeStandby
+from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
 from cloudless.core.volumes.restore_state import find_restore, mark_failed
+from cloudless.core.volumes.standby_state import find_switch, mark_switch_failed
 from cloudless.core.volumes.volume_lookup import find_move
 from cloudless.errors import BackupError
 from cloudless.etcd.binary_lookup import EtcdBinary
@@ -163,7 +165,7 @@ async def _delete_leased_keys(store: EtcdStore) -> None:
 
 async def invalidate_outdated_records(store: Store) -> None:
     """Invalidate the reports and pending operations that may have changed since the cluster state was backed up."""
-    for prefix in (keys.NODES, keys.VOLUMES, keys.VOLUME_BACKUPS):
+    for prefix in (keys.NODES, keys.VOLUMES, keys.VOLUME_STANDBYS, keys.VOLUME_BACKUPS):
         await rewrite_records(store, prefix, lambda _, record: _invalidate(record))
 
 
@@ -176,6 +178,10 @@ def _invalidate(record: Record) -> Record:
             return replace(record, move=replace(move, fault=fault))
         case VolumeRecord() if find_restore(record) is not None:
             return mark_failed(record, "the cluster state was restored from a backup")
+        case VolumeRecord() if find_switch(record) is not None:
+            return mark_switch_failed(record, "the cluster state was restored from a backup")
+        case VolumeStandby() if record.snapshot_id:
+            return replace(record, age_ms=UNKNOWN_AGE_MS)
         case BackupRepository():  # The repository may have received new backups since its deletion was requested.
             return replace(record, deleting=False)
     return record

@@ -27,7 +27,7 @@ from cloudless.core.volumes.restore_state import find_restore, has_unfinished_re
 
 DISCARDED_KINDS = frozenset(
     {Kind.NODE_INFO, Kind.NODE_STATUS, Kind.JOIN, Kind.REPLACEMENT, Kind.AUTOPILOT_STATUS, Kind.TOKEN}
-    | {Kind.BACKUP_STATUS, Kind.STATE_BACKUP}
+    | {Kind.BACKUP_STATUS, Kind.STATE_BACKUP, Kind.VOLUME_STANDBY}
 )
 
 
@@ -81,7 +81,7 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
 def _detach_volume(record: VolumeRecord) -> VolumeRecord:
     if record.node_id:
         restore = record.restore if not has_unfinished_restore(record) else None
-        return replace(record, node_id=_mark_lost(record.node_id), move=None, restore=restore)
+        return replace(record, node_id=_mark_lost(record.node_id), move=None, restore=restore, switch=None)
     if (restore := find_restore(record)) is None:
         return record
     # The failed request prevents an empty volume. The recovery repeats it after checking the target's credentials.

@@ -14,10 +14,13 @@ DATA_LOSS_EVENTS = frozenset(
         "VolumeBackupsDeleted",
         "VolumeBackupsLost",
         "VolumeDeleted",
+        "VolumeFailedOver",
         "VolumePurged",
         "VolumeReleased",
         "VolumeReplaced",
         "VolumeRestored",
+        "VolumeReverted",
+        "VolumeStandbyKept",
     }
 )
 """The kinds of events that discard or displace data, which every notification destination must receive.

@@ -137,6 +137,7 @@ class TaskDesired(Evolving):
     - `agent_id` identifies the agent whose disk contains these directories, and no other agent on the node may start
       the task. It is empty if the task has no persistent volumes.
     - `given_up` means that a user has confirmed that the task is no longer running, although its node is unreachable.
+      A failover of the task's volume also sets it.
     - `folder_times_ms` has an entry, keyed by volume name, for each claim that is filled from a folder. The value is
       the time since which the workload has required that version of the folder.
     - `owner_task_id` is the task whose namespaces a sidecar joins, or "" if the task is not a sidecar.

@@ -107,6 +107,7 @@ from cloudless.core.tasks.network_drives import DataLocation, find_exclusive_loc
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups.restore_advice import suggest_restore
 from cloudless.core.volumes.drive_fencing import find_wait, find_writers
+from cloudless.core.volumes.standby_state import suggest_failover
 from cloudless.core.volumes.task_binding import Binding, bind, describe_blocking_task, find_stop_reason
 from cloudless.core.volumes.volume_lookup import list_stale_nodes
 
@@ -551,6 +552,7 @@ class SlotReconciler(StopPlanner):
         release = f"run `cloudless volume release {volume}` to abandon the data and start the task with an empty volume"
         if restore := suggest_restore(self.view, self.workload.record.namespace, location.volume):
             release = f"{restore}, or {release}"
+        release = suggest_failover(self.view, self.workload.record.namespace, location.volume) or release
         if node is None or not node.reachable:
             reason = (
                 f"waiting for node {location.node_id}, which stores volume {location.volume}; if the node is "

@@ -261,7 +261,8 @@ def _build_occupant(
         absent_s = runtime_downtime_s(task.desired.node_id, unreachable_s)
         # `stopAfter` promises that the task never runs twice, and the agent cannot enforce it without the runtime.
         lost_after_s = math.inf if task.desired.spec.stop_after_s else runtime_grace_s(record)
-    lost = absent_s is not None and absent_s >= lost_after_s
+    is_failed_over = task.desired.given_up and bool(task.desired.volume_ids)
+    lost = absent_s is not None and (absent_s >= lost_after_s or is_failed_over)
     condition = plan_eviction(view, record, task, unreachable_s) if task.wanted else UNAFFECTED
     eviction_reason = find_eviction_reason(node, record.spec.placement) if node is not None else ""
     if task.desired.owner_task_id:  # A sidecar leaves its node only together with its owner.

@@ -7,7 +7,13 @@ from dataclasses import dataclass, replace
 from cloudless.core.model import FailoverMode, SwitchKind, VolumeStandby, VolumeSwitch
 from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
 from cloudless.core.plan import Change
-from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, find_directory, find_volume_group
+from cloudless.core.standbys.groups import (
+    VolumeGroup,
+    find_complete_standby,
+    find_directory,
+    find_volume_group,
+    is_moving,
+)
 from cloudless.core.standbys.standby_choice import check_pool, check_workloads
 from cloudless.core.standbys.standby_records import build_standby_precondition, is_failing_over
 from cloudless.core.standbys.switch_records import get_switch, merge_changes, start_switch, update_switch
@@ -16,6 +22,7 @@ from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.restore_state import find_restore
 from cloudless.core.volumes.standby_state import find_standby, find_switch
 from cloudless.core.volumes.task_binding import describe_newer_copy
+from cloudless.core.volumes.volume_fencing import NodeOutage, find_fence_wait
 from cloudless.core.volumes.volume_lookup import find_volume, list_stale_nodes
 from cloudless.errors import Conflict, NotFound
 
@@ -70,7 +77,7 @@ def start_failover(view: View, group: VolumeGroup, request: VolumeSwitch) -> Cha
 
 def is_fenced(view: View, group: VolumeGroup) -> bool:
     """Return whether the leader can determine without a user that the group's tasks have stopped."""
-    return is_automatic(group)
+    return not find_fence_wait(view, group.records, NodeOutage(), automatic=False).needs_confirmation
 
 
 def is_automatic(group: VolumeGroup) -> bool:
@@ -102,8 +109,7 @@ def find_failover_obstacle(view: View, group: VolumeGroup) -> str:
             "the node is permanently lost, run `cloudless node remove`"
         )
     for record in group.records:
-        is_moving = record.move is not None and not record.move.fault
-        if is_moving or find_restore(record) or (find_switch(record) and not is_failing_over(record)):
+        if is_moving(record) or find_restore(record) or (find_switch(record) and not is_failing_over(record)):
             return f"volume {record.name} is being moved, restored or reverted"
         if newer := describe_newer_copy(view, record):
             return newer

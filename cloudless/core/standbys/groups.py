@@ -87,6 +87,16 @@ def find_complete_standby(view: View, group: VolumeGroup) -> VolumeStandby | Non
     return first if len(copies) == 1 and first is not None and first.snapshot_id else None
 
 
+def find_newest_standby(view: View, group: VolumeGroup) -> VolumeStandby | None:
+    """Return the standby that determines the group's standby node, or None if no node has been chosen."""
+    standbys = [standby for record in group.records if (standby := find_standby(view, record)) and standby.node_id]
+    return max(standbys, key=lambda standby: standby.snapshot_id, default=None)
+
+
+def is_moving(record: VolumeRecord, to_node_id: str = "") -> bool:
+    return record.move is not None and not record.move.fault and to_node_id in ("", record.move.node_id)
+
+
 def list_group_tasks(view: View, group: VolumeGroup) -> Sequence[Task]:
     """Return the tasks that may still be using a volume of the group."""
     tasks = {task.id: task for volume_id in group.ids for task in find_tasks_using(view, volume_id, group.node_id)}

@@ -84,13 +84,21 @@ def plan_standby_update(view: View, group: VolumeGroup, **fields: Any) -> Change
     return write_standbys(view, updated, f"update the standby of {group.describe()}") if updated != existing else None
 
 
+def plan_checkpoint(view: View, group: VolumeGroup, snapshot_id: str, age_s: float) -> Change:
+    """Record the current age of a snapshot that has not been replaced in time."""
+    standbys = (build_current_standby(view, record) for record in group.records)
+    aged = [replace(standby, age_ms=round(age_s * 1000)) for standby in standbys if standby.snapshot_id == snapshot_id]
+    return write_standbys(view, aged, f"the standby of {group.describe()} is {age_s:.0f} s behind")
+
+
 def plan_assignment(view: View, group: VolumeGroup, node_id: str, agent_id: str) -> Change | None:
     """Record the node that receives the first copy. A complete standby stays recorded until it has been replaced."""
     standbys = (build_current_standby(view, record) for record in group.records)
     assigned = [
         replace(_assign(standby, node_id, agent_id), error=standby.error if standby.node_id else "")
         for standby in standbys
-        if (standby.node_id, standby.agent_id) != (node_id, agent_id)
+        if _is_needed(view, standby)
+        and (standby.node_id, standby.agent_id) != (node_id, agent_id)
         and (not standby.snapshot_id or is_disk_gone(view, standby.node_id, standby.agent_id))
     ]
     return write_standbys(view, assigned, f"copy {group.describe()} to node {node_id}") if assigned else None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from cloudless.core import keys
-from cloudless.core.model import EventRecord, Severity, VolumeRecord
+from cloudless.core.model import EventRecord, Severity, SwitchKind, VolumeRecord, VolumeSwitch
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -46,6 +46,8 @@ def _describe(before: VolumeRecord, after: VolumeRecord) -> tuple[str, str, Seve
         message = f"restored from backup {after.restore.source.snapshot_id[:8]} on node {after.node_id}"
         previous = f"; the previous data on node {before.node_id} was not deleted"
         return "VolumeRestored", message + previous, Severity.INFO
+    if after.switch is not None and after.switch.id == after.id:
+        return _describe_switch(before, after.switch)
     if after.replaced_id == before.id:
         message = (
             f"the task cannot use the data on node {before.node_id} and starts on node {after.node_id} with an empty "
@@ -53,3 +55,13 @@ def _describe(before: VolumeRecord, after: VolumeRecord) -> tuple[str, str, Seve
         )
         return "VolumeReplaced", message, Severity.WARNING
     return None
+
+
+def _describe_switch(before: VolumeRecord, switch: VolumeSwitch) -> tuple[str, str, Severity]:
+    from cloudless.core.notifications.messages import format_time
+
+    kept = f"writes after {format_time(switch.captured_at_ms)} remain only in copy {before.id} on node {before.node_id}"
+    if switch.kind is SwitchKind.REVERT:
+        return "VolumeReverted", f"reverted to a snapshot; {kept}", Severity.INFO
+    cause = "automatically" if switch.automatic else "at a user's request"
+    return "VolumeFailedOver", f"failed over to node {switch.node_id} {cause}; {kept}", Severity.WARNING

@@ -18,6 +18,7 @@ from cloudless.core.volumes import network_drive_volumes, trash
 from cloudless.core.volumes.data_directory_selection import COPY, DELETED, build_ambiguity_error, select_data
 from cloudless.core.volumes.deletions import schedule_deletion
 from cloudless.core.volumes.restore_state import has_unfinished_restore, require_not_restoring
+from cloudless.core.volumes.standby_state import require_no_switch
 from cloudless.core.volumes.status import VolumeStatus, find_tasks_using, list_volumes
 from cloudless.core.volumes.volume_lookup import (
     StoredVolume,
@@ -59,7 +60,7 @@ def release(view: View, namespace: str, name: str, now_ms: int) -> Change | None
     _require_not_moving(record, "released")
     _require_unused_if_reachable(view, record, "released")
     since_ms = monotonic_timestamp_ms(view, namespace, name, stored, now_ms)
-    released = replace(record, node_id="", agent_id="", released_at_ms=since_ms, move=None, restore=None)
+    released = replace(record, node_id="", agent_id="", released_at_ms=since_ms, move=None, restore=None, switch=None)
     key = keys.volume(namespace, name)
     return Change(
         puts=(PutRecord(key, released),),
@@ -104,6 +105,7 @@ def adopt(view: View, namespace: str, name: str, now_ms: int, node_id: str = "",
         released_at_ms=0,
         move=None,
         restore=None,
+        switch=None,
     )
     key = keys.volume(namespace, name)
     return Change(
@@ -203,6 +205,7 @@ def _build_not_found_error(name: str) -> NotFound:
 
 
 def _require_not_moving(record: VolumeRecord, action: str) -> None:
+    require_no_switch(record, action)
     if (move := find_move(record)) is not None:
         raise Conflict(
             f"volume {record.name} cannot be {action} while it is being moved to node {move.node_id}",

@@ -17,6 +17,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import Conflict
 
 _ACTIVITIES = {
@@ -46,6 +47,16 @@ def describe_switch_stop(record: VolumeRecord) -> str:
     if switch is None or switch.phase is not SwitchPhase.STOPPING:
         return ""
     return f"volume {record.name} {_ACTIVITIES[switch.kind]}"
+
+
+def suggest_failover(view: View, namespace: str, name: str) -> str:
+    """Return the advice for a volume on a lost node, or "" if the volume has no standby on a reachable node."""
+    stored = find_volume(view, namespace, name)
+    standby = find_standby(view, stored.record) if stored is not None else None
+    node = view.nodes.get(standby.node_id) if standby is not None and standby.snapshot_id else None
+    if node is None or not node.reachable:
+        return ""
+    return f"run `cloudless volume failover {qualified(namespace, name)}` to use the standby on node {node.id}"
 
 
 def require_no_switch(record: VolumeRecord, action: str) -> None:

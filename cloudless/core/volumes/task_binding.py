@@ -19,6 +19,7 @@ The binding determines where the task may run and which volume records are writt
     was moving when the       the target has not reported    waits, because the move may have completed
     state was backed up
     being restored            any                            waits if the volume is switching or its data is unavailable
+    switching (`standbys`)    any                            waits while the tasks are stopped for the switch
     missing, for a claim      none                           runs on the node of its claim group, if any (`claims`)
 
 The record is written in the transaction that creates the first task, on the condition that the record has not changed
@@ -40,7 +41,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
-from cloudless.core.model import TaskDesired, Volume, VolumeRecord
+from cloudless.core.model import TaskDesired, Volume, VolumeProtection, VolumeRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.text.qualified_names import qualified
@@ -56,6 +57,8 @@ from cloudless.core.volumes.claims import (
 )
 from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name, is_claim
 from cloudless.core.volumes.restore_state import describe_restore_wait, find_restore, is_switching
+from cloudless.core.volumes.standby_state import combine_protections, describe_switch_stop, find_standby, find_switch
+from cloudless.core.volumes.task_fences import build_fence
 from cloudless.core.volumes.volume_lookup import (
     StoredVolume,
     find_copies,
@@ -123,6 +126,7 @@ def find_binding(view: View, namespace: str, workload: str, volumes: Sequence[Vo
         return Binding(namespace, lookups, places[0] if places else None, new_volumes, restore_wait)
     for _, name, stored in lookups:
         wait_reason = wait_reason or (_describe_move(stored.record) if stored is not None else "")
+        wait_reason = wait_reason or (_describe_standby_wait(view, stored.record) if stored is not None else "")
         conflict = conflict or (
             _check_unrecorded_copies(view, namespace, name)
             if stored is None
@@ -201,6 +205,7 @@ def bind(view: View, start: Change, binding: Binding, folder_times_ms: Mapping[s
     assert node.info is not None, "cannot assign the task: the node's agent has not reported its node information"
     exclusive = {volume.name for volume in task.spec.volumes if not volume.shared and not volume.claim} | {IMAGE_VOLUME}
     ids: dict[str, str] = {}
+    mounted: list[VolumeRecord] = []
     puts: list[PutRecord] = []
     preconditions = list(binding.guards)
     for volume, name, stored in binding.volumes:
@@ -209,6 +214,7 @@ def bind(view: View, start: Change, binding: Binding, folder_times_ms: Mapping[s
         if name not in binding.new_volumes:
             assert stored is not None
             ids[volume] = stored.record.id
+            mounted.append(stored.record)
             if volume in exclusive:
                 puts.append(PutRecord(key, stored.record))
             continue
@@ -223,16 +229,33 @@ def bind(view: View, start: Change, binding: Binding, folder_times_ms: Mapping[s
             released_at_ms=0,
             move=None,
             restore=None,
+            switch=None,
+            protection=_find_protection(view, binding),
             database="",
             replaced_id=previous.id if previous.node_id else "",
         )
         puts.append(PutRecord(key, created))
+        mounted.append(created)
     if binding.new_volumes:  # The node's agent, and therefore its disk, must not change before the commit.
         preconditions.append(Precondition(keys.node_info(task.node_id), node.info_revision))
-    bound = replace(task, volume_ids=ids, agent_id=node.info.agent_id, folder_times_ms=folder_times_ms)
+    bound = replace(
+        task,
+        volume_ids=ids,
+        agent_id=node.info.agent_id,
+        folder_times_ms=folder_times_ms,
+        protected_volume_ids=tuple(dict.fromkeys(record.id for record in mounted if record.protection)),
+        fence=build_fence(mounted),
+    )
     puts = list({put.key: put for put in puts}.values())  # A claim may be mounted twice.
     tasks = tuple(put._replace(record=bound) if put.record is task else put for put in start.puts)
     return replace(start, puts=(*tasks, *puts), preconditions=(*start.preconditions, *dict.fromkeys(preconditions)))
+
+
+def _find_protection(view: View, binding: Binding) -> VolumeProtection | None:
+    """Return the protection that a new volume inherits from the volumes that must be on the same node."""
+    anchor = find_volume(view, binding.namespace, binding.place.volume) if binding.place is not None else None
+    related = (anchor, *(stored for _, _, stored in binding.volumes))
+    return combine_protections(stored.record.protection for stored in related if stored is not None)
 
 
 def find_stop_reason(view: View, task: Task) -> str:
@@ -255,7 +278,20 @@ def find_stop_reason(view: View, task: Task) -> str:
                 return f"the task's volume {name} is being moved to node {move.node_id}"
             elif is_switching(stored.record):
                 return f"the task's volume {name} is being restored from a backup"
+            elif switch := describe_switch_stop(stored.record):
+                return f"the task's {switch}"
     return ""
+
+
+def _describe_standby_wait(view: View, record: VolumeRecord) -> str:
+    """Return why a task must wait for a switch, or for a standby that may have been promoted since a state backup."""
+    standby = find_standby(view, record)
+    if standby is None or standby.node_id not in list_stale_nodes(view):
+        return describe_switch_stop(record)
+    return (
+        f"waiting for node {standby.node_id} to report its volumes: volume {record.name} may have failed over to it "
+        "after the cluster state was backed up. If the node is permanently lost, run `cloudless node remove`"
+    )
 
 
 def _describe_move(record: VolumeRecord) -> str:
@@ -343,6 +379,8 @@ def describe_newer_copy(view: View, record: VolumeRecord) -> str:
     copies = find_copies(view, record.namespace, record.name)
     since_ms = max(record.created_at_ms, record.released_at_ms)
     own_ids = (record.id, restore.id) if (restore := find_restore(record)) is not None else (record.id,)
+    if (switch := find_switch(record)) is not None:
+        copies = tuple(copy for copy in copies if copy.held.id != switch.id)
     newer = next((copy for copy in copies if copy.held.id not in own_ids and copy.held.created_at_ms > since_ms), None)
     if newer is None:
         return ""

@@ -23,6 +23,7 @@ from cloudless.core.volumes.restore_state import (
     is_data_available,
     require_not_restoring,
 )
+from cloudless.core.volumes.standby_state import require_no_switch
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_move, find_volume, monotonic_timestamp_ms
 from cloudless.errors import Conflict, NotFound
 
@@ -109,6 +110,7 @@ def _require_restorable(view: View, namespace: str, names: list[str]) -> None:
                 hint="pass --as NAME to restore the backup as a new volume",
             )
     for record in list_related_volumes(view, namespace, names):
+        require_no_switch(record, "restored")
         if (move := find_move(record)) is not None:
             raise Conflict(
                 f"cannot restore volume {names[0]} while volume {record.name} is being moved to node {move.node_id}",

@@ -142,6 +142,7 @@ def _switch_volumes(view: View, volumes: Sequence[StoredVolume]) -> Change:
             created_at_ms=monotonic_timestamp_ms(view, record.namespace, record.name, volume, restore.ordered_at_ms),
             released_at_ms=0,
             move=None,
+            switch=None,
             replaced_id="",
             restore=replace(
                 restore, phase=RestorePhase.COMPLETED, restored_bytes=restore.source.size_bytes, displaced_id=record.id

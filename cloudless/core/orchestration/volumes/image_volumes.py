@@ -12,6 +12,7 @@ These volumes are called image volumes.
     is excluded by the placement or by another volume     the task starts elsewhere    the task waits
 
 A task that starts elsewhere gets an empty volume. The previous directory is not deleted and is listed as a copy.
+A protected volume is treated like a volume with a database.
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ from cloudless.core.volumes.image_volumes import (
 from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name
 from cloudless.core.volumes.recovery_state import is_lost_node
 from cloudless.core.volumes.restore_state import has_unfinished_restore, is_switching
+from cloudless.core.volumes.standby_state import describe_switch_stop
 from cloudless.core.volumes.task_binding import Binding, VolumeLocation, find_binding
 from cloudless.core.volumes.volume_lookup import (
     find_copies,
@@ -119,6 +121,8 @@ def find_lost_image_volume(view: View, occupant: Occupant) -> str:
         return f"its volume {name} was deleted"
     record = stored.record
     if (record.id, record.node_id) == (volume_id, task.node_id):
+        if switch := describe_switch_stop(record):
+            return f"the task's {switch}"
         if is_switching(record):
             return f"the task's volume {name} is being restored from a backup"
         move = find_move(record)
@@ -241,7 +245,7 @@ def _starts_with_empty_volume(
     """
     if not volume.node_id or find_move(volume) is not None or _find_database(view, volume):
         return False
-    if has_unfinished_restore(volume) or is_lost_node(volume.node_id):
+    if volume.protection is not None or has_unfinished_restore(volume) or is_lost_node(volume.node_id):
         return False
     if declared.place is not None:
         return (declared.place.node_id, declared.place.agent_id) != (volume.node_id, volume.agent_id)

@@ -1,0 +1,86 @@
+"""Run one replication cycle: capture a group, transfer the snapshots, record them, and delete older snapshots."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+
+from loguru import logger
+
+from cloudless.coordinator.standbys.jobs import StandbyContext
+from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.core.standbys.groups import VolumeGroup
+from cloudless.core.standbys.snapshot_cleanup import index_by_volume, select_abandoned, select_obsolete
+from cloudless.core.standbys.standby_records import plan_assignment, plan_received_snapshot
+from cloudless.errors import CloudlessError, Unavailable
+
+COMMIT_ATTEMPTS_MAX = 5
+PRUNE_TIMEOUT_S = 5.0
+"""The time for which pruning on one node may delay the next cycle. That cycle prunes the remaining snapshots."""
+
+
+class Cycle:
+    """`transfer_failed` is set if a failure may have been caused by the target."""
+
+    def __init__(self, context: StandbyContext, group: VolumeGroup, target: Disk) -> None:
+        self._context = context
+        self._group = group
+        self._source = Disk(group.node_id, group.agent_id)
+        self._id = context.build_snapshot_id()
+        # The times precede the capture, so they never understate the lag.
+        self._started_s, self._started_ms = context.clock.monotonic_s(), context.clock.wall_ms()
+        self.target = target
+        self.transfer_failed = False
+
+    async def run(self) -> None:
+        context = self._context
+        context.target_node_ids.add(self.target.node_id)
+        await context.commit(plan_assignment(context.view, self._group, self.target.node_id, self.target.agent_id))
+        try:
+            await self._copy()
+            await self._record()
+        except CloudlessError:
+            await self._prune(has_failed=True)
+            raise
+        await self._prune(has_failed=False)
+
+    async def _copy(self) -> None:
+        storage = self._context.storage
+        snapshots = [Snapshot(volume_id=id, id=self._id, captured_at_ms=self._started_ms) for id in self._group.ids]
+        await storage.capture(self._source, snapshots)
+        try:
+            for snapshot in snapshots:
+                await storage.transfer(self._source, self.target, snapshot, lambda copied_bytes: None)
+        except CloudlessError:
+            self.transfer_failed = True
+            raise
+
+    async def _record(self) -> None:
+        context, node_id, agent_id = self._context, self.target.node_id, self.target.agent_id
+        for _ in range(COMMIT_ATTEMPTS_MAX):
+            age_ms = math.ceil((context.clock.monotonic_s() - self._started_s) * 1000)
+            change = plan_received_snapshot(
+                context.view, self._group, node_id, agent_id, self._id, captured_at_ms=self._started_ms, age_ms=age_ms
+            )
+            if await context.commit(change):
+                return
+        raise Unavailable(f"the new snapshot of {self._group.describe()} could not be recorded in etcd")
+
+    async def _prune(self, *, has_failed: bool) -> None:
+        for disk in (self._source, self.target):
+            try:
+                async with asyncio.timeout(PRUNE_TIMEOUT_S):
+                    await self._prune_disk(disk, has_failed=has_failed)
+            except (CloudlessError, TimeoutError) as error:
+                logger.debug("cannot delete old snapshots on node {node}: {!r}", error, node=disk.node_id)
+
+    async def _prune_disk(self, disk: Disk, *, has_failed: bool) -> None:
+        context, group = self._context, self._group
+        listed = await context.storage.list_snapshots(disk)
+        snapshots = [snapshot for snapshot in listed if snapshot.volume_id in group.ids]
+        if has_failed:
+            unneeded = select_abandoned(context.view, group, disk.node_id, snapshots, self._id)
+        else:
+            unneeded = select_obsolete(context.view, disk.node_id, snapshots, self._id)
+        if unneeded:
+            await context.storage.delete_snapshots(disk, index_by_volume(unneeded))

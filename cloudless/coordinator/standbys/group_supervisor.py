@@ -1,0 +1,120 @@
+"""Keep one group protected: convert its volumes, replicate them, report the status, and start automatic failovers."""
+
+from __future__ import annotations
+
+import math
+from typing import Any
+
+from cloudless.coordinator.standbys.jobs import StandbyContext
+from cloudless.coordinator.standbys.lag_tracker import LagTracker
+from cloudless.coordinator.standbys.replicator import Replicator
+from cloudless.core.model import SwitchKind, VolumeProtection, VolumeSwitch
+from cloudless.core.plan import Change
+from cloudless.core.standbys.conversion import (
+    find_failed_switch,
+    find_restart_obstacle,
+    find_unconverted,
+    plan_inherited_protection,
+    start_conversion,
+)
+from cloudless.core.standbys.failover import check_primary, find_automatic_obstacle, is_automatic, start_failover
+from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby, is_pooled
+from cloudless.core.standbys.standby_choice import check_disk
+from cloudless.core.standbys.standby_records import is_failing_over, plan_checkpoint, plan_standby_update
+from cloudless.core.standbys.switch_records import build_directory_id
+from cloudless.core.standbys.switch_steps import SwitchFacts
+from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volumes.volume_fencing import find_fence_wait
+
+FAILOVER_RETRY_S = 10.0
+CONVERSION_RETRY_S = 60.0
+CONVERSION_BACKOFF_FACTOR = 4
+"""Conversions are retried rarely, because each attempt may restart the volume's tasks."""
+CONVERSION_RETRY_MAX_S = 24 * 3600.0
+
+
+class GroupSupervisor:
+    """`due_in_s` is the time after which the group must be reconciled again."""
+
+    def __init__(self, context: StandbyContext, lags: LagTracker) -> None:
+        self._context = context
+        self._lags = lags
+        self._replicator = Replicator(context)
+        self._failover_at_s = -math.inf
+        self._conversion_at_s: float | None = None
+        self._conversion_delay_s = CONVERSION_RETRY_S
+        self.due_in_s = math.inf
+
+    def reconcile(self, group: VolumeGroup, facts: SwitchFacts) -> Change | None:
+        """Start or cancel a cycle, and return the next change to commit."""
+        view, protection, self.due_in_s = self._context.view, group.protection, math.inf
+        assert protection is not None, "cannot supervise a group without protection"
+        if inherited := plan_inherited_protection(group):
+            return inherited
+        is_promoting, outage = any(map(is_failing_over, group.records)), check_primary(view, group)
+        if not is_promoting and not outage:
+            return self._protect(group, protection, facts.now_ms)
+        self.cancel()
+        if is_promoting:
+            self._failover_at_s = self._context.clock.monotonic_s() + FAILOVER_RETRY_S
+            return None
+        wait = self._find_failover_wait(group, facts) if is_automatic(group) else ""
+        if is_automatic(group) and not wait:
+            order = build_directory_id(*group.ids, view.revision)
+            return start_failover(view, group, VolumeSwitch(order=order, ordered_at_ms=facts.now_ms, automatic=True))
+        if check_disk(view, group.node_id, group.agent_id):
+            return plan_standby_update(view, group, failover_wait=wait)
+        status = plan_standby_update(view, group, failover_wait=wait, error=outage)
+        return status or self._plan_checkpoint(group, protection)
+
+    def cancel(self) -> None:
+        """Cancel the running cycle. The next cycle starts as soon as the primary is available."""
+        self._replicator.cancel()
+        self._replicator = Replicator(self._context)
+
+    def _protect(self, group: VolumeGroup, protection: VolumeProtection, now_ms: int) -> Change | None:
+        view = self._context.view
+        error: str | None = ""
+        if pooled := tuple(volume for volume in group.volumes if is_pooled(view, volume.record)):
+            self.due_in_s = self._replicator.reconcile(VolumeGroup(pooled), protection)
+            error = self._replicator.error
+        if unconverted := find_unconverted(view, group, now_ms):
+            if not (obstacle := self._find_conversion_wait(unconverted)):
+                return start_conversion(view, unconverted, now_ms)
+            error = f"{unconverted.describe()} cannot be moved into the pool: {obstacle}"
+        else:
+            self._conversion_at_s = None
+        status: dict[str, Any] = {} if error is None else {"error": error}
+        return self._plan_checkpoint(group, protection) or plan_standby_update(view, group, failover_wait="", **status)
+
+    def _plan_checkpoint(self, group: VolumeGroup, protection: VolumeProtection) -> Change | None:
+        view, lags = self._context.view, self._lags
+        standby = find_newest_standby(view, group)
+        if standby is None or not standby.snapshot_id or not lags.is_checkpoint_due(standby, protection, group.node_id):
+            return None
+        return plan_checkpoint(view, group, standby.snapshot_id, lags.measure_age_s(standby, protection))
+
+    def _find_conversion_wait(self, group: VolumeGroup) -> str:
+        now_s = self._context.clock.monotonic_s()
+        if failed := find_failed_switch(group, SwitchKind.CONVERT):
+            if self._conversion_at_s is None:
+                delay_s = self._conversion_delay_s
+                self._conversion_at_s = now_s + delay_s
+                self._conversion_delay_s = min(CONVERSION_BACKOFF_FACTOR * delay_s, CONVERSION_RETRY_MAX_S)
+            if now_s < self._conversion_at_s:
+                full_name = qualified(group.namespace, group.names[0])
+                return f"{failed.message}. To try again now, run `cloudless volume protect {full_name}`"
+        return find_restart_obstacle(self._context.view, group)
+
+    def _find_failover_wait(self, group: VolumeGroup, facts: SwitchFacts) -> str:
+        view = self._context.view
+        if obstacle := find_automatic_obstacle(view, group, facts.lag_s):
+            return obstacle
+        wait = find_fence_wait(view, group.records, facts.outage, automatic=True)
+        if wait.remaining_s != 0:
+            self.due_in_s = wait.remaining_s or math.inf
+            return wait.message
+        failed = find_failed_switch(group, SwitchKind.FAILOVER)
+        if failed is not None and self._context.clock.monotonic_s() < self._failover_at_s:
+            return f"the last attempt failed: {failed.message}"
+        return ""

@@ -1,0 +1,139 @@
+"""Compare the snapshots on each node with the cluster state, after every relevant change and periodically.
+
+A sweep deletes unneeded snapshots, and keeps a retired standby as a copy if it is the only remaining data. If a primary
+is unavailable, the sweep also records a newer snapshot that the standby received before a leader could record it.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from cloudless.coordinator.standbys.jobs import Job, StandbyContext, describe_failure
+from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.core.model import RetiredStandby, VolumeStandby
+from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
+from cloudless.core.standbys.failover import check_primary
+from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby, list_protected_groups
+from cloudless.core.standbys.kept_standbys import build_kept_directory, plan_kept_copy, plan_retired_update
+from cloudless.core.standbys.snapshot_cleanup import (
+    index_by_volume,
+    is_view_complete,
+    list_common_ids,
+    must_keep,
+    select_obsolete,
+)
+from cloudless.core.standbys.standby_choice import check_pool
+from cloudless.core.standbys.standby_records import list_standbys, plan_received_snapshot
+from cloudless.errors import Unavailable
+
+SWEEP_PERIOD_S = 300.0
+RETRY_DELAY_S = 5.0
+
+
+@dataclass(slots=True)
+class _Sweep:
+    """The latest sweep of a node. `inputs` is the state whose change triggers another sweep."""
+
+    job: Job | None = None
+    inputs: object = None
+    started_s: float = -math.inf
+
+
+class PoolSweeper:
+    def __init__(self, context: StandbyContext) -> None:
+        self._context = context
+        self._sweeps: dict[str, _Sweep] = {}
+
+    def reconcile(self, groups: Sequence[VolumeGroup]) -> None:
+        """Start the sweeps that are due. Nodes that were never involved with a protected volume are not contacted."""
+        view, now_s = self._context.view, self._context.clock.monotonic_s()
+        standbys = list_standbys(view)
+        node_ids = self._list_nodes(groups, standbys)
+        self._sweeps = {node_id: self._sweeps.get(node_id) or _Sweep() for node_id in node_ids}
+        shared_inputs = (
+            [(group.ids, check_primary(view, group), group.records[0].switch) for group in groups],
+            [(standby.source_id, standby.retired) for standby in standbys],
+            is_view_complete(view),
+        )
+        for node_id, sweep in self._sweeps.items():
+            info = view.nodes[node_id].info
+            if info is None or check_pool(view, node_id, info.agent_id):
+                sweep.inputs = None
+            elif _is_due(sweep, inputs := (shared_inputs, info.volumes), now_s):
+                work = self._sweep(Disk(node_id, info.agent_id))
+                sweep.job = self._context.start_job(f"checking the snapshots on node {node_id}", work)
+                sweep.inputs, sweep.started_s = inputs, now_s
+
+    def _list_nodes(self, groups: Sequence[VolumeGroup], standbys: Sequence[VolumeStandby]) -> list[str]:
+        involved = {
+            *self._sweeps,
+            *self._context.target_node_ids,
+            *(standby.node_id for standby in standbys),
+            *(former.node_id for standby in standbys for former in standby.retired),
+            *(record.move.node_id for group in groups for record in group.records if record.move is not None),
+        }
+        return sorted(
+            node.id
+            for node in self._context.view.nodes.values()
+            if node.id in involved or (node.info and any(directory.pooled for directory in node.info.volumes))
+        )
+
+    async def _sweep(self, disk: Disk) -> None:
+        context = self._context
+        retired = [
+            (standby, former)
+            for standby in list_standbys(context.view)
+            for former in standby.retired
+            if Disk(former.node_id, former.agent_id) == disk
+        ]
+        snapshots = await context.storage.list_snapshots(disk)
+        for group in list_protected_groups(context.view):
+            if check_primary(context.view, group):
+                await self._record_newest(disk, group, snapshots)
+        kept = [
+            former for _, former in retired if must_keep(context.view, former) or not is_view_complete(context.view)
+        ]
+        if obsolete := select_obsolete(context.view, disk.node_id, snapshots, context.build_snapshot_id()):
+            await context.storage.delete_snapshots(disk, index_by_volume(obsolete))
+        for standby, former in retired:
+            if former not in kept:
+                await context.commit(*plan_retired_update(context.view, former, None))
+            elif must_keep(context.view, former):
+                await self._keep_as_copy(disk, standby, former, snapshots)
+
+    async def _record_newest(self, disk: Disk, group: VolumeGroup, snapshots: Sequence[Snapshot]) -> None:
+        view = self._context.view
+        standby, ids = find_newest_standby(view, group), list_common_ids(snapshots, group.ids)
+        if standby is None or Disk(standby.node_id, standby.agent_id) != disk or not ids:
+            return
+        captured_at_ms, age_ms = standby.captured_at_ms, standby.age_ms  # These are valid bounds for a newer snapshot.
+        if not standby.snapshot_id or age_ms >= UNKNOWN_AGE_MS:
+            captured_at_ms = next(snapshot.captured_at_ms for snapshot in snapshots if snapshot.id == ids[-1])
+            age_ms = UNKNOWN_AGE_MS
+        change = plan_received_snapshot(
+            view, group, disk.node_id, disk.agent_id, ids[-1], captured_at_ms=captured_at_ms, age_ms=age_ms
+        )
+        if not await self._context.commit(change):
+            raise Unavailable(f"the newest snapshot of {group.describe()} could not be recorded in etcd")
+
+    async def _keep_as_copy(
+        self, disk: Disk, standby: VolumeStandby, former: RetiredStandby, snapshots: Sequence[Snapshot]
+    ) -> None:
+        context = self._context
+        by_id = {snapshot.id: snapshot for snapshot in snapshots if snapshot.volume_id == former.source_id}
+        if not by_id:
+            await context.commit(*plan_retired_update(context.view, former, None))
+            return
+        snapshot = by_id.get(former.snapshot_id) or by_id[max(by_id)]  # The recorded ID is consistent within its group.
+        copy = build_kept_directory(context.view, standby, former, snapshot.captured_at_ms)
+        await context.storage.clone(disk, snapshot.volume_id, snapshot.id, copy)
+        await context.commit(*plan_kept_copy(context.view, former, copy, context.clock.wall_ms()))
+
+
+def _is_due(sweep: _Sweep, inputs: object, now_s: float) -> bool:
+    if sweep.job is None:
+        return True
+    period_s = RETRY_DELAY_S if describe_failure(sweep.job) else SWEEP_PERIOD_S
+    return sweep.job.done() and (inputs != sweep.inputs or now_s >= sweep.started_s + period_s)

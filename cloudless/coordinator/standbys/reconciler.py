@@ -1,0 +1,85 @@
+"""The leader's loop for protected volumes. Calls to agents run as jobs, so a slow node never delays a failover."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from cloudless.coordinator.controllers.controller import wait_for_event
+from cloudless.coordinator.standbys.group_supervisor import GroupSupervisor
+from cloudless.coordinator.standbys.jobs import StandbyContext
+from cloudless.coordinator.standbys.lag_tracker import LagTracker
+from cloudless.coordinator.standbys.outage_timer import OutageTimer
+from cloudless.coordinator.standbys.pool_sweeper import PoolSweeper
+from cloudless.coordinator.standbys.switch_runner import SwitchRunner
+from cloudless.core.keys import Kind
+from cloudless.core.plan import Change
+from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, list_protected_groups
+from cloudless.core.standbys.standby_records import plan_retirements
+from cloudless.core.standbys.switch_records import list_active_switches
+from cloudless.core.standbys.switch_steps import SwitchFacts
+from cloudless.core.state import Applied
+
+POLL_PERIOD_S = 2.0
+POLL_INTERVAL_MIN_S = 0.1
+_GROUP_KINDS = frozenset({Kind.VOLUME, Kind.WORKLOAD})
+_RELEVANT_KINDS = _GROUP_KINDS | {Kind.VOLUME_STANDBY, Kind.NODE_STATUS, Kind.NODE_INFO, Kind.NODE_SPEC}
+
+
+class StandbyReconciler:
+    def __init__(self, context: StandbyContext, lags: LagTracker, outages: OutageTimer) -> None:
+        self._context = context
+        self._lags = lags
+        self._outages = outages
+        self._switch_runner = SwitchRunner(context, self._observe)
+        self._sweeper = PoolSweeper(context)
+        self._supervisors: dict[tuple[str, ...], GroupSupervisor] = {}
+        self._groups: Sequence[VolumeGroup] | None = None
+        self._switches: Sequence[VolumeGroup] = ()
+
+    async def run(self) -> None:
+        context = self._context
+        stop_listening = context.replica.listen(self._apply)
+        try:
+            while True:
+                context.wake.clear()
+                await context.commit(*self._reconcile())
+                due_in_s = min([POLL_PERIOD_S, *(supervisor.due_in_s for supervisor in self._supervisors.values())])
+                await context.clock.sleep(POLL_INTERVAL_MIN_S)
+                await wait_for_event(context.wake, max(0.0, due_in_s - POLL_INTERVAL_MIN_S))
+        finally:
+            stop_listening()
+            await context.cancel_jobs()
+
+    def _apply(self, applied: Applied) -> None:
+        if applied.kinds & _GROUP_KINDS:
+            self._groups = None
+        if self._switches or applied.kinds & _RELEVANT_KINDS:
+            self._context.wake.set()
+
+    def _reconcile(self) -> list[Change | None]:
+        view = self._context.view
+        if self._groups is None:
+            self._groups, self._switches = list_protected_groups(view), list_active_switches(view)
+            self._update_supervisors(self._groups)
+        self._sweeper.reconcile(self._groups)
+        return [
+            *self._switch_runner.reconcile(self._switches),
+            *(self._supervisors[group.ids].reconcile(group, self._observe(group)) for group in self._groups),
+            *plan_retirements(view),
+        ]
+
+    def _update_supervisors(self, groups: Sequence[VolumeGroup]) -> None:
+        previous = self._supervisors
+        self._supervisors = {
+            group.ids: previous.pop(group.ids, None) or GroupSupervisor(self._context, self._lags) for group in groups
+        }
+        for supervisor in previous.values():
+            supervisor.cancel()
+
+    def _observe(self, group: VolumeGroup) -> SwitchFacts:
+        standby, protection = find_complete_standby(self._context.view, group), group.protection
+        return SwitchFacts(
+            now_ms=self._context.clock.wall_ms(),
+            outage=self._outages.observe(group.node_id),
+            lag_s=self._lags.measure_lag_s(standby, protection, group.node_id) if standby and protection else 0.0,
+        )

@@ -1,0 +1,121 @@
+"""Schedule the replication cycles of one group, and replace a standby whose node remains unsuitable.
+
+Cycles start at a fixed rate, so the duration of a transfer does not add to the interval. The previous standby stays
+recorded, and can be promoted, until its replacement is complete.
+"""
+
+from __future__ import annotations
+
+import math
+
+from cloudless.coordinator.standbys.cycle import Cycle
+from cloudless.coordinator.standbys.jobs import Job, StandbyContext, describe_failure
+from cloudless.coordinator.standbys.storage_interface import Disk
+from cloudless.core.model import VolumeProtection, VolumeStandby
+from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby, is_moving
+from cloudless.core.standbys.standby_choice import check_pool, check_workloads, choose_standby, is_disk_gone
+from cloudless.errors import Conflict
+
+REPLACE_AFTER_S = 120.0
+"""How long a complete standby may be unusable before it is replaced. A reboot should not cause a full copy."""
+REPLACE_RETRY_S = 30.0
+RETRY_DELAY_S = 1.0
+"""The delay after the first failed cycle. It doubles up to the interval, or up to `FULL_COPY_DELAY_MAX_S`."""
+FULL_COPY_DELAY_MAX_S = 60.0
+TARGET_POLL_PERIOD_S = 2.0
+
+
+class Replicator:
+    """`error` is the reason why the standby is not usable, or None while this leader has no result yet."""
+
+    def __init__(self, context: StandbyContext) -> None:
+        self._context = context
+        self._running: tuple[Cycle, Job] | None = None
+        self._started_s = -math.inf
+        self._retry_at_s: float | None = None
+        self._retry_delay_s = 0.0
+        self._failed_node_ids: set[str] = set()
+        self._unusable_since_s: float | None = None
+        self._replace_at_s = -math.inf
+        self._target_problem = ""
+        self.error: str | None = None
+
+    def reconcile(self, group: VolumeGroup, protection: VolumeProtection) -> float:
+        """Start a cycle if one is due. Return the seconds until the next cycle."""
+        now_s = self._context.clock.monotonic_s()
+        if self._running is not None:
+            cycle, job = self._running
+            outage = check_pool(self._context.view, cycle.target.node_id, cycle.target.agent_id)
+            if not job.done() and not outage:
+                return math.inf
+            self._end_cycle(group, protection, cycle, outage or describe_failure(job))
+        due_s = self._started_s + protection.interval_s if self._retry_at_s is None else self._retry_at_s
+        if due_s > now_s:
+            return due_s - now_s
+        target = self._select_target(group, now_s)
+        if target is None or any(is_moving(record, to_node_id=target.node_id) for record in group.records):
+            self._retry_at_s = now_s + TARGET_POLL_PERIOD_S
+            return TARGET_POLL_PERIOD_S
+        cycle = Cycle(self._context, group, target)
+        name = f"copying {group.describe()} to node {target.node_id}"
+        self._running, self._started_s = (cycle, self._context.start_job(name, cycle.run())), now_s
+        return math.inf
+
+    def cancel(self) -> None:
+        if self._running is not None:
+            self._running[1].cancel()
+            self._running = None
+
+    def _end_cycle(self, group: VolumeGroup, protection: VolumeProtection, cycle: Cycle, error: str) -> None:
+        self.cancel()
+        now_s, node_id = self._context.clock.monotonic_s(), cycle.target.node_id
+        if not error:
+            self._failed_node_ids.discard(node_id)
+            self.error, self._retry_at_s, self._retry_delay_s = self._target_problem, None, 0.0
+            return
+        if cycle.transfer_failed:
+            self._failed_node_ids.add(node_id)
+        if self._retry_delay_s:  # A single failure, such as a restart of an agent, is not reported.
+            self.error = error
+        standby = find_newest_standby(self._context.view, group)
+        if standby is not None and standby.node_id != node_id:  # Update the existing standby in the meantime.
+            self._replace_at_s = now_s + REPLACE_RETRY_S
+        delay_max_s = min(FULL_COPY_DELAY_MAX_S, protection.interval_s if standby and standby.snapshot_id else math.inf)
+        self._retry_delay_s = min(2 * self._retry_delay_s or RETRY_DELAY_S, delay_max_s)
+        self._retry_at_s = now_s + self._retry_delay_s
+
+    def _select_target(self, group: VolumeGroup, now_s: float) -> Disk | None:
+        view, self._target_problem = self._context.view, ""
+        standby = find_newest_standby(view, group)
+        if standby is None or is_disk_gone(view, standby.node_id, standby.agent_id):
+            return self._choose_target(group)
+        outage = check_pool(view, standby.node_id, standby.agent_id)
+        obstacle = outage or check_workloads(view, group, standby.node_id)
+        if not obstacle and standby.node_id not in self._failed_node_ids:
+            self._unusable_since_s = None
+        elif self._is_replacement_due(standby, obstacle, now_s) and (replacement := self._choose_target(group)):
+            return replacement
+        if obstacle:
+            self.error = self._target_problem = f"the standby cannot take over, because {obstacle}"
+        return None if outage else Disk(standby.node_id, standby.agent_id)
+
+    def _is_replacement_due(self, standby: VolumeStandby, obstacle: str, now_s: float) -> bool:
+        if self._unusable_since_s is None:
+            self._unusable_since_s = now_s
+        if self._context.view.nodes[standby.node_id].spec.draining or (obstacle and not standby.snapshot_id):
+            grace_s = 0.0
+        else:
+            grace_s = REPLACE_AFTER_S if standby.snapshot_id else REPLACE_RETRY_S
+        return now_s >= max(self._unusable_since_s + grace_s, self._replace_at_s)
+
+    def _choose_target(self, group: VolumeGroup) -> Disk | None:
+        try:
+            node = choose_standby(self._context.view, group, avoid=self._failed_node_ids)
+        except Conflict as error:
+            self.error = error.message
+            return None
+        if node.id in self._failed_node_ids:  # All candidates have failed, so each of them gets another attempt.
+            self._failed_node_ids.clear()
+        if find_newest_standby(self._context.view, group) is None:
+            self.error = ""
+        return Disk(node.id, node.agent_id)

@@ -1,0 +1,84 @@
+"""Carry out the active conversions, failovers and reverts. `core.standbys.switch_steps` makes the decisions."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from cloudless.coordinator.standbys.jobs import Job, StandbyContext, describe_failure
+from cloudless.coordinator.standbys.storage_interface import Disk
+from cloudless.core.model import HeldVolume, SwitchKind, SwitchPhase, VolumeRecord
+from cloudless.core.plan import Change
+from cloudless.core.standbys.groups import VolumeGroup
+from cloudless.core.standbys.switch_records import abort_switch, get_switch
+from cloudless.core.standbys.switch_steps import SwitchFacts, plan_switch_step
+from cloudless.errors import CloudlessError, Unavailable
+
+ATTEMPTS_MAX = 5
+RETRY_DELAY_S = 0.5
+"""The delay after the first failed call. It doubles after each further failure."""
+REPORT_TIMEOUT_S = 60.0
+
+
+class SwitchRunner:
+    def __init__(self, context: StandbyContext, observe: Callable[[VolumeGroup], SwitchFacts]) -> None:
+        self._context = context
+        self._observe = observe
+        self._jobs: dict[tuple[str, str, SwitchPhase], Job] = {}
+
+    def reconcile(self, switches: Sequence[VolumeGroup]) -> list[Change | None]:
+        """Start and cancel the calls to agents, and return the changes to commit."""
+        active = {_build_key(group): group for group in switches}
+        for key in [key for key in self._jobs if key not in active]:
+            self._jobs.pop(key).cancel()
+        return [self._advance(group) for group in switches]
+
+    def _advance(self, group: VolumeGroup) -> Change | None:
+        context, job = self._context, self._jobs.get(_build_key(group))
+        error = describe_failure(job) if job is not None else ""
+        facts = replace(self._observe(group), prepared=job is not None and job.done() and not error)
+        step = plan_switch_step(context.view, group, facts)
+        if step.needs_agent and error:
+            return abort_switch(context.view, group, error)
+        if step.needs_agent and job is None:
+            self._jobs[_build_key(group)] = context.start_job(f"preparing {group.describe()}", self._prepare(group))
+        return step.change
+
+    async def _prepare(self, group: VolumeGroup) -> None:
+        for record in group.records:
+            await self._call_with_retries(record)
+        switch = get_switch(group.records[0])
+        if switch.kind is not SwitchKind.CONVERT or switch.phase is SwitchPhase.STOPPING:
+            await self._context.clock.sleep(REPORT_TIMEOUT_S)  # The node's report ends the phase, and cancels this job.
+            raise Unavailable(f"node {switch.node_id} has not reported the new directory")
+
+    async def _call_with_retries(self, record: VolumeRecord) -> None:
+        for attempt in range(1, ATTEMPTS_MAX + 1):
+            try:
+                await self._call_agent(record)
+                return
+            except CloudlessError as error:
+                if not error.retryable or attempt == ATTEMPTS_MAX:
+                    raise
+            await self._context.clock.sleep(RETRY_DELAY_S * 2 ** (attempt - 1))
+
+    async def _call_agent(self, record: VolumeRecord) -> None:
+        storage, switch = self._context.storage, get_switch(record)
+        disk = Disk(switch.node_id, switch.agent_id)
+        if switch.kind is SwitchKind.CONVERT:
+            await storage.convert(disk, record.id, final=switch.phase is SwitchPhase.STOPPING)
+            return
+        directory = HeldVolume(
+            id=switch.id,
+            namespace=record.namespace,
+            name=record.name,
+            created_at_ms=switch.ordered_at_ms,
+            database=record.database,
+            pooled=True,
+        )
+        await storage.clone(disk, record.id, switch.snapshot_id, directory)
+
+
+def _build_key(group: VolumeGroup) -> tuple[str, str, SwitchPhase]:
+    switch = get_switch(group.records[0])
+    return switch.order, switch.id, switch.phase

@@ -1,0 +1,114 @@
+"""Plan the next step of a conversion, failover or revert. Any leader can continue a switch from the stored state.
+
+::
+
+    conversion  copy into the pool ─► tasks stop ─► final copy ─► the node reports the directory as pooled
+    revert      clone the snapshot ─► tasks stop ─► one change switches the volumes
+    failover    clone the snapshot ─► the fence expires, or a user has confirmed ─► one change switches the volumes
+
+A failover is aborted if the primary returns before that change, because the primary has the newer data.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from cloudless.core.model import SwitchKind, SwitchPhase
+from cloudless.core.plan import Change
+from cloudless.core.standbys.conversion import find_restart_obstacle
+from cloudless.core.standbys.failover import check_primary, find_automatic_obstacle, find_failover_obstacle
+from cloudless.core.standbys.groups import VolumeGroup, find_directory, is_pooled, list_group_tasks
+from cloudless.core.standbys.standby_choice import check_disk, check_pool
+from cloudless.core.standbys.switch_records import (
+    abort_switch,
+    complete_switch,
+    get_switch,
+    merge_changes,
+    update_switch,
+)
+from cloudless.core.state.cluster_view import View
+from cloudless.core.volumes.volume_fencing import NodeOutage, find_fence_wait
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SwitchFacts:
+    """What the leader has measured. `prepared` means that the agent has finished its work for the current phase."""
+
+    now_ms: int
+    outage: NodeOutage
+    lag_s: float = 0.0
+    prepared: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class SwitchStep:
+    """The change to commit, if any, and whether the agent must convert or clone the directories."""
+
+    change: Change | None = None
+    needs_agent: bool = False
+
+
+def plan_switch_step(view: View, group: VolumeGroup, facts: SwitchFacts) -> SwitchStep:
+    switch = get_switch(group.records[0])
+    if error := check_pool(view, switch.node_id, switch.agent_id) or _check_request(view, group, facts):
+        return SwitchStep(abort_switch(view, group, error))
+    if switch.kind is SwitchKind.CONVERT:
+        return _plan_conversion(view, group, facts)
+    if not all(find_directory(view, switch.node_id, get_switch(record).id) for record in group.records):
+        return SwitchStep(needs_agent=True)
+    if switch.kind is SwitchKind.FAILOVER:
+        return SwitchStep(_plan_promotion(view, group, facts))
+    if switch.phase is SwitchPhase.PREPARING:
+        return SwitchStep(_stop_tasks(view, group))
+    return SwitchStep(None if list_group_tasks(view, group) else complete_switch(view, group, facts.now_ms))
+
+
+def _check_request(view: View, group: VolumeGroup, facts: SwitchFacts) -> str:
+    switch = get_switch(group.records[0])
+    if group.protection is None and switch.phase is SwitchPhase.PREPARING:
+        return "the volume is no longer protected"
+    if switch.kind is not SwitchKind.FAILOVER:
+        return ""
+    if not check_primary(view, group):
+        return f"node {group.node_id} has returned with the current data"
+    return (
+        find_automatic_obstacle(view, group, facts.lag_s) if switch.automatic else find_failover_obstacle(view, group)
+    )
+
+
+def _plan_conversion(view: View, group: VolumeGroup, facts: SwitchFacts) -> SwitchStep:
+    if all(is_pooled(view, record) for record in group.records):
+        return SwitchStep(update_switch(group, phase=SwitchPhase.COMPLETED, message=""))
+    tasks = list_group_tasks(view, group)
+    if get_switch(group.records[0]).phase is SwitchPhase.STOPPING:
+        return SwitchStep(needs_agent=not tasks)
+    if not facts.prepared:
+        return SwitchStep(needs_agent=True)
+    if runs := [task.id for task in tasks if task.desired.run]:  # An interrupted run is not repeated.
+        return SwitchStep(_set_message(group, f"waiting for task {runs[0]} to finish"))
+    return SwitchStep(_stop_tasks(view, group))
+
+
+def _plan_promotion(view: View, group: VolumeGroup, facts: SwitchFacts) -> Change | None:
+    switch = get_switch(group.records[0])
+    wait = find_fence_wait(view, group.records, facts.outage, automatic=switch.automatic)
+    if (switch.automatic and wait.remaining_s is None) or (wait.needs_confirmation and not switch.confirmed):
+        return abort_switch(view, group, wait.message)
+    if not check_disk(view, group.node_id, group.agent_id):  # Only the pool has failed, so the agent stops the tasks.
+        if switch.phase is SwitchPhase.PREPARING:
+            return update_switch(group, phase=SwitchPhase.STOPPING)
+        if wait.writers:
+            return _set_message(group, wait.message)
+    if wait.remaining_s == 0 or wait.needs_confirmation:
+        return merge_changes(complete_switch(view, group, facts.now_ms), Change(preconditions=wait.preconditions))
+    return _set_message(group, wait.message)
+
+
+def _stop_tasks(view: View, group: VolumeGroup) -> Change:
+    if obstacle := find_restart_obstacle(view, group):
+        return abort_switch(view, group, obstacle)
+    return update_switch(group, phase=SwitchPhase.STOPPING, message="")
+
+
+def _set_message(group: VolumeGroup, message: str) -> Change | None:
+    return update_switch(group, message=message) if get_switch(group.records[0]).message != message else None
