@@ -82,6 +82,7 @@ from cloudless.coordinator.controllers.node_liveness import LivenessController
 from cloudless.coordinator.controllers.node_reliability import ReliabilityController
 from cloudless.coordinator.controllers.run_schedules import RunScheduleController
 from cloudless.coordinator.controllers.service_addresses import AddressController
+from cloudless.coordinator.controllers.standbys import StandbyController
 from cloudless.coordinator.controllers.volume_backups import VolumeBackupController
 from cloudless.coordinator.controllers.volume_mover import VolumeMover
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
@@ -139,6 +140,7 @@ from cloudless.settings import CoordinatorSettings
 if TYPE_CHECKING:
     from cloudless.coordinator.api.storage.node_storage import NodeStorage
     from cloudless.coordinator.disaster_recovery.state_backups import StateBackups
+    from cloudless.coordinator.standbys.storage_interface import StandbyStorage
     from cloudless.coordinator.volume_backups.repositories import Repositories
 
 CRITICAL_TASKS = frozenset({"replica", "committer", "leadership", "member-supervision"})
@@ -359,11 +361,18 @@ class Components:
             VolumeBackupController(replica, self._build_volume_restorer),
             VolumeBackupController(replica, lambda: self.state_backups),
             RunScheduleController(replica, clock),
+            self.standbys,
             FenceUpdater(replica, clock),
             ComposeProjectController(replica, clock),
             VolumeMover(replica, self.transfers, clock),
             ArtifactKeeper(replica, self.artifact_transfers, clock),
         )
+
+    @cached_property
+    def standby_storage(self) -> StandbyStorage:
+        from cloudless.coordinator.api.storage.standby_storage import AgentStandbyStorage
+
+        return AgentStandbyStorage(self.replica.machine, self.credentials.dialler)
 
     def _build_volume_restorer(self) -> Controller:
         from cloudless.coordinator.api.volume_backups.restore_downloads import RestoreDownloads
@@ -505,6 +514,7 @@ class Components:
 
     def _build_sessions(self) -> None:
         self.heartbeats = HeartbeatTable(self.clock)
+        self.standbys = StandbyController(self.replica, self.heartbeats, lambda: self.standby_storage, self.clock)
         self.sessions = Sessions(
             self.replica,
             self.committer,
