@@ -10,9 +10,7 @@ import click
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.output.formats import show_fields, show_plain, show_table
 from cloudless.cli.output.serialization import to_plain
-from cloudless.core.text.qualified_names import qualified
-from cloudless.core.unit_formatting import duration
-from cloudless.core.what_if.report import (
+from cloudless.core.loss_report import (
     MOVES,
     STANDBY_LOST,
     STRANDED,
@@ -20,8 +18,10 @@ from cloudless.core.what_if.report import (
     QuorumOutcome,
     TaskOutcome,
     VolumeOutcome,
+    describe_damage,
 )
-from cloudless.core.what_if.summary import describe_damage
+from cloudless.core.text.qualified_names import qualified
+from cloudless.core.unit_formatting import duration
 from cloudless.rpc.loss_reports import encode_report
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from cloudless.client.api.session import SessionBound
 from cloudless.client.operations import node_drain, nodes
 from cloudless.client.progress import warn
-from cloudless.core.what_if.report import LossReport
+from cloudless.core.loss_report import LossReport
 from cloudless.errors import Conflict
 from cloudless.rpc.v1 import node_pb2
 

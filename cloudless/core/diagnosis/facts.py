@@ -10,8 +10,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from cloudless.core.cluster_problem import ClusterProblem
+from cloudless.core.loss_report import LossReport
 from cloudless.core.model import NodeNetwork
-from cloudless.core.what_if.report import LossReport
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from cloudless.core.diagnosis.facts import ClusterFacts
 from cloudless.core.diagnosis.finding import Finding
 from cloudless.core.diagnosis.finding_catalog import create_finding
-from cloudless.core.what_if.summary import describe_damage
+from cloudless.core.loss_report import describe_damage
 
 
 def check_single_points_of_failure(cluster: ClusterFacts) -> Iterator[Finding]:

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from cloudless.core.loss_report import LossReport, QuorumOutcome
 from cloudless.core.membership.quorum import quorum_of
 from cloudless.core.state.cluster_view import View
 from cloudless.core.what_if.dry_run import DryRun
 from cloudless.core.what_if.failovers import apply_automatic_failovers
 from cloudless.core.what_if.loss import Loss
-from cloudless.core.what_if.report import LossReport, QuorumOutcome
 from cloudless.core.what_if.task_outcomes import (
     list_outcomes_without_quorum,
     list_task_outcomes,

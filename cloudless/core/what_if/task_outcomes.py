@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from cloudless.core.artifacts.pinned_versions import list_pins
 from cloudless.core.artifacts.replica_placement import list_sources
+from cloudless.core.loss_report import ENDS, MOVES, STOPS, STRANDED, TaskOutcome
 from cloudless.core.model import TaskDesired, WorkloadMode
 from cloudless.core.model.storage.standby_download import STANDBY_DOWNLOAD_FAILED
 from cloudless.core.orchestration.condition_evictions import has_unmanaged_data
@@ -15,7 +16,6 @@ from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.volumes.names import build_volume_name
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.core.what_if.dry_run import DryRun
-from cloudless.core.what_if.report import ENDS, MOVES, STOPS, STRANDED, TaskOutcome
 
 
 def list_task_outcomes(before: View, run: DryRun, lost_node_ids: Collection[str]) -> Iterator[TaskOutcome]:

@@ -5,6 +5,15 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
+from cloudless.core.loss_report import (
+    AUTOMATIC_FAILOVER,
+    LOST,
+    MANUAL_FAILOVER,
+    RECREATED,
+    RESTORE,
+    STANDBY_LOST,
+    VolumeOutcome,
+)
 from cloudless.core.model import BackupRepository, VolumeRecord, VolumeStandby
 from cloudless.core.standbys.groups import find_volume_group
 from cloudless.core.standbys.standby_choice import is_disk_gone
@@ -19,15 +28,6 @@ from cloudless.core.volume_backups.catalog import (
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.core.what_if.failovers import explain_no_failover, measure_loss_s
-from cloudless.core.what_if.report import (
-    AUTOMATIC_FAILOVER,
-    LOST,
-    MANUAL_FAILOVER,
-    RECREATED,
-    RESTORE,
-    STANDBY_LOST,
-    VolumeOutcome,
-)
 
 
 def list_volume_outcomes(

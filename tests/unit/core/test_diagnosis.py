@@ -33,6 +33,7 @@ from cloudless.core.diagnosis.facts import (
     VolumeFacts,
     WorkloadPortFacts,
 )
+from cloudless.core.loss_report import LossReport
 from cloudless.core.model import NodeNetwork
 from cloudless.core.unit_formatting import duration, size
 
@@ -206,6 +207,8 @@ PLANTED: dict[str, Callable[[], Facts]] = {
     "set-aside": lambda: cluster(coordinator(3, set_aside=(("workload default/x", "KeyError: 'y'"),))),
     "tasks-unwell": lambda: reported("workload-waiting"),
     "volumes-unprotected": lambda: with_unprotected_volume("0.9"),
+    "single-point-of-failure": lambda: Facts(cluster=replace(_whole(), losses=(LossReport(node_ids=("n1",)),))),
+    "what-if-failed": lambda: Facts(cluster=replace(_whole(), losses_error="the request timed out")),
     "backups-unwell": lambda: reported("backup-missing"),
     "no-ready-node": lambda: all_are(nodes_ready=0),
     "nodes-offline": lambda: reported("node-offline"),

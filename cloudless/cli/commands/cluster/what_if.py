@@ -6,7 +6,7 @@ import click
 
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE
-from cloudless.cli.options.unsupported_options import no_names
+from cloudless.cli.options.unsupported_options import ignores_namespace, no_names
 
 
 @click.command("what-if", cls=Command)
@@ -18,6 +18,7 @@ from cloudless.cli.options.unsupported_options import no_names
     help="Node, coordinator or zone that fails. Repeat the option for hosts that fail together. If a zone has the "
     "same name as a host, write zone/NAME.",
 )
+@ignores_namespace("the analysis covers all namespaces")
 @no_names
 def what_if(lose: tuple[str, ...]) -> None:
     """Predict what happens if a node or a zone fails.

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from cloudless.client.transport.rpc_catalog import PREDICT_LOSS
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.what_if.report import LossReport
+from cloudless.core.loss_report import LossReport
 from cloudless.errors import MethodNotAllowed
 from cloudless.rpc.loss_reports import decode_report
 from cloudless.rpc.v1.common_pb2 import ReadOptions

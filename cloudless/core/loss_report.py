@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 MOVES, STRANDED, STOPS, ENDS = "moves", "stranded", "stops", "ends"
 AUTOMATIC_FAILOVER, MANUAL_FAILOVER = "automatic-failover", "manual-failover"
 RESTORE, LOST, RECREATED, STANDBY_LOST = "restore", "lost", "recreated", "standby-lost"
+NAMES_SHOWN_MAX = 3
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,3 +97,18 @@ class LossReport:
     tasks: tuple[TaskOutcome, ...] = ()
     volumes: tuple[VolumeOutcome, ...] = ()
     unavailable_workloads: tuple[str, ...] = ()
+
+
+def describe_damage(report: LossReport) -> str:
+    """Describe the effects from which the cluster does not recover by itself, or return "" if there are none."""
+    effects = [] if report.quorum.survives else ["the quorum is lost"]
+    if report.unavailable_workloads:
+        effects.append(f"no task of {_abbreviate(report.unavailable_workloads)} can run")
+    if lost := [f"{volume.namespace}/{volume.name}" for volume in report.volumes if volume.outcome == LOST]:
+        effects.append(f"all data in {_abbreviate(lost)} is lost")
+    return "; ".join(effects)
+
+
+def _abbreviate(names: Sequence[str]) -> str:
+    omitted = len(names) - NAMES_SHOWN_MAX
+    return ", ".join(names[:NAMES_SHOWN_MAX]) + (f" and {omitted} more" if omitted > 0 else "")
