@@ -7,6 +7,7 @@ from collections.abc import Collection, Sequence
 
 from cloudless.core.keys import Kind
 from cloudless.core.model import NodeInfo, Resources, VolumeStandby
+from cloudless.core.model.node_condition import POOL_FULL
 from cloudless.core.orchestration.restores.destination import REASONS_MAX, build_dependent_requests
 from cloudless.core.scheduling import FreeCapacity, PlacementRequest
 from cloudless.core.scheduling.filters import find_obstacles
@@ -20,7 +21,8 @@ from cloudless.errors import Conflict
 def choose_standby(view: View, group: VolumeGroup, avoid: Collection[str] = ()) -> NodeInfo:
     """Return the best node for a new standby. Raises Conflict with the reason why each node is unsuitable.
 
-    Nodes in another zone come first, and then nodes with few standbys. The nodes in `avoid` are the last resort.
+    Nodes in another zone come first, and then nodes with few standbys. Nodes that are in `avoid` or have a full pool
+    are the last resort.
     """
     capacity = FreeCapacity(view)
     requests = build_dependent_requests(view, capacity, group.namespace, group.names)
@@ -84,6 +86,7 @@ def _rank_nodes(view: View, group: VolumeGroup, avoid: Collection[str]) -> list[
     counts = Counter(
         record.node_id for record in records if isinstance(record, VolumeStandby) and record.source_id not in group.ids
     )
+    avoid = {*avoid, *(info.id for info in infos.values() if any(c.kind == POOL_FULL for c in info.conditions))}
     return sorted(
         infos.values(), key=lambda info: (info.id in avoid, (info.region, info.zone) == zone, counts[info.id], info.id)
     )

@@ -22,7 +22,7 @@ from cloudless.core.orchestration.volumes.colocation import (
 from cloudless.core.scheduling import FreeCapacity, PlacementRequest
 from cloudless.core.scheduling.filters import find_obstacles
 from cloudless.core.state.cluster_view import Node, View
-from cloudless.core.tasks.node_features import MOVE_VOLUMES, field_feature_of
+from cloudless.core.tasks.node_features import MOVE_VOLUMES, PROTECT_VOLUMES, field_feature_of
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups.catalog import LEVEL
@@ -103,12 +103,14 @@ def _check_nodes(
     needed = sum((request.requests for request in requests), Resources())
     previous_nodes = {record.node_id.removeprefix(LOST_NODE_PREFIX) for record in related}
     claim_nodes = list_claimed_nodes(view, namespace) if any(map(is_claim, names)) else ()
+    is_protected = any(record.protection is not None for record in related)
 
     def rank(node_id: str) -> tuple[int, ...]:
         node, free = view.nodes[node_id], capacity.nodes.get(node_id)
         return (
             node.info is None or MOVE_VOLUMES not in node.info.capabilities,  # Only root can restore file owners.
             missing_bytes.get(node_id, 0),
+            is_protected and (node.info is None or PROTECT_VOLUMES not in node.info.capabilities),
             free is None or not needed.fits_in(free.free),
             node_id not in missing_bytes,
             node_id not in previous_nodes,
