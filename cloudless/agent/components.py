@@ -11,9 +11,9 @@ import secrets
 from collections.abc import Callable, Collection, Coroutine, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from random import SystemRandom
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from loguru import logger
 
@@ -100,6 +100,9 @@ from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.core.versions import has_reached
 from cloudless.settings import DETECT, AgentSettings
 
+if TYPE_CHECKING:
+    from cloudless.agent.snapshots.store import SnapshotStore
+
 SERVER_STOP_S = 0.2
 
 
@@ -171,6 +174,7 @@ class Components:
             self._logs.run(),
             self._trash.run(),
             self._pool.run(),
+            self._run_space_guard(),
             self._image_upkeep.run(),
             self._devices.run(),
             self._drives.run(),
@@ -313,6 +317,7 @@ class Components:
             lazy_services={
                 "AgentBackupService": self._load_backup_service,
                 "AgentStorageService": self._load_storage_service,
+                "AgentSnapshotService": self._load_snapshot_service,
             },
         )
         self._settings = _with_port(settings, port)
@@ -337,6 +342,28 @@ class Components:
         settings = self._settings
         service = AgentStorage(settings.node_id, settings.data_dir, settings.disk_reserve_mb, lambda: self._agent_id)
         return SERVICE, partial(getattr, service)
+
+    def _load_snapshot_service(self) -> tuple[Any, Resolve]:
+        from cloudless.agent.api.snapshots import SERVICE, AgentSnapshots
+
+        node_id, dialer = self._settings.node_id, Dialer(self._credentials)
+        service = AgentSnapshots(
+            node_id, lambda: self._agent_id, self._snapshots, self._pool.load(), self._volumes, self.runner, dialer
+        )
+        self._authorizer.has_snapshot_offer = service.sender.has_offer
+        return SERVICE, partial(getattr, service)
+
+    @cached_property
+    def _snapshots(self) -> SnapshotStore:
+        from cloudless.agent.snapshots.store import SnapshotStore
+
+        return SnapshotStore(self._pool.load().pool)
+
+    async def _run_space_guard(self) -> None:
+        await self._pool.wait_until_used()
+        from cloudless.agent.snapshots.space_guard import SpaceGuard
+
+        await SpaceGuard(self._snapshots, self._volumes).run(self._clock)
 
     async def _load(self) -> tuple[AgentState, Sequence[LocalTask]]:
         """Load the agent's state from disk, and increment its restart counter (the incarnation number)."""

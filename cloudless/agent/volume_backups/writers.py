@@ -67,7 +67,7 @@ class VolumeWriters:
                 self._runner.freeze_gate.release()
         if hold.overrun_by:
             raise BackupError(
-                f"task {hold.overrun_by} had to start or stop while its volume was being copied, so the copy is invalid",
+                f"task {hold.overrun_by} had to start or stop while its volume was being copied",
                 hint="run the backup again",
             )
         return freeze_s

@@ -1,0 +1,159 @@
+"""RPC handlers that create, transfer and delete the snapshots of protected volumes."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterator
+from contextlib import aclosing, contextmanager
+from functools import partial
+from typing import Any
+
+from cloudless.adapters.clock_and_ids import SystemClock
+from cloudless.adapters.grpc.channel import Dialer
+from cloudless.adapters.grpc.snapshot_calls import HEARTBEAT_INTERVAL_S
+from cloudless.agent.pool.pooled_volumes import PooledVolumes
+from cloudless.agent.snapshots.capture import GroupCapture
+from cloudless.agent.snapshots.files import StoredSnapshot, build_name
+from cloudless.agent.snapshots.receiver import download_chunks, read_relayed_chunks, read_request, receive_snapshot
+from cloudless.agent.snapshots.sender import SnapshotSender
+from cloudless.agent.snapshots.store import SnapshotStore
+from cloudless.agent.state.volumes import VolumeStore
+from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.core.model import HeldVolume
+from cloudless.errors import Conflict, InsufficientDiskSpace, InvalidSpec, Problem, TemporaryError, Unavailable
+from cloudless.rpc import codec
+from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
+
+SERVICE = pb.DESCRIPTOR.services_by_name["AgentSnapshotService"]
+_SNAPSHOT_FIELDS = ("volume_id", "id", "captured_at_ms", "undo", "label")
+
+Progress = AsyncGenerator[pb.PoolProgress, None]
+
+
+class AgentSnapshots:
+    """Implements AgentSnapshotService."""
+
+    def __init__(
+        self,
+        node_id: str,
+        get_agent_id: Callable[[], str],
+        store: SnapshotStore,
+        pooled: PooledVolumes,
+        volumes: VolumeStore,
+        runner: TaskRunner,
+        dialer: Dialer,
+    ) -> None:
+        self._node_id = node_id
+        self._get_agent_id = get_agent_id
+        self._store = store
+        self._pooled = pooled
+        self._volumes = volumes
+        self._runner = runner
+        self._dialer = dialer
+        self._groups = GroupCapture(store, pooled, volumes, runner)
+        self.sender = SnapshotSender(store, SystemClock())
+
+    def ConvertVolume(self, request: pb.ConvertVolumeRequest, context: Any) -> Progress:
+        return self._run(request.agent_id, lambda: self._pooled.convert(request.volume_id, final=request.final))
+
+    def CaptureSnapshots(self, request: pb.CaptureSnapshotsRequest, context: Any) -> Progress:
+        snapshots = [_decode(message) for message in request.snapshots]
+        return self._run(request.agent_id, lambda: self._groups.capture(snapshots, final=request.final))
+
+    def CloneSnapshot(self, request: pb.CloneSnapshotRequest, context: Any) -> Progress:
+        name = build_name(request.volume_id, request.snapshot_id)
+        directory = codec.from_message(request.directory, HeldVolume)
+        return self._run(request.agent_id, lambda: self._clone(name, directory))
+
+    async def ListPoolSnapshots(
+        self, request: pb.ListPoolSnapshotsRequest, context: Any
+    ) -> pb.ListPoolSnapshotsResponse:
+        self._require_disk(request.agent_id)
+        with self._convert_os_errors():
+            return pb.ListPoolSnapshotsResponse(snapshots=map(_encode, await self._store.list_snapshots()))
+
+    def DeletePoolSnapshots(self, request: pb.DeletePoolSnapshotsRequest, context: Any) -> Progress:
+        names = [build_name(snapshot.volume_id, snapshot.id) for snapshot in request.snapshots]
+        return self._run(request.agent_id, lambda: self._store.delete(names))
+
+    async def OfferSnapshot(self, request: pb.OfferSnapshotRequest, context: Any) -> pb.SnapshotOffer:
+        self._require_disk(request.agent_id)
+        name = build_name(request.volume_id, request.snapshot_id)
+        with self._convert_os_errors():
+            return await self.sender.create_offer(name, request.existing_ids, request.target_node_id)
+
+    async def SendSnapshot(
+        self, request: pb.SendSnapshotRequest, context: Any
+    ) -> AsyncGenerator[pb.SnapshotChunk, None]:
+        with self._convert_os_errors():
+            async with aclosing(self.sender.send(request.token)) as chunks:
+                async for chunk in chunks:
+                    yield chunk
+
+    async def ReceiveSnapshot(self, requests: AsyncIterator[pb.ReceiveSnapshotRequest], context: Any) -> Progress:
+        first = await read_request(requests)
+        if first is None or not first.HasField("start"):
+            raise InvalidSpec([Problem("start", "the first message of the stream must set the `start` field")])
+        start, copied_bytes = first.start, 0
+
+        def on_copied(size_bytes: int) -> None:
+            nonlocal copied_bytes
+            copied_bytes = size_bytes
+
+        chunks = download_chunks(self._dialer, start) if start.source_address else read_relayed_chunks(requests)
+        receive = partial(
+            receive_snapshot, self._store, _decode(start.snapshot), start.offer.parent_id, chunks, on_copied
+        )
+        async with aclosing(self._run(start.agent_id, receive)) as responses:
+            async for response in responses:
+                yield pb.PoolProgress(copied_bytes=copied_bytes, done=response.done)
+
+    async def _clone(self, name: str, directory: HeldVolume) -> None:
+        if self._volumes.has(directory.id):  # a repeated request no longer needs the snapshot
+            await self._pooled.clone(self._store.get_path(name), directory)
+            return
+        async with self._store.use(name) as path:
+            await self._pooled.clone(path, directory)
+
+    async def _run(self, agent_id: str, operation: Callable[[], Coroutine[Any, Any, None]]) -> Progress:
+        """Send heartbeats while an operation runs, and cancel the operation if the stream closes."""
+        self._require_disk(agent_id)
+        running = asyncio.create_task(operation())
+        try:
+            while not (await asyncio.wait((running,), timeout=HEARTBEAT_INTERVAL_S))[0]:
+                yield pb.PoolProgress()
+            with self._convert_os_errors():
+                running.result()
+            yield pb.PoolProgress(done=True)
+        finally:
+            running.cancel()
+            await asyncio.shield(asyncio.gather(running, return_exceptions=True))
+
+    def _require_disk(self, agent_id: str) -> None:
+        if not self._runner.tasks_loaded:
+            raise Unavailable(f"the agent of node {self._node_id} is still starting")
+        if agent_id != self._get_agent_id():
+            raise Conflict(
+                f"node {self._node_id} no longer uses the data directory that stored the volume or its standby",
+                hint="check that the node's disk is mounted",
+            )
+
+    @contextmanager
+    def _convert_os_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            error_type = InsufficientDiskSpace if error.errno == errno.ENOSPC else TemporaryError
+            raise error_type(
+                f"a snapshot operation failed on node {self._node_id}: {error.strerror or error}",
+                hint="check the node's free disk space and its kernel log",
+            ) from error
+
+
+def _decode(message: pb.PoolSnapshot) -> StoredSnapshot:
+    return StoredSnapshot(**{name: getattr(message, name) for name in _SNAPSHOT_FIELDS})
+
+
+def _encode(snapshot: StoredSnapshot) -> pb.PoolSnapshot:
+    return pb.PoolSnapshot(**{name: getattr(snapshot, name) for name in _SNAPSHOT_FIELDS})

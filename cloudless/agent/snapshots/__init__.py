@@ -1,0 +1,1 @@
+"""Capture, store and transfer the snapshots of protected volumes."""

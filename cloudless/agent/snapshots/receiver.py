@@ -1,0 +1,108 @@
+"""Receive a snapshot from another node.
+
+The stream is untrusted. It is applied to a new subvolume in an empty staging directory, so it cannot modify the earlier
+snapshots. Btrfs verifies the checksum of each command, and the sender confirms the size of the whole stream.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import aclosing, nullcontext
+from dataclasses import replace
+from pathlib import Path
+
+import grpc.aio
+
+from cloudless.adapters.btrfs import streams, subvolumes
+from cloudless.adapters.grpc.channel import Dialer
+from cloudless.adapters.grpc.error_status import find_detail, from_rpc_error
+from cloudless.adapters.grpc.snapshot_calls import SILENCE_TIMEOUT_S, read_message
+from cloudless.adapters.host.durable_files import sync_filesystem
+from cloudless.agent.snapshots.files import SUBVOLUME, StoredSnapshot, build_name
+from cloudless.agent.snapshots.store import SnapshotStore
+from cloudless.agent.snapshots.stream_errors import convert_stream_errors
+from cloudless.core.identity.identity_uri import IdentityKind, server_name
+from cloudless.core.reason_codes import ReasonCode
+from cloudless.errors import AgentUnreachable, TemporaryError
+from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
+from cloudless.rpc.v1.agent_snapshot_pb2_grpc import AgentSnapshotServiceStub
+
+SPACE_CHECK_BYTES = 64 << 20
+
+Chunks = AsyncGenerator[pb.SnapshotChunk, None]
+
+
+async def receive_snapshot(
+    store: SnapshotStore, snapshot: StoredSnapshot, parent_id: str, chunks: Chunks, on_copied: Callable[[int], None]
+) -> None:
+    """Return when the snapshot is complete and on disk."""
+    async with aclosing(chunks), store.lock_volume(snapshot.volume_id):
+        if await store.find(snapshot.name):
+            return
+        await store.pool.ensure()
+        await store.clean_up()  # Btrfs finds the parent by its UUID, which an incomplete copy can have too
+        parent = store.use(build_name(snapshot.volume_id, parent_id)) if parent_id else nullcontext()
+        async with parent, store.stage() as staging, aclosing(_read_data(store, chunks, on_copied)) as data:
+            with convert_stream_errors(incremental=bool(parent_id)):
+                await streams.receive(staging, data)
+                await asyncio.to_thread(_require_single_subvolume, staging)
+            await asyncio.to_thread(sync_filesystem, staging)
+            await store.publish(staging, replace(snapshot, received=True))
+
+
+async def download_chunks(dialer: Dialer, start: pb.ReceiveSnapshotRequest.Start) -> Chunks:
+    """Yield the chunks of a snapshot from the agent that has offered it."""
+    node_id = start.source_node_id
+    try:
+        async with dialer.open(start.source_address, server_name(IdentityKind.AGENT, node_id)) as channel:
+            source = AgentSnapshotServiceStub(channel)  # type: ignore[no-untyped-call]
+            call = source.SendSnapshot(pb.SendSnapshotRequest(token=start.offer.token))
+            while True:
+                yield await read_message(call, node_id)
+    except (grpc.aio.AioRpcError, AgentUnreachable) as error:
+        if isinstance(error, grpc.aio.AioRpcError) and find_detail(error) is not None:
+            raise from_rpc_error(error) from error
+        raise AgentUnreachable(f"{ReasonCode.SOURCE_UNREACHABLE} {node_id} at {start.source_address}") from error
+
+
+async def read_relayed_chunks(requests: AsyncIterator[pb.ReceiveSnapshotRequest]) -> Chunks:
+    while request := await read_request(requests):
+        yield request.chunk
+
+
+async def read_request(requests: AsyncIterator[pb.ReceiveSnapshotRequest]) -> pb.ReceiveSnapshotRequest | None:
+    """Return the next request, or None if the stream is silent or has ended."""
+    try:
+        async with asyncio.timeout(SILENCE_TIMEOUT_S):
+            return await anext(requests, None)
+    except TimeoutError:
+        return None
+
+
+async def _read_data(
+    store: SnapshotStore, chunks: Chunks, on_copied: Callable[[int], None]
+) -> AsyncGenerator[bytes, None]:
+    copied_bytes = next_check_bytes = 0
+    async for chunk in chunks:
+        if chunk.HasField("total_bytes"):
+            if chunk.total_bytes == copied_bytes:
+                return
+            break
+        if copied_bytes >= next_check_bytes:
+            next_check_bytes += SPACE_CHECK_BYTES
+            await store.pool.make_room(SPACE_CHECK_BYTES)
+        data = chunk.data  # each access copies the bytes
+        copied_bytes += len(data)
+        on_copied(copied_bytes)
+        yield data
+    raise TemporaryError(
+        "the snapshot transfer ended before all data was received", hint="existing copies are unchanged"
+    )
+
+
+def _require_single_subvolume(staging: Path) -> None:
+    path = staging / SUBVOLUME
+    if os.listdir(staging) != [SUBVOLUME] or path.is_symlink() or not subvolumes.is_subvolume(path):
+        raise streams.StreamError("the stream does not contain exactly one snapshot")

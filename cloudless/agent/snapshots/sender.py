@@ -1,0 +1,93 @@
+"""Send snapshots to other nodes.
+
+A coordinator requests an offer and passes its token to the target node. The token is valid for one stream of one
+snapshot, so the certificate of an agent is not sufficient to read the volumes of other nodes.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import AsyncGenerator, Collection
+from contextlib import AsyncExitStack, aclosing
+from dataclasses import dataclass
+
+from cloudless.adapters.btrfs import streams
+from cloudless.adapters.grpc.snapshot_calls import HEARTBEAT_INTERVAL_S
+from cloudless.agent.snapshots.files import StoredSnapshot, build_name
+from cloudless.agent.snapshots.store import SnapshotStore
+from cloudless.agent.snapshots.stream_errors import convert_stream_errors
+from cloudless.errors import Denied
+from cloudless.ports import Clock
+from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
+
+OFFER_TTL_S = 60.0
+SPACE_CHECK_INTERVAL_S = 1.0
+
+
+@dataclass(slots=True)
+class _Offer:
+    snapshot: StoredSnapshot
+    parent_id: str
+    target_node_id: str
+    expires_at_s: float
+    is_sending: bool = False
+
+
+class SnapshotSender:
+    def __init__(self, store: SnapshotStore, clock: Clock) -> None:
+        self._store = store
+        self._clock = clock
+        self._offers: dict[str, _Offer] = {}
+
+    async def create_offer(self, name: str, existing_ids: Collection[str], target_node_id: str) -> pb.SnapshotOffer:
+        """Offer a stream that is based on the newest snapshot that both nodes have."""
+        snapshot = await self._store.get(name)
+        local_ids = {other.id for other in await self._store.list_snapshots() if other.volume_id == snapshot.volume_id}
+        parent_id = max(local_ids.intersection(existing_ids), default="")
+        token = secrets.token_urlsafe()
+        self._expire_offers()
+        self._offers[token] = _Offer(snapshot, parent_id, target_node_id, self._clock.monotonic_s() + OFFER_TTL_S)
+        return pb.SnapshotOffer(token=token, parent_id=parent_id)
+
+    def has_offer(self, node_id: str) -> bool:
+        self._expire_offers()
+        return any(offer.target_node_id == node_id for offer in self._offers.values())
+
+    async def send(self, token: str) -> AsyncGenerator[pb.SnapshotChunk, None]:
+        offer = self._accept_offer(token)
+        async with AsyncExitStack() as stack:
+            stack.callback(self._offers.pop, token)
+            stack.enter_context(convert_stream_errors(incremental=bool(offer.parent_id)))
+            total_bytes, next_check_s = 0, 0.0
+            async for data in await self._open_stream(offer, stack):
+                if self._clock.monotonic_s() >= next_check_s:
+                    next_check_s = self._clock.monotonic_s() + SPACE_CHECK_INTERVAL_S
+                    await self._require_space(offer.snapshot)
+                total_bytes += len(data)
+                yield pb.SnapshotChunk(data=data or None)
+            yield pb.SnapshotChunk(total_bytes=total_bytes)
+
+    async def _open_stream(self, offer: _Offer, stack: AsyncExitStack) -> AsyncGenerator[bytes, None]:
+        path, parent = await stack.enter_async_context(self._store.use(offer.snapshot.name)), None
+        if offer.parent_id:
+            parent_name = build_name(offer.snapshot.volume_id, offer.parent_id)
+            parent = await stack.enter_async_context(self._store.use(parent_name))
+        return await stack.enter_async_context(aclosing(streams.send(path, parent, HEARTBEAT_INTERVAL_S)))
+
+    async def _require_space(self, snapshot: StoredSnapshot) -> None:
+        """End a transfer that retains the overwritten data of a running volume in a pool that is almost full."""
+        if not snapshot.final and not snapshot.received:
+            await self._store.require_space()
+
+    def _accept_offer(self, token: str) -> _Offer:
+        self._expire_offers()
+        offer = self._offers.get(token)
+        if offer is None or offer.is_sending:
+            raise Denied("the token of the snapshot transfer is invalid or has expired", hint="start a new transfer")
+        offer.is_sending = True
+        return offer
+
+    def _expire_offers(self) -> None:
+        for token, offer in list(self._offers.items()):
+            if not offer.is_sending and offer.expires_at_s <= self._clock.monotonic_s():
+                del self._offers[token]

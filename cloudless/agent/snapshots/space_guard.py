@@ -1,0 +1,62 @@
+"""Delete snapshots before the volumes in the pool run out of space. This works without a leader.
+
+A snapshot retains all data that its volume has since overwritten. When only the tasks' headroom is left, the store
+rejects new snapshots, and the guard deletes undo snapshots, oldest first. When half of the headroom is used too, it
+deletes the snapshots that are the base of incremental transfers, so the next transfer is a full copy. It never deletes
+a standby, the final snapshot of a move, or a snapshot whose volume is no longer on this node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from loguru import logger
+
+from cloudless.adapters.btrfs.subvolumes import call_ioctl
+from cloudless.agent.pool.pool_space import PoolSpace
+from cloudless.agent.snapshots.files import StoredSnapshot
+from cloudless.agent.snapshots.store import SnapshotStore
+from cloudless.agent.state.volumes import VolumeStore
+from cloudless.errors import CloudlessError
+from cloudless.ports import Clock
+
+CHECK_PERIOD_S = 1.0
+_BTRFS_SYNC = 0x9408
+"""Unlike `syncfs`, this ioctl also wakes the kernel thread that frees the space of deleted snapshots."""
+
+
+def plan_eviction(snapshots: Sequence[StoredSnapshot], space: PoolSpace) -> list[StoredSnapshot]:
+    """Return the snapshots to delete from a pool that is low on space. A group is deleted as a whole."""
+    candidates = [snapshot for snapshot in snapshots if snapshot.undo or not (snapshot.received or snapshot.final)]
+    if space.available_bytes < -space.headroom_bytes // 2:
+        return candidates
+    oldest_id = min((snapshot.id for snapshot in candidates if snapshot.undo), default="")
+    return [snapshot for snapshot in candidates if snapshot.id == oldest_id]
+
+
+class SpaceGuard:
+    def __init__(self, store: SnapshotStore, volumes: VolumeStore) -> None:
+        self._store = store
+        self._volumes = volumes
+
+    async def run(self, clock: Clock) -> None:
+        while True:
+            try:
+                await self.check()
+            except (CloudlessError, OSError) as error:
+                logger.debug("cannot check the space of snapshots: {}", error)  # a node condition reports a broken pool
+            await clock.sleep(CHECK_PERIOD_S)
+
+    async def check(self) -> None:
+        await self._store.clean_up()
+        space = await self._store.pool.grow()
+        if space.available_bytes >= 0:
+            return
+        snapshots = [
+            snapshot for snapshot in await self._store.list_snapshots() if self._volumes.has(snapshot.volume_id)
+        ]
+        if names := [snapshot.name for snapshot in plan_eviction(snapshots, space)]:
+            logger.warning("deleting snapshots, because the volume pool is almost full: {}", ", ".join(names))
+            await self._store.delete(names)
+        await asyncio.to_thread(call_ioctl, self._store.pool.path, _BTRFS_SYNC, b"")

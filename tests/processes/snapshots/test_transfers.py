@@ -1,0 +1,218 @@
+"""Capture and transfer snapshots between real Btrfs pools, over gRPC with mutual TLS."""
+
+import asyncio
+import os
+import shutil
+from contextlib import aclosing
+from dataclasses import replace
+
+import pytest
+
+from cloudless import errors
+from cloudless.adapters.btrfs import streams, subvolumes
+from cloudless.agent.pool import pool_space
+from cloudless.agent.snapshots.receiver import download_chunks
+from cloudless.agent.snapshots.space_guard import SpaceGuard
+from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.core.model import HeldVolume
+from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
+from tests.snapshot_node import SnapshotLeader, SnapshotNode
+from tests.waiting import until
+
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.system,
+    pytest.mark.skipif(not shutil.which("btrfs"), reason="needs btrfs-progs"),
+]
+
+TABLE = bytes(range(256)) * 12_000
+
+
+class Pair:
+    def __init__(self, root):
+        self.leader = SnapshotLeader()
+        self.storage = self.leader.storage
+        self.source, self.target = (SnapshotNode(root / name, *self.leader.issue_identity(name)) for name in ("a", "b"))
+
+    async def replicate(self, snapshot_id):
+        """Run one cycle, and return the size of the stream."""
+        snapshot, sizes = Snapshot(volume_id="v1", id=snapshot_id), [0]
+        await self.storage.capture(self.source.disk, [snapshot])
+        await self.storage.transfer(self.source.disk, self.target.disk, snapshot, sizes.append)
+        return sizes[-1]
+
+    def read_standby(self, snapshot_id, name="table"):
+        return (self.target.store.pool.snapshots_dir / f"v1@{snapshot_id}/data/volume" / name).read_bytes()
+
+
+def list_entries(node):
+    return sorted(os.listdir(node.store.pool.snapshots_dir))
+
+
+@pytest.fixture
+async def pair(tmp_path, monkeypatch):
+    monkeypatch.setattr(pool_space, "HEADROOM_MAX_BYTES", 32 << 20)
+    pair = Pair(tmp_path)
+    async with pair.source.serve(), pair.target.serve():
+        for node in (pair.source, pair.target):
+            pair.leader.add_node(node.disk.node_id, node.address)
+        pair.volume = await pair.source.create_volume("v1")
+        (pair.volume / "table").write_bytes(TABLE)
+        yield pair
+
+
+@pytest.fixture(params=["direct", "relayed"])
+def route(request, pair, monkeypatch):
+    """For a relay, make the target dial its own address, where the certificate of the source is not presented."""
+
+    def download_from_wrong_address(dialer, start):
+        start.source_address = pair.target.address
+        return download_chunks(dialer, start)
+
+    if request.param == "relayed":
+        monkeypatch.setattr("cloudless.agent.api.snapshots.download_chunks", download_from_wrong_address)
+    return request.param
+
+
+async def test_a_full_copy_is_followed_by_increments_and_can_be_cloned(pair, route):
+    assert await pair.storage.list_snapshots(pair.target.disk) == []
+    assert await pair.replicate("s1") > len(TABLE)
+    (pair.volume / "log").write_bytes(b"commit" * 5000)
+    for name in ("table", "log"):  # the stream refers to extents of both the parent and the new snapshot
+        with (pair.volume / name).open("rb") as source, (pair.volume / f"{name}-reflink").open("wb") as target:
+            os.copy_file_range(source.fileno(), target.fileno(), len(TABLE))
+    assert 0 < await pair.replicate("s2") < len(TABLE) / 10
+    assert await pair.replicate("s2") == 0
+    assert pair.read_standby("s2", "table-reflink") == TABLE
+    directory = HeldVolume(id="v2", namespace="default", name="db.v1.0")
+    for _ in range(2):
+        await pair.storage.clone(pair.target.disk, "v1", "s2", directory)
+        await pair.storage.delete_snapshots(pair.target.disk, {"v1": ["s1", "s2"]})
+    assert (pair.target.data_dir / "volumes/v2/log-reflink").read_bytes() == b"commit" * 5000
+    assert list_entries(pair.target) == []
+
+
+async def test_an_unusable_parent_causes_a_full_copy(pair, route):
+    await pair.replicate("s1")
+    await pair.storage.delete_snapshots(pair.source.disk, {"v1": ["s1"]})
+    await pair.storage.capture(pair.source.disk, [Snapshot(volume_id="v1", id="s1")])
+    assert await pair.replicate("s2") > len(TABLE)
+    assert pair.read_standby("s2") == TABLE
+
+
+async def test_a_damaged_stream_leaves_the_last_copy_intact(pair, route, monkeypatch):
+    await pair.replicate("s1")
+    (pair.volume / "table").write_bytes(b"new" * 10_000)
+    send = streams.send
+
+    def fail(_):
+        raise streams.StreamError("Input/output error")
+
+    without_end_command = lambda data: data[:-10]  # noqa: E731
+    for damage in (without_end_command, lambda data: data.replace(b"newnew", b"oldold", 1), lambda _: b"", fail):
+
+        async def send_damaged(*arguments, damage=damage):
+            yield damage(b"".join([chunk async for chunk in send(*arguments)]))
+
+        monkeypatch.setattr(streams, "send", send_damaged)
+        with pytest.raises(errors.CloudlessError, match="the snapshot transfer failed"):
+            await pair.replicate("s2")
+        await until(lambda: list_entries(pair.target) == ["v1@s1"])
+    assert pair.read_standby("s1") == TABLE
+
+
+async def test_a_canceled_transfer_cleans_up_and_completes_a_deferred_deletion(pair, route, monkeypatch):
+    send = streams.send
+
+    async def send_first_chunk(*arguments):
+        async with aclosing(send(*arguments)) as chunks:
+            while not (chunk := await anext(chunks)):
+                continue
+            yield chunk
+            await asyncio.Event().wait()
+
+    monkeypatch.setattr(streams, "send", send_first_chunk)
+    transfer = asyncio.create_task(pair.replicate("s1"))
+    await until(lambda: any(pair.target.store.pool.snapshots_dir.glob(".staging-*/data")))
+    await pair.storage.delete_snapshots(pair.source.disk, {"v1": ["s1"]})
+    await pair.target.store.clean_up()
+    for node in (pair.source, pair.target):
+        assert len(list_entries(node)) == 1
+        assert await pair.storage.list_snapshots(node.disk) == []
+    transfer.cancel()
+    await until(lambda: transfer.done() and not list_entries(pair.source) and not list_entries(pair.target))
+
+
+async def test_an_interrupted_group_capture_is_repeated_for_all_volumes(pair):
+    await pair.source.create_volume("v2")
+    group = [Snapshot(volume_id=id, id="s1", captured_at_ms=5, undo=True, label="release 2") for id in ("v1", "v2")]
+    root = pair.source.store.pool.snapshots_dir
+    await pair.storage.capture(pair.source.disk, group[:1])
+    (root / ".staging-crashed").mkdir()
+    subvolumes.create_subvolume(root / ".staging-crashed/data")
+    (root / ".staging-crashed/link").symlink_to(pair.volume)
+    for content in (b"second", b"third"):
+        (pair.volume / "table").write_bytes(content)
+        await pair.storage.capture(pair.source.disk, group)
+    await pair.source.store.clean_up()
+    assert await pair.storage.list_snapshots(pair.source.disk) == group
+    assert list_entries(pair.source) == ["v1@s1", "v2@s1"]
+    assert (root / "v1@s1/data/volume/table").read_bytes() == b"second"
+    assert (pair.volume / "table").read_bytes() == b"third"
+
+
+async def test_low_space_drops_snapshots_and_pauses_replication_but_allows_a_move(pair, monkeypatch):
+    await pair.replicate("s1")
+    for snapshot_id in ("s2", "s3"):
+        await pair.storage.capture(pair.source.disk, [Snapshot(volume_id="v1", id=snapshot_id, undo=True)])
+
+    async def check_with_free_space(node, headroom_fraction):
+        space = await node.store.pool.grow()
+
+        async def grow(needed_bytes=0):
+            return replace(space, file=replace(space.disk, free_bytes=int(space.headroom_bytes * headroom_fraction)))
+
+        monkeypatch.setattr(node.store.pool, "grow", grow)
+        await SpaceGuard(node.store, node.volumes).check()
+        return list_entries(node)
+
+    assert await check_with_free_space(pair.source, 1) == ["v1@s1", "v1@s2", "v1@s3"]
+    assert await check_with_free_space(pair.source, 0.9) == ["v1@s1", "v1@s3"]
+    with pytest.raises(errors.InsufficientDiskSpace, match="paused"):
+        await pair.replicate("s4")
+    for snapshot_id in ("s4", "s5"):
+        await pair.storage.capture(pair.source.disk, [Snapshot(volume_id="v1", id=snapshot_id)], final=True)
+    assert await check_with_free_space(pair.source, 0.1) == ["v1@s4", "v1@s5"]
+    await pair.replicate("s4")
+    await check_with_free_space(pair.target, 0.1)
+    with pytest.raises(errors.InsufficientDiskSpace):
+        await pair.replicate("s5")
+    assert list_entries(pair.target) == ["v1@s1", "v1@s4"]
+
+
+async def test_invalid_requests_are_rejected(pair):
+    with pytest.raises(errors.Conflict, match="data directory"):
+        await pair.storage.list_snapshots(Disk("a", "replaced"))
+    with pytest.raises(errors.InvalidSpec):
+        await pair.storage.delete_snapshots(pair.source.disk, {"../volumes": ["v1"]})
+    with pytest.raises(errors.NotFound):
+        await pair.storage.transfer(pair.source.disk, pair.target.disk, Snapshot(volume_id="v1", id="s9"), print)
+
+
+async def test_an_agent_needs_its_own_unused_token(pair):
+    async def download(offer):
+        start = pb.ReceiveSnapshotRequest.Start(offer=offer, source_node_id="a", source_address=pair.source.address)
+        async with aclosing(download_chunks(pair.target.dialer, start)) as chunks:
+            await anext(chunks)
+
+    await pair.storage.capture(pair.source.disk, [Snapshot(volume_id="v1", id="s1")])
+    sender, rejections = pair.source.service.sender, (errors.Denied, errors.Unauthenticated)
+    with pytest.raises(rejections):
+        await download(await sender.create_offer("v1@s1", (), "other-node"))
+    offer = await sender.create_offer("v1@s1", (), "b")
+    with pytest.raises(rejections):
+        await download(pb.SnapshotOffer(token="wrong"))
+    await download(offer)
+    with pytest.raises(rejections):
+        await download(offer)
+    await until(lambda: not sender.has_offer("b"))
