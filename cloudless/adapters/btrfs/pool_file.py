@@ -47,7 +47,8 @@ class PoolFile:
         """Mount the file unless the mount point is in use. `mount` reuses a loop device that the file still has."""
         self._mount_point.mkdir(mode=0o700, exist_ok=True)
         if not self._mount_point.is_mount():
-            _run("mount", "-t", "btrfs", "-o", "loop,noatime,nodiscard", self.path, self._mount_point)
+            # With `nodev`, a stream from another node cannot write to a disk through a device file.
+            _run("mount", "-t", "btrfs", "-o", "loop,noatime,nodev,nodiscard", self.path, self._mount_point)
         device = self._get_device()
         with suppress(OSError):  # direct I/O only avoids double caching, and some file systems do not support it
             _run("losetup", "--direct-io=on", device)

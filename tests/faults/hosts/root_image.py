@@ -18,7 +18,7 @@ from tests.docker_engine import find_busybox
 CACHE = Path("/var/cache/cloudless-faults")
 PACKAGES = (
     "systemd,systemd-sysv,dbus,openssh-server,docker.io,nftables,iptables,iproute2,procps,python3,python3-venv,"
-    "ca-certificates"
+    "btrfs-progs,ca-certificates"
 )
 ROOT_IMAGE = CACHE / f"root-{hashlib.sha256(PACKAGES.encode()).hexdigest()[:8]}"
 SSH_KEY = ROOT_IMAGE / "root/.ssh/id_ed25519"
