@@ -303,3 +303,5 @@ def _warn_about_kept_volumes(volumes: Sequence[PersistentVolume]) -> None:
     )
     for name in (qualified(volume.namespace, volume.name) for volume in volumes if volume.last_backup_at_ms):
         click.echo(f"note: volume {name} has a backup; restore it with `cloudless backup restore {name}`", err=True)
+    for name in (qualified(volume.namespace, volume.name) for volume in volumes if volume.standby.captured_at_ms):
+        click.echo(f"note: volume {name} has a standby; promote it with `cloudless volume failover {name}`", err=True)

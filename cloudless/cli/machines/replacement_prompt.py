@@ -86,7 +86,13 @@ def _describe_volumes(client: Client, plan: ReplacementPlan) -> list[str]:
         (on_drives if volume.drive else on_disk).append(line)
     if on_disk:
         backed_up = [f"{volume.namespace}/{volume.name}" for volume in plan.volumes if volume.last_backup_at_ms]
-        on_disk.insert(0, f"The {'current data' if backed_up else 'only copy'} of these volumes is on {plan.old_name}:")
+        replicated = [f"{volume.namespace}/{volume.name}" for volume in plan.volumes if volume.standby.captured_at_ms]
+        subject = "current data" if backed_up or replicated else "only copy"
+        on_disk.insert(0, f"The {subject} of these volumes is on {plan.old_name}:")
+        if replicated:
+            on_disk.append(
+                f"Keep these volumes and run `cloudless volume failover` to use their standbys: {', '.join(replicated)}"
+            )
         if backed_up:
             on_disk.append(f"`cloudless backup restore` can restore these volumes: {', '.join(backed_up)}")
     if on_drives:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 
-from cloudless.coordinator.controllers.controller import wait_for_event
 from cloudless.coordinator.standbys.group_supervisor import GroupSupervisor
 from cloudless.coordinator.standbys.jobs import StandbyContext
 from cloudless.coordinator.standbys.lag_tracker import LagTracker
@@ -45,7 +46,9 @@ class StandbyReconciler:
                 await context.commit(*self._reconcile())
                 due_in_s = min([POLL_PERIOD_S, *(supervisor.due_in_s for supervisor in self._supervisors.values())])
                 await context.clock.sleep(POLL_INTERVAL_MIN_S)
-                await wait_for_event(context.wake, max(0.0, due_in_s - POLL_INTERVAL_MIN_S))
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(max(0.0, due_in_s - POLL_INTERVAL_MIN_S)):
+                        await context.wake.wait()
         finally:
             stop_listening()
             await context.cancel_jobs()

@@ -82,6 +82,7 @@ from cloudless.core.orchestration.task_transactions import (
     stop_task,
 )
 from cloudless.core.orchestration.volumes.claim_placement import NodeChoice, choose_first_node
+from cloudless.core.orchestration.volumes.failover_capacity import list_contested_standby_nodes
 from cloudless.core.orchestration.volumes.folder_version_timestamps import find_folder_times
 from cloudless.core.orchestration.volumes.image_volumes import (
     find_lost_image_volume,
@@ -134,6 +135,7 @@ class SlotReconciler(StopPlanner):
     _owners: dict[int, Task] = field(default_factory=dict)
     _choices: dict[int, NodeChoice] = field(default_factory=dict)
     _group: GroupPlacement | None = None
+    _contested: tuple[str, ...] | None = None
 
     def reconcile(self) -> None:
         """Plan all task starts and stops for the workload."""
@@ -604,11 +606,13 @@ class SlotReconciler(StopPlanner):
     def _build_request(self, start_request: StartRequest) -> PlacementRequest:
         last = start_request.slot.outcome.last
         avoid = (last.desired.node_id,) if last is not None and last.state is TaskState.FAILED else ()
+        if self._contested is None:
+            self._contested = list_contested_standby_nodes(self.view, self.capacity)
         task_id = build_task_id(
             self.view, self.workload, start_request.slot.number, self._newest_in(start_request.slot)
         )
         template, binding = self._template(start_request.slot.target), self._binding(start_request.slot)
-        request = build_placement_request(self.workload.record, template, task_id, avoid, binding)
+        request = build_placement_request(self.workload.record, template, task_id, avoid + self._contested, binding)
         if (owner := self._owners.get(start_request.slot.number)) is not None:
             return pin_to_owner(request, owner)
         previous = find_previous_node(self.view, self.workload.record, template, start_request.slot.number, binding)
@@ -619,7 +623,7 @@ class SlotReconciler(StopPlanner):
             request = replace(request, tolerates_memory_pressure=True)  # the task's data is on one node
         if binding.place is None and (group_node := self._group_placement().node_id):
             return replace(request, group_node=group_node)
-        if previous:
+        if previous and (not self._contested or (previous in self.view.nodes and self.view.nodes[previous].reachable)):
             return replace(request, avoid=tuple(sorted(self.capacity.nodes.keys() - {previous})))
         if others := self._choose_claim_node(start_request.slot, binding).avoid:
             return replace(request, avoid=others)

@@ -8,6 +8,7 @@ from cloudless.core import keys
 from cloudless.core.model import EventRecord, Severity, SwitchKind, VolumeRecord, VolumeSwitch
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View
+from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.volumes.volume_lookup import find_volume
 
 
@@ -58,9 +59,8 @@ def _describe(before: VolumeRecord, after: VolumeRecord) -> tuple[str, str, Seve
 
 
 def _describe_switch(before: VolumeRecord, switch: VolumeSwitch) -> tuple[str, str, Severity]:
-    from cloudless.core.notifications.messages import format_time
-
-    kept = f"writes after {format_time(switch.captured_at_ms)} remain only in copy {before.id} on node {before.node_id}"
+    captured = format_backup_time(switch.captured_at_ms)
+    kept = f"writes after {captured} remain only in copy {before.id} on node {before.node_id}"
     if switch.kind is SwitchKind.REVERT:
         return "VolumeReverted", f"reverted to a snapshot; {kept}", Severity.INFO
     cause = "automatically" if switch.automatic else "at a user's request"

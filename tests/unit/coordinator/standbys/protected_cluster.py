@@ -12,7 +12,6 @@ from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, FailoverMode, HeldVolume, TaskState, VolumeProtection
 from cloudless.core.standbys.groups import find_complete_standby, find_volume_group, list_volume_records
-from cloudless.core.tasks.node_features import PROTECT_VOLUMES
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -166,10 +165,8 @@ class ProtectedCluster(Serving):
         node, info, directories = self.view.nodes[node_id], build_node(node_id), self.pools.directories[node_id]
         for volume_id in node.spec.deleted_volumes:
             directories.pop(volume_id, None)
-        capabilities, volumes = (*info.capabilities, PROTECT_VOLUMES), tuple(directories.values())
-        info = replace(
-            info, agent_id=f"disk-{node_id}", zone=ZONES[node_id], capabilities=capabilities, volumes=volumes
-        )
+        volumes = tuple(directories.values())
+        info = replace(info, agent_id=f"disk-{node_id}", zone=ZONES[node_id], volumes=volumes)
         if info != node.info:
             await self.cluster.put(keys.node_info(node_id), info)
 

@@ -5,7 +5,8 @@ from dataclasses import replace
 import pytest
 
 from cloudless.coordinator.standbys.storage_interface import Snapshot
-from cloudless.core.model import SwitchKind, SwitchPhase, VolumeSwitch
+from cloudless.core import keys
+from cloudless.core.model import NodeSpec, Resources, SwitchKind, SwitchPhase, VolumeSwitch
 from cloudless.core.standbys.failover import plan_failover
 from cloudless.core.standbys.snapshot_ids import build_snapshot_id
 from cloudless.core.standbys.standby_records import is_failing_over
@@ -13,6 +14,7 @@ from cloudless.core.standbys.switch_records import start_switch
 from cloudless.core.volumes.lifecycle_operations import release
 from cloudless.errors import Conflict
 from cloudless.offline.member_rebuild import invalidate_outdated_records
+from tests.harness.builders import NODE_CAPACITY
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.standbys.protected_cluster import AUTO, DATA, LOG, MANUAL, NAME, protected_cluster
@@ -137,3 +139,21 @@ async def test_a_standby_that_predates_a_revert_is_not_promoted():
         await CLOCK.sleep(40)
         with pytest.raises(Conflict, match="no complete standby"):
             plan(cluster, confirmed=True)
+
+
+@virtually
+async def test_the_other_tasks_of_a_lost_node_leave_room_on_the_standby():
+    tenth_mb = NODE_CAPACITY.memory_mb // 10
+    async with protected_cluster(resources={"requests": {"memory": f"{7 * tenth_mb}Mi"}}) as cluster:
+        store, database = cluster.cluster, cluster.view.workloads["default", "web"].record
+        for name, node_id, tenths in (("a", "n1", 2), ("b", "n2", 5), ("c", "n3", 2)):
+            for other_id in cluster.view.nodes:
+                await store.put(keys.node_spec(other_id), NodeSpec(cordoned=other_id != node_id))
+            spec = replace(database.spec, volumes=(), requests=Resources(memory_mb=tenths * tenth_mb), lost_after_s=0)
+            await store.add_workload(replace(database, name=name, uid=name, spec=spec))
+            await CLOCK.sleep(1)
+        await store.put(keys.node_spec("n2"), NodeSpec())
+        await cluster.set_online("n1", False)
+        await CLOCK.sleep(30)
+        nodes = {task.desired.workload: task.desired.node_id for task in cluster.view.tasks.values() if task.wanted}
+        assert nodes == {"a": "n2", "b": "n2", "c": "n3", "web": "n3"}
