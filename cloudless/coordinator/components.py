@@ -119,6 +119,7 @@ from cloudless.coordinator.recovery.process_restart import SHUTDOWN_TIMEOUT_S, r
 from cloudless.coordinator.recovery.replica_watchdog import ReplicaWatchdog
 from cloudless.coordinator.recovery.task_supervision import supervise_task
 from cloudless.coordinator.standbys.fence_updater import FenceUpdater
+from cloudless.coordinator.standbys.protection_controller import ProtectionController
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.expiry_leases import RecordLeases
 from cloudless.coordinator.state.group_commit import Committer
@@ -364,6 +365,7 @@ class Components:
             self.standbys,
             FenceUpdater(replica, clock),
             ComposeProjectController(replica, clock),
+            ProtectionController(replica, clock, recorder.record),
             VolumeMover(replica, self.transfers, clock),
             ArtifactKeeper(replica, self.artifact_transfers, clock),
         )

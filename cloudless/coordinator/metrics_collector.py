@@ -28,13 +28,15 @@ from cloudless.core.model import AuthorityPhase, NodePhase, RolloutPhase, Rollou
 from cloudless.core.network.certificates.status import CertificateState, list_certificate_statuses
 from cloudless.core.orchestration.task_statistics import RESTARTS_MIN
 from cloudless.core.orchestration.unhealthy_replicas import count_unhealthy_replicas
-from cloudless.core.state import Node
+from cloudless.core.state import Node, View
+from cloudless.core.volumes.volume_lookup import uses_standbys
 from cloudless.observability import tracing
 from cloudless.observability.metrics import (
     COORDINATOR,
     HOSTS_MAX,
     MEMBERS_MAX,
     PROBLEM_SERIES_MAX,
+    STANDBY_SERIES_MAX,
     UNHEALTHY_WORKLOADS_MAX,
     UNREPORTED,
 )
@@ -66,6 +68,7 @@ def collect_metrics(components: Components | None) -> Mapping[str, Value]:
         **_task_metrics(components),
         **_rollout_metrics(components),
         **_backup_metrics(components),
+        **collect_standby_metrics(components.replica.machine, components.clock.wall_ms()),
         **_route_certificate_metrics(components),
         **_disk_metrics(components),
         "problems": count_problems(components.problems.list_all()),
@@ -78,6 +81,27 @@ def count_problems(problems: Iterable[ClusterProblem]) -> dict[tuple[str, ...], 
     """Count problems by kind and severity. Agents choose the kinds of conditions, so the series must be limited."""
     counts = Counter((problem.kind, problem.severity) for problem in problems)
     return {labels: float(count) for labels, count in counts.most_common(PROBLEM_SERIES_MAX)}
+
+
+def collect_standby_metrics(view: View, now_ms: int) -> dict[str, Value]:
+    """Return the metrics of protected volumes. If there are too many volumes, ready standbys are omitted first."""
+    ready: dict[tuple[str, ...], float] = {}
+    lags_s: dict[tuple[str, ...], float] = {}
+    failovers = 0.0
+    if uses_standbys(view):  # other clusters do not load the standby code
+        from cloudless.core.standbys.groups import list_volume_records
+        from cloudless.core.standbys.standby_status import StandbyState, list_standby_statuses
+
+        failovers += sum(len(record.failovers) for record in list_volume_records(view))
+        for status in sorted(list_standby_statuses(view, now_ms), key=lambda s: s.state is StandbyState.READY):
+            for name in status.group.names[: STANDBY_SERIES_MAX - len(ready)]:
+                ready[status.group.namespace, name] = float(status.state is StandbyState.READY)
+                lags_s[status.group.namespace, name] = -1.0 if status.lag_s is None else status.lag_s
+    return {
+        "volume_standby_ready": ready,
+        "volume_standby_lag_seconds": lags_s,
+        "volume_failovers_unacknowledged": failovers,
+    }
 
 
 def _leadership_metrics(components: Components) -> dict[str, Value]:

@@ -24,6 +24,8 @@ MEMBERS_MAX = 16
 """The maximum number of members with their own series. etcd has at most seven voters and one learner at a time."""
 HOSTS_MAX = 100
 PROBLEM_SERIES_MAX = 100
+STANDBY_SERIES_MAX = 100
+_STANDBY_BOUND = f"the metric has one series per protected volume, for at most {STANDBY_SERIES_MAX} volumes"
 UNHEALTHY_WORKLOADS_MAX = 100
 """The maximum number of unhealthy workloads with their own series."""
 
@@ -337,6 +339,20 @@ COORDINATOR: tuple[MetricDefinition, ...] = (
         values=tuple(phase.value for phase in RolloutPhase),
     ),
     gauge("rollout_stalled_seconds", "The longest time that any active rollout has gone without making progress."),
+    # --- protected volumes ---
+    gauge(
+        "volume_standby_ready",
+        "The value is 1 if the volume's standby is complete, working and within its lag limit.",
+        label="namespace volume",
+        bound=_STANDBY_BOUND,
+    ),
+    gauge(
+        "volume_standby_lag_seconds",
+        "The age of the data on the volume's standby, or -1 if there is no complete standby.",
+        label="namespace volume",
+        bound=_STANDBY_BOUND,
+    ),
+    gauge("volume_failovers_unacknowledged", "The number of volume failovers that no user has acknowledged."),
     # --- backups, certificates, the process ---
     gauge(
         "backup_age_seconds",

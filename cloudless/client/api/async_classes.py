@@ -682,6 +682,85 @@ class AsyncVolumes:
         """
         return await run_in_thread(lambda: self._blocking.get(name, namespace=namespace))
 
+    async def protect(
+        self,
+        name: str,
+        *,
+        namespace: str | None = None,
+        failover: str | None = None,
+        interval: float | None = None,
+        max_lag: float | None = None,
+        stop_after: float | None = None,
+        stop_grace: float | None = None,
+        timeout: float = 3600.0,
+    ) -> Volume:
+        """Keep a standby of a volume on another node, and wait until the standby is ready.
+
+        The volumes that must be on the same node are protected too, and their tasks restart once. A setting that you
+        omit keeps its value. With a `timeout` of 0, the method does not wait.
+
+        Args:
+            failover: `manual` (initially) or `auto`. With `auto`, the tasks stop while their node is isolated.
+            interval: The seconds between updates of the standby.
+            max_lag: A standby that is more seconds behind is not promoted automatically.
+            stop_after: With automatic failover, the seconds of isolation after which the tasks stop.
+            stop_grace: The seconds that an isolated task has to exit.
+
+        Raises:
+            NotFound: The volume does not exist.
+            InvalidSpec: A setting is invalid.
+            Conflict: The nodes cannot store the standby, or a manifest declares other settings.
+            WaitTimeout: The standby is not ready after `timeout`. The transfer continues.
+        """
+        return await run_in_thread(
+            lambda: self._blocking.protect(
+                name,
+                namespace=namespace,
+                failover=failover,
+                interval=interval,
+                max_lag=max_lag,
+                stop_after=stop_after,
+                stop_grace=stop_grace,
+                timeout=timeout,
+            )
+        )
+
+    async def unprotect(self, name: str, *, namespace: str | None = None) -> None:
+        """Delete the standby and the snapshots of a volume, and of the volumes that are protected together with it.
+
+        Raises:
+            NotFound: The volume does not exist.
+            Conflict: A manifest declares the protection, or a move, failover or revert is in progress.
+        """
+        await run_in_thread(lambda: self._blocking.unprotect(name, namespace=namespace))
+
+    async def failover(
+        self, name: str, *, namespace: str | None = None, host_is_off: bool = False, timeout: float = 600.0
+    ) -> Volume:
+        """Promote the standby of a volume whose node has failed. Writes after `standby.captured_at` are lost.
+
+        With a `timeout` of 0, the method does not wait for the result.
+
+        Args:
+            host_is_off: Confirms that the failed node's host is powered off. Required if no fence stops its tasks.
+
+        Raises:
+            NotFound: The volume does not exist.
+            Conflict: The node is online, the standby is unusable, or `host_is_off` is required.
+            WaitTimeout: The failover has not finished after `timeout`. It continues.
+        """
+        return await run_in_thread(
+            lambda: self._blocking.failover(name, namespace=namespace, host_is_off=host_is_off, timeout=timeout)
+        )
+
+    async def acknowledge(self, name: str, *, namespace: str | None = None) -> None:
+        """Remove the failovers of a volume from the problem list.
+
+        Raises:
+            NotFound: The volume does not exist.
+        """
+        await run_in_thread(lambda: self._blocking.acknowledge(name, namespace=namespace))
+
     async def move(self, name: str, node_id: str, *, namespace: str | None = None, timeout: float = 3600.0) -> Volume:
         """Move a volume to another node, and wait until the data is there. Its task is stopped during the move.
 

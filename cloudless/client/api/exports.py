@@ -36,6 +36,7 @@ from cloudless.client.api.nodes import Node, Nodes
 from cloudless.client.api.routes import Route, Routes
 from cloudless.client.api.runs import Run, Runs
 from cloudless.client.api.secrets import Secret, Secrets
+from cloudless.client.api.standbys import Standby
 from cloudless.client.api.stream import Stream
 from cloudless.client.api.tasks import ExecResult, Task, Tasks
 from cloudless.client.api.volumes import Volume, Volumes
@@ -49,7 +50,7 @@ __all__ = [  # noqa: RUF022
     "Runs", "AsyncRuns", "Run",
     "Tasks", "AsyncTasks", "Task", "ExecResult",
     "Nodes", "AsyncNodes", "Node", "LossReport", "QuorumOutcome", "TaskOutcome", "VolumeOutcome",
-    "Volumes", "AsyncVolumes", "Volume",
+    "Volumes", "AsyncVolumes", "Volume", "Standby",
     "Backups", "AsyncBackups", "Backup",
     "Secrets", "AsyncSecrets", "Secret",
     "Images", "AsyncImages", "Image",

@@ -6,8 +6,9 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from cloudless.client.api.session import SessionBound
+from cloudless.client.api.standbys import Standby, to_standby
 from cloudless.client.api.timestamps import to_datetime
-from cloudless.client.operations.volumes import volume_lifecycle, volume_lookup, volume_move
+from cloudless.client.operations.volumes import volume_lifecycle, volume_lookup, volume_move, volume_protection
 from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.volumes.data_directory_selection import COPY
@@ -26,6 +27,8 @@ class Volume:
         node_id: The node that stores the data, or `None` if the volume is released or on a network drive.
         task_ids: The tasks that use the volume.
         created_at: The time at which the volume was created, if it is known.
+        standby: The copy on another node, or `None` if the volume is not protected or has no data.
+        unacknowledged_failovers: The number of failovers that are still in the problem list.
     """
 
     namespace: str
@@ -34,6 +37,8 @@ class Volume:
     node_id: str | None
     task_ids: tuple[str, ...]
     created_at: datetime | None
+    standby: Standby | None = None
+    unacknowledged_failovers: int = 0
 
 
 class Volumes(SessionBound):
@@ -54,6 +59,93 @@ class Volumes(SessionBound):
         """
         with self._session.operation() as client:
             return to_volume(_get_volume(client, *self._session.split_name(name, namespace)))
+
+    def protect(
+        self,
+        name: str,
+        *,
+        namespace: str | None = None,
+        failover: str | None = None,
+        interval: float | None = None,
+        max_lag: float | None = None,
+        stop_after: float | None = None,
+        stop_grace: float | None = None,
+        timeout: float = 3600.0,
+    ) -> Volume:
+        """Keep a standby of a volume on another node, and wait until the standby is ready.
+
+        The volumes that must be on the same node are protected too, and their tasks restart once. A setting that you
+        omit keeps its value. With a `timeout` of 0, the method does not wait.
+
+        Args:
+            failover: `manual` (initially) or `auto`. With `auto`, the tasks stop while their node is isolated.
+            interval: The seconds between updates of the standby.
+            max_lag: A standby that is more seconds behind is not promoted automatically.
+            stop_after: With automatic failover, the seconds of isolation after which the tasks stop.
+            stop_grace: The seconds that an isolated task has to exit.
+
+        Raises:
+            NotFound: The volume does not exist.
+            InvalidSpec: A setting is invalid.
+            Conflict: The nodes cannot store the standby, or a manifest declares other settings.
+            WaitTimeout: The standby is not ready after `timeout`. The transfer continues.
+        """
+        settings = {
+            "failover": failover,
+            "interval_s": interval,
+            "max_lag_s": max_lag,
+            "stop_after_s": stop_after,
+            "stop_grace_s": stop_grace,
+        }
+        with self._session.operation() as client:
+            namespace, name = self._session.split_name(name, namespace)
+            volume_protection.protect_volume(client, namespace, name, settings)
+            if timeout:
+                volume_protection.wait_protected(client, namespace, name, timeout)
+            return to_volume(_get_volume(client, namespace, name))
+
+    def unprotect(self, name: str, *, namespace: str | None = None) -> None:
+        """Delete the standby and the snapshots of a volume, and of the volumes that are protected together with it.
+
+        Raises:
+            NotFound: The volume does not exist.
+            Conflict: A manifest declares the protection, or a move, failover or revert is in progress.
+        """
+        with self._session.operation() as client:
+            volume_protection.unprotect_volume(client, *self._session.split_name(name, namespace))
+
+    def failover(
+        self, name: str, *, namespace: str | None = None, host_is_off: bool = False, timeout: float = 600.0
+    ) -> Volume:
+        """Promote the standby of a volume whose node has failed. Writes after `standby.captured_at` are lost.
+
+        With a `timeout` of 0, the method does not wait for the result.
+
+        Args:
+            host_is_off: Confirms that the failed node's host is powered off. Required if no fence stops its tasks.
+
+        Raises:
+            NotFound: The volume does not exist.
+            Conflict: The node is online, the standby is unusable, or `host_is_off` is required.
+            WaitTimeout: The failover has not finished after `timeout`. It continues.
+        """
+        with self._session.operation() as client:
+            namespace, name = self._session.split_name(name, namespace)
+            response = volume_protection.start_failover(client, namespace, name, host_is_off=host_is_off)
+            for warning in response.warnings:
+                warn(warning)
+            if timeout:
+                volume_protection.wait_failed_over(client, namespace, name, response.order, timeout)
+            return to_volume(_get_volume(client, namespace, name))
+
+    def acknowledge(self, name: str, *, namespace: str | None = None) -> None:
+        """Remove the failovers of a volume from the problem list.
+
+        Raises:
+            NotFound: The volume does not exist.
+        """
+        with self._session.operation() as client:
+            volume_protection.acknowledge_failover(client, *self._session.split_name(name, namespace))
 
     def move(self, name: str, node_id: str, *, namespace: str | None = None, timeout: float = 3600.0) -> Volume:
         """Move a volume to another node, and wait until the data is there. Its task is stopped during the move.
@@ -125,4 +217,6 @@ def to_volume(volume: volume_pb2.PersistentVolume) -> Volume:
         node_id=volume.node_id if volume.node_id and not volume.drive else None,
         task_ids=tuple(volume.task_ids),
         created_at=to_datetime(volume.created_at_ms) if volume.created_at_ms else None,
+        standby=to_standby(volume) if volume.HasField("standby") else None,
+        unacknowledged_failovers=len(volume.failovers),
     )

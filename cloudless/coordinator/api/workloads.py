@@ -62,6 +62,7 @@ from cloudless.core.state.releases import is_compose_service, stores_releases
 from cloudless.core.validation_errors import ValidationErrors
 from cloudless.core.volumes.claims import belongs_to_workload, list_stored_volumes
 from cloudless.core.volumes.multi_writer_warnings import find_writer_warnings
+from cloudless.core.volumes.protection_declarations import declares_protection
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
 from cloudless.rpc.preserialized_response import PackedResponse
 from cloudless.rpc.v1 import workload_pb2 as pb
@@ -294,6 +295,7 @@ class WorkloadHandlers:
                     changes.append((existing.record if existing else None, changed.record))
                     with errors.collect(workload, "spec"):
                         authorize_updates(view, [changed])
+                        _require_pools(view, changed.record)
         guard = Change()
         with errors.collect():
             guard = guard_against_cycles(view, guard, changes)
@@ -482,3 +484,10 @@ def _quarantined_error(view: View, namespace: str, name: str) -> NotFound | None
     key = keys.workload(namespace, name) if keys.NAME_PATTERN.fullmatch(name) else ""
     quarantined = view.quarantined.get(key)
     return NotFound(f"workload {name} cannot be read: {quarantined.reason}") if quarantined else None
+
+
+def _require_pools(view: View, record: WorkloadRecord) -> None:
+    if declares_protection(record.spec):  # other clusters do not load the standby code
+        from cloudless.core.standbys.declared_protection import require_declared_pools
+
+        require_declared_pools(view, record.namespace, record.name, record.spec)

@@ -17,6 +17,8 @@ from cloudless.core.model import (
     RolloutPhase,
     RolloutRecord,
     Severity,
+    SwitchKind,
+    SwitchPhase,
     TaskDesired,
     TaskObserved,
     TaskState,
@@ -112,6 +114,7 @@ def describe_transition(transition: Transition) -> Iterator[EventMessage]:
         case VolumeRecord() as volume, VolumeRecord() as updated:
             yield from _describe_move(volume, updated)
             yield from _describe_restore(volume, updated)
+            yield from _describe_failed_switch(volume, updated)
         case before, TaskObserved() as observed:
             yield from _describe_report(before if isinstance(before, TaskObserved) else None, observed)
 
@@ -129,6 +132,12 @@ def _describe_conditions(
         if (condition.kind, condition.warning) not in known:
             severity = Severity.WARNING if condition.warning or condition.kind == SHUTTING_DOWN else Severity.ERROR
             yield "NodeConditionReported", subject, f"{condition.kind}: {condition.message}", severity
+
+
+def _describe_failed_switch(before: VolumeRecord, after: VolumeRecord) -> Iterator[EventMessage]:
+    if (switch := after.switch) is not None and switch.phase is SwitchPhase.FAILED and switch != before.switch:
+        operation = "Conversion" if switch.kind is SwitchKind.CONVERT else switch.kind.value.title()
+        yield f"Volume{operation}Aborted", f"volume/{after.namespace}/{after.name}", switch.message, Severity.WARNING
 
 
 def _describe_move(before: VolumeRecord, after: VolumeRecord) -> Iterator[EventMessage]:

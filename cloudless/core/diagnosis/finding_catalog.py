@@ -193,7 +193,7 @@ _STATE = (
         "check the backup target, its free space and its permissions; the leader retries automatically",
         "You can list the available backups with `cloudless cluster snapshot list`."),
     FindingTemplate("data-at-risk", _T, "data is at risk: {reason}", "{hint}",
-        "A backup or restore of a volume has failed, or a backup target lacks data that a recovery needs."),
+        "A backup, restore or standby of a volume has failed, or a backup target lacks data that a recovery needs."),
     FindingTemplate("no-ready-node", _T,
         "tasks cannot be scheduled because none of the {total} registered nodes is READY",
         "run `cloudless node list` to see the reason; then start the agents or run `cloudless node uncordon NODE`"),

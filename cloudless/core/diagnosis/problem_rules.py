@@ -60,7 +60,7 @@ def finding_code_of(kind: str, severity: str, *, on_node: bool) -> str:
     """Return the ID of the finding for a problem that no probe has found."""
     if kind.startswith("workload-"):
         return "tasks-unwell"
-    if kind.startswith(("volume-backup-", "volume-restore-", "state-backup-")) and severity != WARNING:
+    if kind.startswith(("volume-", "state-backup-")) and severity != WARNING:
         return "data-at-risk"
     if kind.startswith("backup-"):
         return "backups-unwell"

@@ -14,6 +14,7 @@ from cloudless.core.model import Volume
 from cloudless.core.redaction import is_secret_name
 from cloudless.core.tasks.network_drives import LOCAL, SLOT, find_flags
 from cloudless.core.text.field_reader import Fields, quote
+from cloudless.core.volumes.protection_settings import check_max_lag
 
 PATH_LENGTH_MAX = 4_096
 OPTIONS_MAX = 32
@@ -37,6 +38,7 @@ def check_volume(volume: Volume, item: Fields, earlier: list[Volume]) -> None:
     check_unique_name(item, volume.name, [other.name for other in earlier], "volume")
     _check_drive(volume, item)
     _check_persistent(volume, item)
+    _check_protection(volume, item)
     _check_folder(volume, item)
     _check_mount(volume, item)
     if volume.folder and any(
@@ -185,6 +187,13 @@ def _check_persistent(volume: Volume, item: Fields) -> None:
             "must contain a letter, because a numeric volume name could be confused with the replica index that is "
             "appended to it",
         )
+
+
+def _check_protection(volume: Volume, item: Fields) -> None:
+    if volume.protect is not None and not volume.persistent:
+        item.problems.add(item.at("protect"), "requires `persistent: true`")
+    if volume.protect is not None and (problem := check_max_lag(volume.protect)):
+        item.problems.add(item.at("protect.maxLag"), problem)
 
 
 def read_driver(fields: Fields, name: str) -> str:

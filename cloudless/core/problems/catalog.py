@@ -105,6 +105,16 @@ _VOLUME_BACKUPS = (
         "previous data, or if the backup was to become a new volume."),
     ProblemKind("recovery-key-unsaved", WARNING, "No admin has received the key that decrypts the backups."),
 )
+_STANDBYS = (
+    ProblemKind("volume-standby-incomplete", WARNING, "The first copy of a protected volume is not ready yet."),
+    ProblemKind("volume-standby-lagging", ERROR,
+        "A standby is further behind than its lag limit, so it would not be promoted automatically."),
+    ProblemKind("volume-standby-broken", ERROR, "A standby cannot be created, updated or used."),
+    ProblemKind("volume-primary-down", ERROR,
+        "The node or the pool of a protected volume has failed, and the standby has not been promoted yet."),
+    ProblemKind("volume-failed-over", WARNING,
+        "A volume has failed over and may have lost writes. The problem ends when you run `volume acknowledge`."),
+)
 _RECOVERY = (
     ProblemKind("state-backup-failing", ERROR,
         "The cluster state or a pushed image or folder could not be stored in a backup target."),
@@ -145,6 +155,7 @@ GROUPS = (
     ("Node conditions", _CONDITIONS),
     ("Backups", _BACKUPS),
     ("Volume backups", _VOLUME_BACKUPS),
+    ("Protected volumes", _STANDBYS),
     ("Recovery from total loss", _RECOVERY),
     ("Workloads", _WORKLOADS),
 )

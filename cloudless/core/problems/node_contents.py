@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -11,6 +11,7 @@ from cloudless.core.model import TaskDesired, VolumeRecord
 from cloudless.core.problems.catalog import join_names
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volume_backups.restore_advice import suggest_restore
+from cloudless.core.volumes.standby_state import suggest_failover
 
 REPLACE_COMMAND = "`cloudless node add --replace root@HOST`"
 
@@ -20,13 +21,14 @@ class NodeContents:
     """The active tasks and the volumes of one node.
 
     `hidden_volumes` counts the volumes in namespaces that the caller may not see. They are not listed in `volumes`.
-    `backed_up` lists those of `volumes` that have a backup.
+    `backed_up` lists those of `volumes` that have a backup, and `replicated` those that have a complete standby.
     """
 
     tasks: tuple[TaskDesired, ...] = ()
     volumes: tuple[str, ...] = ()
     hidden_volumes: int = 0
     backed_up: tuple[str, ...] = ()
+    replicated: tuple[str, ...] = ()
 
     def describe_recovery(self, host: str) -> str:
         """Return the advice for a host that cannot be restarted. The advice names the data that would be lost."""
@@ -36,16 +38,27 @@ class NodeContents:
         parts = [f"volume{'s' * (len(self.volumes) > 1)} {join_names(self.volumes)}"] if self.volumes else []
         if self.hidden_volumes:
             parts.append(f"{self.hidden_volumes} volume{'s' * (self.hidden_volumes > 1)} in other namespaces")
-        if self.backed_up:
+        if alternatives := " ".join(self._describe_other_copies()):
             return (
                 f"Node {host} holds the current data of {', and of '.join(parts)}, so recover its disk if you can. "
-                f"{replace}. There are backups of {join_names(self.backed_up)}, which you can restore on another node "
-                "with `cloudless backup restore VOLUME`."
+                f"{replace}. {alternatives}"
             )
         return (
             f"Node {host} holds the only copy of {', and of '.join(parts)}, so recover its disk if you can. "
             f"{replace} and restore the data from a backup."
         )
+
+    def _describe_other_copies(self) -> Iterator[str]:
+        if self.replicated:
+            yield (
+                f"There are standbys of {join_names(self.replicated)}, which you can promote with `cloudless volume "
+                "failover VOLUME`."
+            )
+        if self.backed_up:
+            yield (
+                f"There are backups of {join_names(self.backed_up)}, which you can restore on another node with "
+                "`cloudless backup restore VOLUME`."
+            )
 
 
 class ContentsIndex:
@@ -64,6 +77,7 @@ class ContentsIndex:
             tuple(visible),
             len(records) - len(visible),
             tuple(name for name in visible if suggest_restore(self._view, *name.split("/"))),
+            tuple(name for name in visible if suggest_failover(self._view, *name.split("/"))),
         )
 
     @cached_property

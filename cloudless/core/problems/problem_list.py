@@ -22,6 +22,7 @@ from cloudless.core.problems.workload_problems import Blockers, WorkloadAnalysis
 from cloudless.core.problems.workload_scan import Ref, scan_workloads
 from cloudless.core.scheduling import FreeCapacity
 from cloudless.core.state.cluster_view import View
+from cloudless.core.volumes.volume_lookup import uses_standbys
 
 PLANNED_TASKS_MAX = 200
 """The maximum number of tasks that are planned to find out why they have no node."""
@@ -128,6 +129,10 @@ def list_problems(
         *find_backup_problems(view, observed, now_ms),
         *_find_volume_backup_problems(view, now_ms, may_see),
     ]
+    if uses_standbys(view):  # other clusters do not load the standby code
+        from cloudless.core.problems.standby_problems import find_standby_problems
+
+        problems += find_standby_problems(view, now_ms, may_see, nodes)
     return sorted(problems, key=lambda problem: problem.severity == WARNING)
 
 

@@ -30,6 +30,7 @@ from cloudless.core.volume_backups.restore_advice import suggest_restore
 from cloudless.core.volumes.image_volumes import IMAGE_MOUNT, build_image_volume_name
 from cloudless.core.volumes.names import build_volume_name
 from cloudless.core.volumes.restore_state import describe_restore_wait
+from cloudless.core.volumes.standby_state import suggest_failover
 from cloudless.core.volumes.volume_lookup import find_volume
 
 Blockers = Mapping[str, Sequence[ClusterProblem]]
@@ -97,7 +98,8 @@ class WorkloadAnalysis:
         causes = [] if is_lost else self._list_causes([node_id])
         argument = qualified(self._record.namespace, names[0])
         release = f"run `cloudless volume release {argument}` to start with an empty volume"
-        restore = suggest_restore(self._view, self._record.namespace, names[0])
+        failover = suggest_failover(self._view, self._record.namespace, names[0])
+        restore = failover or suggest_restore(self._view, self._record.namespace, names[0])
         if is_lost:
             message = f"{self._name} is waiting for its {noun}, whose disk on {node_id} is no longer in the cluster"
             without_backup = (

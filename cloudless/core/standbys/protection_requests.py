@@ -7,16 +7,18 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from cloudless.core.model import SwitchKind, SwitchPhase, VolumeFence, VolumeProtection, VolumeRecord
+from cloudless.core.model import FailoverMode, SwitchKind, SwitchPhase, VolumeFence, VolumeProtection, VolumeRecord
 from cloudless.core.plan import Change
+from cloudless.core.standbys.declared_protection import require_consistent_with_manifests, require_pool
 from cloudless.core.standbys.groups import VolumeGroup, find_volume_group, is_pooled, list_group_tasks
-from cloudless.core.standbys.standby_choice import check_disk, check_pool, choose_standby
+from cloudless.core.standbys.standby_choice import check_disk, choose_standby
 from cloudless.core.standbys.switch_records import write_group
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.drive_fencing import DRIFT
 from cloudless.core.volumes.network_drive_volumes import list_drive_volumes
+from cloudless.core.volumes.protection_declarations import apply_declarations
 from cloudless.core.volumes.protection_settings import RANGES_S, check_max_lag, fit_max_lag_s
 from cloudless.core.volumes.restore_state import find_restore
 from cloudless.core.volumes.standby_state import find_standby, find_switch, require_no_switch
@@ -42,7 +44,11 @@ class ProtectionPlan:
 def plan_protection(view: View, namespace: str, name: str, overrides: Mapping[str, Any]) -> ProtectionPlan:
     """Plan to protect a volume's group. `overrides` contains the attributes of `VolumeProtection` that the user set."""
     group = _get_group(view, namespace, name)
-    settings = _build_settings(group.protection or VolumeProtection(), overrides)
+    existing = apply_declarations(view, namespace, group.names, group.protection)
+    if overrides.get("failover") is FailoverMode.MANUAL:  # The settings of a manifest with manual failover now apply.
+        existing = apply_declarations(view, namespace, group.names, None) or existing
+    settings = _build_settings(existing or VolumeProtection(), overrides)
+    require_consistent_with_manifests(view, group, settings)
     if group.protection is None:
         _require_protectable(view, group, name)
         standby_node_id = choose_standby(view, group).id
@@ -63,6 +69,7 @@ def plan_protection(view: View, namespace: str, name: str, overrides: Mapping[st
 def plan_protection_removal(view: View, namespace: str, name: str) -> Change | None:
     """Plan to unprotect a volume's group. Return None if no volume of the group is protected."""
     group = _get_group(view, namespace, name)
+    require_consistent_with_manifests(view, group, None)
     if group.protection is None:
         return None
     for record in group.records:
@@ -127,12 +134,7 @@ def _require_protectable(view: View, group: VolumeGroup, name: str) -> None:
         raise Conflict(f"{rejection}, because it has no data", hint="start a task that mounts the volume first")
     if reason := check_disk(view, group.node_id, group.agent_id):
         raise Conflict(f"{rejection}, because {reason}")
-    if reason := check_pool(view, group.node_id, group.agent_id):
-        raise Conflict(
-            f"{rejection}, because {reason}",
-            hint="move the volume to a node that supports Btrfs, or use backups instead: "
-            f"`cloudless backup enable {qualified(group.namespace, name)}`",
-        )
+    require_pool(view, group.records[group.names.index(name)])
 
 
 def _clear_failed_conversion(record: VolumeRecord) -> VolumeRecord:

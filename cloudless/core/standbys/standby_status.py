@@ -8,8 +8,14 @@ from enum import Enum
 from cloudless.core.model import VolumeProtection, VolumeStandby
 from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
 from cloudless.core.standbys.failover import check_primary, find_failover_obstacle, is_automatic
-from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, is_pooled, list_protected_groups
-from cloudless.core.standbys.standby_choice import check_pool
+from cloudless.core.standbys.groups import (
+    VolumeGroup,
+    find_complete_standby,
+    find_directory,
+    is_pooled,
+    list_protected_groups,
+)
+from cloudless.core.standbys.standby_choice import check_disk, check_pool
 from cloudless.core.standbys.standby_records import is_failing_over
 from cloudless.core.standbys.switch_records import get_switch
 from cloudless.core.state.cluster_view import View
@@ -48,6 +54,11 @@ class StandbyStatus:
     lag_s: float | None
     message: str
 
+    @property
+    def subject(self) -> str:
+        """The name that identifies the group in problems and events."""
+        return f"{self.group.namespace}/{self.group.names[0]}"
+
 
 def list_standby_statuses(view: View, now_ms: int) -> list[StandbyStatus]:
     return [_build_status(view, group, now_ms) for group in list_protected_groups(view)]
@@ -84,6 +95,9 @@ def _find_outage(view: View, group: VolumeGroup, standbys: list[VolumeStandby]) 
         return StandbyState.FAILING_OVER, get_switch(record).message
     if not (cause := check_primary(view, group)):
         return None
+    directories = (find_directory(view, group.node_id, volume_id) for volume_id in group.ids)
+    if not check_disk(view, group.node_id, group.agent_id) and all(d is not None and not d.pooled for d in directories):
+        return StandbyState.BROKEN, cause  # The node has no working pool, but the data does not depend on it yet.
     wait = next((standby.failover_wait for standby in standbys if standby.failover_wait), "")
     detail = find_failover_obstacle(view, group) or (wait if is_automatic(group) else "failover is set to manual")
     return StandbyState.PRIMARY_DOWN, f"{cause}; {detail}" if detail else cause

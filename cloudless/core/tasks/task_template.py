@@ -12,7 +12,7 @@ The other settings are used only by the leader and do not affect running tasks:
 
 - scheduling: mode, replicas, placement, priority, after and schedule;
 - how updates are applied: rollout;
-- the handling of unreachable nodes: lost_after_s and reconcile;
+- the handling of unreachable nodes: lost_after_s, reconcile and the `protect` setting of volumes;
 - how clients reach the workload: service.
 
 A field that is missing from an older stored record is read as its default, so an upgrade never changes a template.
@@ -40,7 +40,7 @@ def build_task_spec(spec: WorkloadSpec) -> TaskSpec:
         stop_grace_s=spec.stop_grace_s,
         liveness_probe=spec.liveness_probe,
         readiness_probe=spec.readiness_probe,
-        volumes=spec.volumes,
+        volumes=tuple(replace(volume, protect=None) if volume.protect else volume for volume in spec.volumes),
         limits=spec.limits,
         security_context=spec.security_context,
         image_pull_policy=spec.image_pull_policy,

@@ -56,6 +56,7 @@ from cloudless.core.volumes.claims import (
     list_placed_volumes,
 )
 from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name, is_claim
+from cloudless.core.volumes.protection_declarations import apply_declarations
 from cloudless.core.volumes.restore_state import describe_restore_wait, find_restore, is_switching
 from cloudless.core.volumes.standby_state import combine_protections, describe_switch_stop, find_standby, find_switch
 from cloudless.core.volumes.task_fences import build_fence
@@ -252,10 +253,12 @@ def bind(view: View, start: Change, binding: Binding, folder_times_ms: Mapping[s
 
 
 def _find_protection(view: View, binding: Binding) -> VolumeProtection | None:
-    """Return the protection that a new volume inherits from the volumes that must be on the same node."""
+    """Return the protection that a new volume gets from manifests and from the other volumes of its group."""
     anchor = find_volume(view, binding.namespace, binding.place.volume) if binding.place is not None else None
     related = (anchor, *(stored for _, _, stored in binding.volumes))
-    return combine_protections(stored.record.protection for stored in related if stored is not None)
+    inherited = combine_protections(stored.record.protection for stored in related if stored is not None)
+    names = [*(name for _, name, _ in binding.volumes), *(binding.group.claims if binding.group else ())]
+    return apply_declarations(view, binding.namespace, names, inherited)
 
 
 def find_stop_reason(view: View, task: Task) -> str:

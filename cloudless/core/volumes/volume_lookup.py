@@ -35,6 +35,12 @@ def find_volume(view: View, namespace: str, name: str) -> StoredVolume | None:
     return StoredVolume(stored.record, stored.mod_revision)
 
 
+def uses_standbys(view: View) -> bool:
+    """Return whether any volume is protected or has an unacknowledged failover."""
+    records = (entry.record for entry in view.entries_of(Kind.VOLUME).values())
+    return any(isinstance(record, VolumeRecord) and (record.protection or record.failovers) for record in records)
+
+
 def find_move(record: VolumeRecord) -> VolumeMove | None:
     """Return a volume's active move, or None if no move is in progress."""
     return record.move if record.move is not None and not record.move.fault else None

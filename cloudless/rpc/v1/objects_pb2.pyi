@@ -1655,6 +1655,7 @@ class Volume(_message.Message):
     FOLDER_FIELD_NUMBER: _builtins.int
     FOLDER_DIGEST_FIELD_NUMBER: _builtins.int
     PROPAGATION_FIELD_NUMBER: _builtins.int
+    PROTECT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     mount_path: _builtins.str
     host_path: _builtins.str
@@ -1689,6 +1690,10 @@ class Volume(_message.Message):
     """
     @_builtins.property
     def driver_options(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def protect(self) -> Global___VolumeProtection:
+        """The protection that the manifest declares. Never set in the spec of a task. Since 0.10."""
+
     def __init__(
         self,
         *,
@@ -1709,12 +1714,15 @@ class Volume(_message.Message):
         folder: _builtins.str = ...,
         folder_digest: _builtins.str = ...,
         propagation: _builtins.str = ...,
+        protect: Global___VolumeProtection | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_protect", b"_protect", "protect", b"protect"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["claim", b"claim", "driver", b"driver", "driver_options", b"driver_options", "folder", b"folder", "folder_digest", b"folder_digest", "host_path", b"host_path", "mount_path", b"mount_path", "name", b"name", "network_drive", b"network_drive", "no_copy", b"no_copy", "persistent", b"persistent", "propagation", b"propagation", "read_only", b"read_only", "shared", b"shared", "size_mb", b"size_mb", "sub_path", b"sub_path", "volume_name", b"volume_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_protect", b"_protect", "claim", b"claim", "driver", b"driver", "driver_options", b"driver_options", "folder", b"folder", "folder_digest", b"folder_digest", "host_path", b"host_path", "mount_path", b"mount_path", "name", b"name", "network_drive", b"network_drive", "no_copy", b"no_copy", "persistent", b"persistent", "propagation", b"propagation", "protect", b"protect", "read_only", b"read_only", "shared", b"shared", "size_mb", b"size_mb", "sub_path", b"sub_path", "volume_name", b"volume_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__protect: _TypeAlias = _typing.Literal["protect"]  # noqa: Y015
+    _WhichOneofArgType__protect: _TypeAlias = _typing.Literal["_protect", b"_protect"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__protect) -> _WhichOneofReturnType__protect | None: ...
 
 Global___Volume: _TypeAlias = Volume  # noqa: Y015
 

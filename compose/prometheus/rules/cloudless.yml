@@ -250,13 +250,31 @@ groups:
       # The excluded kinds have their own alerts.
       - alert: CloudlessProblemPersists
         expr: |
-          max by (kind) (cloudless_coordinator_problems{severity!="warning", kind!~"(workload|tasks|node|coordinator|no|etcd)-.*|backup-(failing|damaged|overdue)"}) > 0
+          max by (kind) (cloudless_coordinator_problems{severity!="warning", kind!~"(workload|tasks|node|coordinator|no|etcd|volume-standby)-.*|backup-(failing|damaged|overdue)"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The cluster has {{ $value }} problems of the kind {{ $labels.kind }}"
           description: "A problem of the kind {{ $labels.kind }} has lasted for five minutes. Run `cloudless status` to see the affected objects and the fix."
           runbook_url: docs/runbooks/CloudlessProblemPersists.md
+      - alert: CloudlessStandbyNotReady
+        expr: |
+          max by (namespace, volume) (cloudless_coordinator_volume_standby_lag_seconds)
+            and max by (namespace, volume) (cloudless_coordinator_volume_standby_ready) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby of volume {{ $labels.namespace }}/{{ $labels.volume }} is not ready"
+          description: "The standby is {{ $value }} seconds behind, where -1 means that it is incomplete. Run `cloudless status` to see the cause."
+          runbook_url: docs/runbooks/CloudlessStandbyNotReady.md
+      - alert: CloudlessVolumeFailedOver
+        expr: max(cloudless_coordinator_volume_failovers_unacknowledged) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} volume failovers have not been acknowledged"
+          description: "A standby was promoted, so recent writes may be missing. Run `cloudless status` to see the affected volumes."
+          runbook_url: docs/runbooks/CloudlessVolumeFailedOver.md
       - alert: CloudlessNodeRefusesStarts
         expr: cloudless_agent_starts_refused == 1
         for: 5m

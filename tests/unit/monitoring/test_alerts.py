@@ -234,6 +234,26 @@ CASES = (
     Case("CloudlessProblemPersists", {c("problems", kind="runtime-down", severity="error"): "1x100"}, "7m", 1),
     Case("CloudlessProblemPersists", {c("problems", kind="disk-pressure", severity="warning"): "1x100"}, "7m", 0),
     Case("CloudlessProblemPersists", {c("problems", kind="node-offline", severity="error"): "1x100"}, "7m", 0),
+    Case(
+        "CloudlessStandbyNotReady",
+        {
+            c("volume_standby_ready", namespace="shop", volume="db"): "0x100",
+            c("volume_standby_lag_seconds", namespace="shop", volume="db"): "90x100",
+        },
+        "12m",
+        1,
+    ),
+    Case(
+        "CloudlessStandbyNotReady",
+        {
+            c("volume_standby_ready", namespace="shop", volume="db"): "0x20 1x100",
+            c("volume_standby_lag_seconds", namespace="shop", volume="db"): "90x100",
+        },
+        "12m",
+        0,
+    ),
+    Case("CloudlessVolumeFailedOver", {c("volume_failovers_unacknowledged"): "1x100"}, "3m", 1),
+    Case("CloudlessVolumeFailedOver", {c("volume_failovers_unacknowledged"): "1x8 0x100"}, "7m", 0),
     Case("CloudlessTasksUnplaced", {c("tasks_unplaced", reason="capacity"): "3x100"}, "12m", 1),
     Case("CloudlessTasksUnplaced", {c("tasks_unplaced", reason="capacity"): "3x20 0x100"}, "12m", 0),
     Case(

@@ -34,6 +34,7 @@ from cloudless.core.compose.convert.local_paths import (
 )
 from cloudless.core.compose.convert.manifest_draft import DOCKER_VOLUME_PREFIX, ManifestDraft
 from cloudless.core.compose.convert.tmpfs import convert_tmpfs_mount, convert_tmpfs_volume, is_tmpfs_volume
+from cloudless.core.compose.convert.volume_protection import read_protection
 from cloudless.core.compose.names import PART_LENGTH_MAX, to_hashed_name, to_object_name
 from cloudless.core.compose.volume_claims import assign_claims
 
@@ -84,7 +85,10 @@ class MountConverter:
             kind.reject("must be `volume`, `bind` or `tmpfs`")
             return None
         if source.value:
-            return self._convert_named(draft, mount, self._root["volumes"][source.value])
+            declared = self._root["volumes"][source.value]
+            fields = self._convert_named(draft, mount, declared)
+            protection = read_protection(declared, is_persistent=bool(fields and fields.get("persistent")))
+            return fields | {"protect": protection} if fields and protection else fields
         if draft.service.key in self._volumes_from_sources:
             return {"persistent": True, "claim": to_hashed_name(f"{draft.name}{mount.value['target']}")}
         return {"persistent": draft.spec.get("mode") != "PER_NODE"}
@@ -198,6 +202,7 @@ def _add_volume(draft: ManifestDraft, mount: ComposeSetting, fields: Fields) -> 
         "noCopy": volume["nocopy"].value,
         "propagation": propagation,
         "shared": _read_shared(mount, fields),
+        "protect": read_protection(mount, is_persistent=bool(fields.get("persistent"))),
     }
     entry = {"name": to_hashed_name(target, PART_LENGTH_MAX), "mountPath": target, **fields}
     entry = {key: value for key, value in (entry | {k: v for k, v in optional.items() if v}).items() if value}

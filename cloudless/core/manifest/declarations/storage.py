@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from cloudless.core.manifest import file_permissions, files, secrets, volumes
 from cloudless.core.manifest.declarations import privilege_rules
+from cloudless.core.manifest.declarations.protection import PROTECT
 from cloudless.core.manifest.fields.declaration import Computed, Field, Record, RecordList, Since
 from cloudless.core.manifest.fields.value_types import FLAG, NAME_OR_NUMBER, PATH, STORAGE, TEXT, Custom, Text
 from cloudless.core.manifest.names import ITEM_NAME
@@ -70,6 +71,7 @@ _VOLUME = Record(
             since="0.3",
             label="name",
         ),
+        PROTECT,
         Field(
             "folder",
             "folder",

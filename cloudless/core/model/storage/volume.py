@@ -31,6 +31,8 @@ class Volume(Evolving):
     `folder` is a folder that was pushed to the cluster. The task reads it directly, or a persistent volume is filled
     from it. `folder_digest` cannot be set in a manifest. `propagation` is the mount propagation of a `host_path` in
     Docker's notation, where "" means private.
+
+    `protect` is copied to `VolumeRecord.protection` by the leader. It is not part of the task template.
     """
 
     name: str
@@ -50,6 +52,7 @@ class Volume(Evolving):
     folder: str = ""
     folder_digest: str = ""
     propagation: str = ""
+    protect: VolumeProtection | None = None
 
     @property
     def on_drive(self) -> bool:

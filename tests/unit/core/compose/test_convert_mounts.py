@@ -195,3 +195,24 @@ def test_a_missing_file_does_not_become_a_directory_that_hides_its_volume(conver
     claim = mounts(convert(text, ["state.bolt"]))["/state.bolt"]["claim"]
     second = Converted(tmp_path / "elsewhere", text, volumes=frozenset([claim]))
     assert f"its data is in volume {claim}" in second.said("refused")["services.web.volumes[0].source"]
+
+
+def test_a_volume_or_a_mount_can_be_protected(convert):
+    named = convert(web("'data:/data'", rest="volumes: {data: {x-cloudless: {protect: {failover: auto}}}}"))
+    assert mounts(named)["/data"]["protect"] == {"failover": "auto"}
+    anonymous = convert(web("{type: volume, target: /data, x-cloudless: {protect: {}}}"))
+    assert mounts(anonymous)["/data"]["protect"] == {"failover": "manual"}
+
+
+@pytest.mark.parametrize(
+    "volume",
+    [
+        "x-cloudless: {protect: true}",
+        "x-cloudless: {protct: {}}",
+        "x-cloudless: {protect: {failover: always}}",
+        "x-cloudless: {protect: {maxLag: 5s}}",
+        "x-cloudless: {protect: {}}, external: true",
+    ],
+)
+def test_an_invalid_protection_is_rejected(convert, volume):
+    assert convert(web("'data:/data'", rest=f"volumes: {{data: {{{volume}}}}}")).conversion.rejected

@@ -12,6 +12,7 @@ from cloudless.core.model import (
     Device,
     Dns,
     ExecutorKind,
+    FailoverMode,
     ImagePullPolicy,
     KillMode,
     Limits,
@@ -50,6 +51,7 @@ from cloudless.core.model import (
     TolerationOperator,
     Topology,
     Volume,
+    VolumeProtection,
     WorkloadMode,
     WorkloadSpec,
     WorkloadTerm,
@@ -192,7 +194,15 @@ FULL = WorkloadSpec(
             name="site", mount_path="/site", persistent=True, claim="www", folder="site", sub_path="a/b", no_copy=True
         ),
         Volume(name="scratch", mount_path="/scratch", size_mb=2048),
-        Volume(name="kept", mount_path="/kept", persistent=True, shared=True),
+        Volume(
+            name="kept",
+            mount_path="/kept",
+            persistent=True,
+            shared=True,
+            protect=VolumeProtection(
+                failover=FailoverMode.AUTO, interval_s=5, max_lag_s=30, stop_after_s=20, stop_grace_s=3
+            ),
+        ),
         Volume(
             name="nas",
             mount_path="/nas",

@@ -1,0 +1,96 @@
+"""Derive the problems of protected volumes. Volumes that are replicated together share one problem."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+
+from cloudless.core.cluster_problem import WARNING, ClusterProblem
+from cloudless.core.model import VolumeFailover
+from cloudless.core.model.node_condition import DISK_PRESSURE, POOL_BROKEN, POOL_FULL, SHUTTING_DOWN
+from cloudless.core.problems.catalog import build_problem, join_names
+from cloudless.core.standbys.groups import list_volume_records
+from cloudless.core.standbys.standby_status import StandbyState, StandbyStatus, list_standby_statuses
+from cloudless.core.state.cluster_view import View
+from cloudless.core.text.durations import format_age
+from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volumes.standby_state import suggest_failover
+
+_CAUSES = frozenset({"node-offline", SHUTTING_DOWN, DISK_PRESSURE, POOL_FULL, POOL_BROKEN})
+"""The kinds of node problems that can stop replication."""
+_KINDS = {
+    StandbyState.PREPARING: ("volume-standby-incomplete", "{volumes} cannot fail over yet"),
+    StandbyState.LAGGING: ("volume-standby-lagging", "the standby of {volumes} is too far behind"),
+    StandbyState.BROKEN: ("volume-standby-broken", "the standby of {volumes} is not working"),
+    StandbyState.PRIMARY_DOWN: ("volume-primary-down", "the data of {volumes} is unavailable"),
+    StandbyState.FAILING_OVER: ("volume-primary-down", "the failover of {volumes} is in progress"),
+}
+
+
+def find_standby_problems(
+    view: View, now_ms: int, may_see: Callable[[str], bool], node_problems: Sequence[ClusterProblem]
+) -> Iterator[ClusterProblem]:
+    for status in list_standby_statuses(view, now_ms):
+        if status.state in _KINDS and may_see(status.group.namespace):
+            yield _report_standby(view, status, node_problems)
+    names: dict[tuple[str, tuple[VolumeFailover, ...]], list[str]] = {}
+    for record in list_volume_records(view):
+        if record.failovers and may_see(record.namespace):
+            history = tuple(replace(failover, displaced_id="") for failover in record.failovers)
+            names.setdefault((record.namespace, history), []).append(record.name)
+    for (namespace, history), group in names.items():
+        yield _report_failovers(namespace, group, history)
+
+
+def _report_standby(view: View, status: StandbyStatus, node_problems: Sequence[ClusterProblem]) -> ClusterProblem:
+    group, (kind, summary) = status.group, _KINDS[status.state]
+    volumes = [f"{group.namespace}/{name}" for name in group.names]
+    failures = (problem for problem in node_problems if problem.kind in _CAUSES and problem.severity != WARNING)
+    return build_problem(
+        kind,
+        status.subject,
+        ": ".join(filter(None, (summary.format(volumes=_format_volumes(volumes)), status.message))),
+        _suggest_fix(view, status),
+        causes=[problem.id for problem in failures if problem.subject in (group.node_id, status.node_id)],
+        volumes=volumes,
+    )
+
+
+def _suggest_fix(view: View, status: StandbyStatus) -> str:
+    group = status.group
+    argument = qualified(group.namespace, group.names[0])
+    match status.state:
+        case StandbyState.LAGGING:
+            return (
+                f"Check the disks of nodes {group.node_id} and {status.node_id}, and the network between them. If you "
+                f"accept a larger loss, run `cloudless volume protect {argument} --max-lag DURATION`."
+            )
+        case StandbyState.BROKEN:
+            return (
+                "Fix the reported cause; the cluster retries automatically. If you do not need a standby, run "
+                f"`cloudless volume unprotect {argument}`."
+            )
+        case StandbyState.PRIMARY_DOWN:
+            failover = suggest_failover(view, group.namespace, group.names[0])
+            return f"Repair node {group.node_id} to keep all data." + (f" Otherwise, {failover}." if failover else "")
+    return f"Wait, and run `cloudless volume get {argument}` to see the progress."
+
+
+def _report_failovers(namespace: str, names: Sequence[str], failovers: Sequence[VolumeFailover]) -> ClusterProblem:
+    volumes, argument = [f"{namespace}/{name}" for name in names], qualified(namespace, names[0])
+    latest = failovers[-1]
+    count = f" {len(failovers)} times, most recently" if len(failovers) > 1 else ""
+    return build_problem(
+        "volume-failed-over",
+        volumes[0],
+        f"{_format_volumes(volumes)} failed over{count} from node {latest.from_node_id} to node {latest.to_node_id}, "
+        f"with data that was {format_age(latest.captured_at_ms, latest.completed_at_ms)} old",
+        f"Check the application for missing writes. They exist only in the copy on node {latest.from_node_id} (see "
+        f"`cloudless volume get {argument}`). Then run `cloudless volume acknowledge {argument}`.",
+        since_ms=latest.completed_at_ms,
+        volumes=volumes,
+    )
+
+
+def _format_volumes(volumes: Sequence[str]) -> str:
+    return f"volume{'s' * (len(volumes) > 1)} {join_names(volumes)}"

@@ -1,0 +1,90 @@
+"""The commands for protected volumes, against a scripted coordinator."""
+
+import json
+
+import pytest
+from click.testing import CliRunner
+
+from cloudless.cli.main import cli
+from cloudless.client.operations.volumes import volume_protection
+from cloudless.client.transport import rpc_catalog as rpc
+from tests.unit.cli.command_tree import start_coordinator
+from tests.unit.cli.test_option_effects import sent
+from tests.unit.cli.test_volume_backups import answer
+
+AUTO = {"failover": "FAILOVER_MODE_AUTO", "interval_s": 10, "max_lag_s": 60, "stop_after_s": 15, "stop_grace_s": 5}
+FAILOVER = {"from_node_id": "h1", "to_node_id": "h2", "captured_at_ms": 60_000}
+
+
+@pytest.fixture
+def coordinator():
+    coordinator = start_coordinator()
+    yield coordinator
+    coordinator.stop()
+
+
+def run(coordinator, line, stdin=None):
+    return CliRunner().invoke(cli, ["-c", coordinator.address, "volume", *line.split()], input=stdin)
+
+
+def build_volume(state="READY", message="", **fields):
+    standby = {"state": state, "node_id": "h2", "lag_s": 4.2, "group": ["data"], "message": message}
+    return {"namespace": "default", "name": "data", "node_id": "h1", "protection": AUTO, "standby": standby, **fields}
+
+
+def test_protect_prints_the_guarantees_and_reports_success_only_with_a_standby(coordinator, monkeypatch):
+    answer(
+        coordinator,
+        rpc.PROTECT_VOLUME,
+        volumes=[build_volume("PREPARING")],
+        settings=AUTO,
+        downtime_s=35,
+        max_loss_s=84,
+    )
+    answer(coordinator, rpc.LIST_VOLUMES, volumes=[build_volume()])
+    output = run(coordinator, "protect data --failover auto --interval 1m").stdout
+    for text in ("About 35 s", "worst case is 84 s", "majority of the coordinators for 15 s", "will be protected"):
+        assert text in output
+    (request,) = sent(coordinator, rpc.PROTECT_VOLUME)
+    assert (request.interval_s, request.HasField("max_lag_s")) == (60, False)
+    document = json.loads(run(coordinator, "protect data --wait -o json").stdout)
+    assert (document["maxLossS"], document["volumes"][0]["standby"]["state"]) == (84, "READY")
+    monkeypatch.setattr(volume_protection, "ERROR_TOLERANCE_S", 0)
+    answer(coordinator, rpc.LIST_VOLUMES, volumes=[build_volume("BROKEN", "the pool is full")])
+    assert "is not ready: the pool is full" in run(coordinator, "protect data --wait").stderr
+
+
+def test_list_and_get_show_the_standby(coordinator):
+    answer(coordinator, rpc.LIST_VOLUMES, volumes=[build_volume()])
+    assert run(coordinator, "list").stdout.endswith("  on h2, 4s behind\n")
+    answer(coordinator, rpc.GET_VOLUME, volume=build_volume("BROKEN", "the pool is full", failovers=[FAILOVER]))
+    output = run(coordinator, "get data").stdout
+    for text in ("BROKEN, on h2", "the pool is full", "from node h1 to node h2"):
+        assert text in output
+
+
+@pytest.mark.parametrize("is_unfenced", [True, False])
+def test_failover_states_the_loss_and_confirms_only_what_it_asked(coordinator, is_unfenced):
+    answer(coordinator, rpc.FAIL_OVER_VOLUME, volumes=[build_volume()], needs_confirmation=is_unfenced, **FAILOVER)
+    prompt = run(coordinator, "failover data", "n\n").stderr
+    assert "as of 1970-01-01 00:01:00 UTC" in prompt
+    assert ("powered off" in prompt) == is_unfenced
+    assert run(coordinator, "failover data", "y\n").stdout.endswith("is failing over to node h2\n")
+    (request,) = (request for request in sent(coordinator, rpc.FAIL_OVER_VOLUME) if not request.dry_run)
+    assert request.host_is_off == is_unfenced
+
+
+@pytest.mark.parametrize("phase", ["COMPLETED", "FAILED"])
+def test_failover_waits_for_its_result(coordinator, phase):
+    answer(coordinator, rpc.FAIL_OVER_VOLUME, order="o", **FAILOVER)
+    answer(
+        coordinator, rpc.LIST_VOLUMES, volumes=[build_volume(switch={"order": "o", "phase": f"SWITCH_PHASE_{phase}"})]
+    )
+    assert (run(coordinator, "failover data -y --wait").exit_code == 0) == (phase == "COMPLETED")
+
+
+def test_unprotect_asks_first(coordinator):
+    answer(coordinator, rpc.UNPROTECT_VOLUME, volumes=[build_volume()])
+    run(coordinator, "unprotect data", "n\n")
+    assert [request.dry_run for request in sent(coordinator, rpc.UNPROTECT_VOLUME)] == [True]
+    assert run(coordinator, "unprotect data -y").stdout == "volume/data is no longer protected\n"

@@ -1,0 +1,25 @@
+"""The public API describes standbys, and never confirms by itself that a host is off."""
+
+import pytest
+
+from cloudless.client.transport import rpc_catalog as rpc
+from cloudless.errors import InvalidSpec
+from tests.unit.cli.test_volume_backups import answer
+from tests.unit.cli.test_volume_protection import build_volume
+
+
+def test_protect_returns_the_ready_standby(cluster, coordinator):
+    answer(coordinator, rpc.PROTECT_VOLUME)
+    answer(coordinator, rpc.LIST_VOLUMES, volumes=[build_volume()])
+    answer(coordinator, rpc.GET_VOLUME, volume=build_volume())
+    with pytest.raises(InvalidSpec, match="manual or auto"):
+        cluster.volumes.protect("data", failover="yes")
+    standby = cluster.volumes.protect("data", failover="auto").standby
+    assert (standby.state, standby.failover, standby.node_id, standby.lag) == ("READY", "auto", "h2", 4.2)
+
+
+def test_a_failover_is_unconfirmed_by_default(cluster, coordinator):
+    answer(coordinator, rpc.FAIL_OVER_VOLUME)
+    answer(coordinator, rpc.GET_VOLUME, volume=build_volume("FAILING_OVER"))
+    assert cluster.volumes.failover("data", timeout=0).standby.state == "FAILING_OVER"
+    assert not coordinator.requests[0].host_is_off

@@ -1,0 +1,195 @@
+"""Requests, manifests, problems, events and metrics of protected volumes, with the real standby controller."""
+
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from cloudless.coordinator.api.storage.volume_protection import ProtectionHandlers
+from cloudless.coordinator.api.storage.volumes import VolumeHandlers
+from cloudless.coordinator.metrics_collector import collect_standby_metrics
+from cloudless.coordinator.problems.monitor import ProblemMonitor
+from cloudless.coordinator.standbys.protection_controller import ProtectionController
+from cloudless.core import keys
+from cloudless.core.problems.standby_problems import find_standby_problems
+from cloudless.errors import Conflict, InvalidSpec, NotFound
+from cloudless.rpc.v1 import volume_protection_pb2 as pb
+from cloudless.rpc.v1.volume_pb2 import GetVolumeRequest
+from tests.harness.builders import build_node
+from tests.harness.virtual_time import eventually, running, virtually
+from tests.unit.coordinator.leading import CLOCK
+from tests.unit.coordinator.standbys.protected_cluster import AUTO, DATA, LOG, MANUAL, NAME, protected_cluster
+
+DECLARED = DATA | {"protect": {"failover": "auto"}}
+
+
+class Api:
+    def __init__(self, cluster):
+        self.cluster, self.access, self.events = cluster, cluster.rollouts._access, []
+
+    async def call(self, method, name=NAME, **fields):
+        handlers = ProtectionHandlers(SimpleNamespace(access=self.access))
+        return await getattr(handlers, method)(getattr(pb, f"{method}Request")(name=name, **fields), None)
+
+    async def get_standby(self):
+        return (await VolumeHandlers(self.access, None).GetVolume(GetVolumeRequest(name=NAME), None)).volume.standby
+
+    def list_problems(self, prefix="volume-"):
+        problems = ProblemMonitor(self.cluster.cluster.replica, CLOCK).list_all()
+        return {problem.kind: problem for problem in problems if problem.kind.startswith(prefix)}
+
+    def read_metric(self, name):
+        return collect_standby_metrics(self.cluster.view, CLOCK.wall_ms())[name]
+
+    async def wait_for_event(self, kind):
+        await eventually(lambda: self.events and self.events[-1][0] == kind, within_s=120)
+
+
+@asynccontextmanager
+async def serving(protection=None, volumes=(DATA,)):
+    async with protected_cluster(protection, volumes) as cluster:
+        api = Api(cluster)
+        controller = ProtectionController(cluster.cluster.replica, CLOCK, api.events.append)
+        async with running(controller.run(1, cluster.cluster.committer)):
+            yield cluster, api
+
+
+async def remove_btrfs(cluster, node_id):
+    cluster.pools.offline.add(node_id)
+    info = replace(
+        cluster.view.nodes[node_id].info,
+        capabilities=tuple(name for name in build_node(node_id).capabilities if name != "protect-volumes"),
+        unable={"protect-volumes": "btrfs is not installed"},
+    )
+    await cluster.cluster.put(keys.node_info(node_id), info)
+    await eventually(lambda: cluster.view.nodes[node_id].info == info)
+
+
+@virtually
+async def test_protect_covers_the_group_and_states_its_guarantees():
+    async with serving(volumes=(DATA, LOG)) as (cluster, api):
+        plan = await api.call("ProtectVolume", failover="FAILOVER_MODE_AUTO", dry_run=True)
+        assert (plan.standby_node_id, plan.downtime_s, plan.max_loss_s) == ("n3", 35, 84)
+        assert plan.restarted_task_ids == list(cluster.cluster.wanted())
+        assert cluster.group.protection is None
+        for _ in range(2):
+            response = await api.call("ProtectVolume", failover="FAILOVER_MODE_AUTO", options={"request_id": "once"})
+            assert not response.unchanged
+        assert [record.protection for record in cluster.group.records] == [AUTO, AUTO]
+        assert list(api.list_problems()) == ["volume-standby-incomplete"]
+        await api.wait_for_event("VolumeStandbyReady")
+        standby = await api.get_standby()
+        assert (standby.state, standby.node_id, standby.group) == ("READY", "n3", [NAME, "web.log.0"])
+        assert not api.list_problems()
+        assert (await api.call("ProtectVolume")).unchanged
+        assert not (await api.call("ProtectVolume", interval_s=300)).restarted_task_ids
+        assert cluster.group.protection == replace(AUTO, interval_s=300, max_lag_s=600)
+        assert len((await api.call("UnprotectVolume")).volumes) == 2
+        assert not (await api.call("UnprotectVolume")).volumes
+
+
+@virtually
+async def test_invalid_requests_change_nothing():
+    async with serving() as (cluster, api):
+        for field, value in (
+            ("interval_s", 0),
+            ("interval_s", float("nan")),
+            ("max_lag_s", 15),
+            ("stop_after_s", 9),
+            ("failover", 7),
+        ):
+            with pytest.raises(InvalidSpec, match=field):
+                await api.call("ProtectVolume", **{field: value})
+        with pytest.raises(NotFound):
+            await api.call("ProtectVolume", "missing")
+        await cluster.cluster.put(keys.CLUSTER, replace(cluster.view.cluster, feature_level="0.9"))
+        await eventually(lambda: cluster.view.cluster.feature_level == "0.9")
+        with pytest.raises(Conflict, match="feature level"):
+            await api.call("ProtectVolume")
+        with pytest.raises((Conflict, InvalidSpec), match="protect"):
+            await cluster.apply("v1", volumes=[DECLARED])
+        assert cluster.group.protection is None
+
+
+@virtually
+async def test_a_node_without_btrfs_is_refused_with_the_reason_and_the_alternative():
+    async with serving() as (cluster, api):
+        await remove_btrfs(cluster, "n1")
+        for request in (api.call("ProtectVolume"), cluster.apply("v1", volumes=[DECLARED])):
+            with pytest.raises(Conflict, match="btrfs is not installed") as raised:
+                await request
+            assert "cloudless backup enable" in raised.value.hint
+        await cluster.protect(MANUAL)
+        assert (await api.get_standby()).state == "BROKEN"
+
+
+@virtually
+async def test_a_manual_failover_needs_a_confirmation_and_is_listed_until_it_is_acknowledged():
+    async with serving(MANUAL, (DATA, LOG)) as (cluster, api):
+        await cluster.set_online("n1", False)
+        await api.wait_for_event("VolumePrimaryDown")
+        problems = api.list_problems("")
+        assert problems["volume-primary-down"].causes == ("node-offline/n1",)
+        for kind in ("node-offline", "workload-waiting", "volume-primary-down"):
+            assert "cloudless volume failover" in problems[kind].fix
+        assert (await api.call("FailOverVolume", dry_run=True)).needs_confirmation
+        with pytest.raises(Conflict, match="may still write"):
+            await api.call("FailOverVolume")
+        for _ in range(2):
+            response = await api.call("FailOverVolume", host_is_off=True, options={"request_id": "once"})
+            await cluster.wait_for_standby("n2")
+            assert (response.order, response.to_node_id) == (cluster.volume.switch.order, cluster.volume.node_id)
+        await api.call("UnprotectVolume")
+        assert len(api.list_problems()["volume-failed-over"].volumes) == 2
+        assert not list(find_standby_problems(cluster.view, 0, lambda namespace: False, []))
+        assert api.read_metric("volume_failovers_unacknowledged") == 2
+        assert len((await api.call("AcknowledgeFailover", "web.log.0")).volumes) == 2
+        assert not api.list_problems()
+
+
+@virtually
+async def test_a_broken_or_lagging_standby_appears_in_events_problems_and_metrics():
+    async with serving(MANUAL) as (cluster, api):
+        cluster.pools.failing.add("capture")
+        await api.wait_for_event("VolumeStandbyBroken")
+        assert "the pool is full" in api.list_problems()["volume-standby-broken"].message
+        assert not list(find_standby_problems(cluster.view, 0, lambda namespace: False, []))
+        cluster.pools.failing.clear()
+        await api.wait_for_event("VolumeStandbyReady")
+        assert api.read_metric("volume_standby_ready") == {("default", NAME): 1}
+        cluster.pools.delay_s = 100
+        await api.wait_for_event("VolumeStandbyLagging")
+        assert list(api.list_problems()) == ["volume-standby-lagging"]
+        assert api.read_metric("volume_standby_ready") == {("default", NAME): 0}
+        assert api.read_metric("volume_standby_lag_seconds")["default", NAME] > 60
+
+
+@virtually
+async def test_the_first_task_of_a_declared_volume_is_fenced_and_uses_the_pool():
+    async with serving(volumes=(DECLARED, LOG)) as (cluster, _):
+        (task,) = cluster.view.tasks.values()
+        assert task.desired.fence is not None
+        assert set(task.desired.protected_volume_ids) == set(cluster.group.ids)
+        for node_id in ("n2", "n3"):
+            await remove_btrfs(cluster, node_id)
+        await cluster.apply("v1", volumes=[DECLARED, LOG], replicas=2)
+        await eventually(lambda: list(cluster.cluster.wanted().values()) == ["n1", "n1"])
+
+
+@virtually
+async def test_a_manifest_adds_protection_but_only_commands_weaken_it():
+    async with serving(volumes=(DATA, LOG)) as (cluster, api):
+        await cluster.apply("v1", volumes=[DECLARED, LOG])
+        await api.wait_for_event("VolumeStandbyReady")
+        await cluster.wait_for_task("n1")
+        tasks = cluster.cluster.wanted()
+        for method, fields in (("UnprotectVolume", {}), ("ProtectVolume", {"failover": "FAILOVER_MODE_MANUAL"})):
+            with pytest.raises(Conflict, match="workload web declares it"):
+                await api.call(method, "web.log.0", **fields)
+        for mount in (DATA, DATA | {"protect": {"interval": "5m"}}):
+            await cluster.apply("v1", volumes=[mount, LOG])
+            await CLOCK.sleep(5)
+            assert (cluster.group.protection, cluster.cluster.wanted()) == (AUTO, tasks)
+        await api.call("ProtectVolume", failover="FAILOVER_MODE_MANUAL")
+        assert cluster.group.protection == replace(MANUAL, interval_s=300, max_lag_s=600)
