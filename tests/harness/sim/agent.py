@@ -15,6 +15,7 @@ from typing import Any
 from cloudless.agent.components import start_incarnation
 from cloudless.agent.config import AgentLimits, build_node_info
 from cloudless.agent.coordinators.assignments import AssignmentGate, AssignmentHandler, Cursor
+from cloudless.agent.coordinators.fence_monitor import FenceMonitor
 from cloudless.agent.coordinators.session_dependencies import SessionDependencies
 from cloudless.agent.coordinators.session_pool import SessionPool
 from cloudless.agent.coordinators.session_stream import StreamBroken
@@ -87,6 +88,7 @@ class Host:
     clock: SimClock
     machine: FakeMachine
     zone: str = ""
+    boot_id: str = "boot-1"
     disk: Disk = field(default_factory=Disk)
     before_write: Callable[[], bool] = lambda: True
     after_write: Callable[[], bool] = lambda: True
@@ -137,7 +139,7 @@ class MemoryJournal(Journal):
             await asyncio.sleep(0)
 
 
-class _Executor(FakeExecutor):
+class SimExecutor(FakeExecutor):
     """An executor whose starts take time and are reported to the world."""
 
     def __init__(self, host: Host, random: Random, tell: Callable[[Any], None]) -> None:
@@ -198,6 +200,8 @@ class _ObservedReportBuffer(ReportBuffer):
 class AgentLife:
     """One life of an agent's process."""
 
+    features = ABILITIES
+
     def __init__(self, host: Host, life: int, world: Surroundings, seed: str) -> None:
         self.host = host
         self.life = life
@@ -235,13 +239,12 @@ class AgentLife:
         if self.certificates is not None:
             await self.certificates.obtain()
         journal = MemoryJournal(host, random)
-        executor = _Executor(host, random, world.tell)
+        executor = self._build_executor(random)
         reports = _ObservedReportBuffer()
         reports.tell = world.tell
         reports.node_id = host.node_id
         store = world.build_secret_store(host, random, reports.changed.set)
-        if world.moving:
-            self.volumes = SimVolumes(host.disk.volumes, random, reports.changed.set)
+        self.volumes = self._build_volumes(random, reports.changed.set)
         network = ServiceNetwork(host.node_id, host.clock, reports.changed.set)
         await network.load(NetworkParts(kernel=self.kernel))
         self.runner = runner = TaskRunner(
@@ -264,10 +267,11 @@ class AgentLife:
         )
         if self.volumes is not None:
             await self.volumes.load(head.agent_id)
-        await runner.recover(tasks, incarnation=head.incarnation)
         gate = _ObservedGate(head, journal, host.node_id)
         gate.tell = world.tell
-        info = replace(build_node_info(settings, (executor.name,), head.agent_id, ABILITIES), boot_id="boot-1")
+        fences = self._install_fences(gate, runner)
+        await runner.recover(tasks, incarnation=head.incarnation)
+        info = replace(build_node_info(settings, (executor.name,), head.agent_id, self.features), boot_id=host.boot_id)
         parts = SessionDependencies(
             info=lambda: replace(info, volumes=self.volumes.volumes) if self.volumes is not None else info,
             limits=limits,
@@ -282,14 +286,26 @@ class AgentLife:
             on_resent=lambda count: None,
             secrets=store,
             network=network,
+            fences=fences,
         )
         self.links = links = SessionPool(world.build_seeds(), parts)
         async with asyncio.TaskGroup() as group:
             group.create_task(runner.run())
             group.create_task(network.run())
             group.create_task(links.run())
+            if fences is not None:
+                group.create_task(fences.run(links.send_heartbeats))
             if self.certificates is not None:
                 group.create_task(self.certificates.run(links.addresses))
+
+    def _build_executor(self, random: Random) -> SimExecutor:
+        return SimExecutor(self.host, random, self._world.tell)
+
+    def _build_volumes(self, random: Random, on_change: Callable[[], None]) -> SimVolumes | None:
+        return SimVolumes(self.host.disk.volumes, random, on_change) if self._world.moving else None
+
+    def _install_fences(self, gate: AssignmentGate, runner: TaskRunner) -> FenceMonitor | None:
+        return None
 
     def _dial(self, address: str) -> _SessionStream:
         return _SessionStream(self._world.connect(self.process, address, "sessions"))

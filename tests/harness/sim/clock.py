@@ -23,6 +23,10 @@ class SimClock:
     def monotonic_s(self) -> float:
         return self._boot_s + (self._loop.now_s - START_S) * self._rate
 
+    def reboot(self) -> None:
+        """Restart the monotonic clock, which shows a few seconds when the first services start."""
+        self._boot_s += 5.0 - self.monotonic_s()
+
     def wall_ms(self) -> int:
         now_ms = WALL_START_MS + int((self._loop.now_s - START_S) * self._rate * 1000) + self.wall_offset_ms
         self.latest_wall_ms = max(self.latest_wall_ms, now_ms)

@@ -133,6 +133,7 @@ class CopyBegan:
 
     number: int
     volume_id: str
+    node_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,6 +142,7 @@ class Copied:
 
     number: int
     volume_id: str
+    node_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)

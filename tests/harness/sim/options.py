@@ -37,6 +37,19 @@ KINDS = (
 KINDS_WITH_VOLUMES = ("cut-power",)
 """Additional faults for runs with volumes and secrets, which exercise task restarts."""
 
+OUTAGES = ("power-cut", "partition", "freeze-agent", "freeze-runtime", "lag-then-partition", "site-power-cut", "none")
+VOLUME_COMMANDS = (
+    "move",
+    "cancel-move",
+    "drain",
+    "release",
+    "revert",
+    "add-volume",
+    "protect",
+    "unprotect",
+    "fail-over",
+)
+
 ACTS = ("join", "leave", "remove", "die", "replace", "wipe", "power-off")
 TRUST_ACTS = ("revoke", "long-off", "crowd", "rotate")
 
@@ -93,6 +106,15 @@ class Placing:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Standbys:
+    """Options for a protected database. Its host suffers `outage` while users run `commands` at random."""
+
+    outage: str
+    commands: tuple[str, ...] = ()
+    automatic: bool = True
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
     """The options of one run.
 
@@ -105,6 +127,7 @@ class Options:
     `membership`, `certificates`, `rollouts` and `placing` are None if the run does not test that feature.
     `rebalance_after_s` is the setting of the same name; above 0, workloads also request spreading. With `volumes`,
     workloads have persistent volumes and secrets. With `schedules`, all workloads have a schedule instead of replicas.
+    `standbys` selects the scenario for protected volumes.
     """
 
     seed: int
@@ -130,6 +153,7 @@ class Options:
     rebalance_after_s: int = 0
     volumes: bool = False
     schedules: bool = False
+    standbys: Standbys | None = None
 
     @property
     def moving(self) -> bool:
@@ -139,7 +163,7 @@ class Options:
     @property
     def networked(self) -> bool:
         """Whether there are ports and a service map: in every fourth run, and where volumes move."""
-        return self.moving if self.volumes else self.seed % 4 == 3 and not self.schedules
+        return self.moving if self.volumes else self.seed % 4 == 3 and not (self.schedules or self.standbys)
 
 
 ROLLOUTS_SHARE = 0.1
@@ -193,6 +217,22 @@ def draw_schedules(seed: int, *, size: str = SMALL, coordinators: int = 0) -> Op
     """Return the options of a run with schedules. Leader crashes and partitions are enabled in every such run."""
     drawn = draw_faults(seed, size=size, coordinators=coordinators)
     return replace(drawn, schedules=True, kinds=(*drawn.kinds, "crash-coordinator", "isolate"))
+
+
+def draw_standbys(seed: int, *, size: str = SMALL, coordinators: int = 0) -> Options:
+    """Return the options of a run with protected volumes. Clock rates differ by at most 1%, which fences require."""
+    drawn, random = draw_faults(seed, size=size, coordinators=coordinators), Random(f"standbys-{seed}")
+    automatic = random.random() < 0.85
+    commands = tuple(command for command in VOLUME_COMMANDS if random.random() < 0.3)
+    return replace(
+        drawn,
+        standbys=Standbys(outage=OUTAGES[seed % len(OUTAGES)], commands=commands, automatic=automatic),
+        agents=drawn.agents + 1 if size == FULL else random.choice((2, 3, 3)),
+        fault_pause_s=random.choice((2.0, 5.0, 15.0)),
+        operation_pause_s=random.choice((1.0, 3.0, 6.0)),
+        drift=min(drawn.drift, 0.0049),
+        forgetful=False,
+    )
 
 
 def with_rollouts(options: Options, rollouts: Rollouts) -> Options:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterable
 from dataclasses import asdict
 
 from tests.harness.sim.options import Options, draw_options
@@ -24,6 +26,12 @@ def explain(result: Result, *, whole: bool = False) -> list[str]:
     return lines
 
 
+def summarize_coverage(results: Iterable[Result]) -> list[str]:
+    """Count the seeds in which each situation occurred, because a checker proves nothing about the other seeds."""
+    counts = Counter(situation for result in results for situation in result.coverage)
+    return [f"{count:6} seeds: {situation}" for situation, count in sorted(counts.items())]
+
+
 def rerun_command(options: Options) -> str:
     """Return the command that runs the same again."""
     words = ["scripts/sim", f"--seed {options.seed}"]
@@ -34,6 +42,8 @@ def rerun_command(options: Options) -> str:
         words.append("--members")
     if options.certificates is not None and drawn.certificates is None:
         words.append("--certificates")
+    if options.standbys:
+        words.append("--standbys")
     if options.schedules:
         words.append("--schedules")
     if options.placing is not None and drawn.placing is None:

@@ -26,6 +26,8 @@ from tests.harness.sim.loop import START_S, Spinning
 from tests.harness.sim.operators import Operator
 from tests.harness.sim.options import Options
 from tests.harness.sim.schedules import ScheduleUsers
+from tests.harness.sim.standbys.scenario import DURATION_MAX_S, StandbyScenario
+from tests.harness.sim.standbys.world import StandbyWorld
 from tests.harness.sim.world import World
 
 CONVERGE_S = 90.0
@@ -49,6 +51,7 @@ class Result:
     callbacks: int
     writes: int
     converged_s: float
+    coverage: tuple[str, ...] = ()
 
     @property
     def failed(self) -> bool:
@@ -68,7 +71,7 @@ def run_seed(options: Options, *, keep_trace: bool = False, checkers: Sequence[t
 def _run_seed(options: Options, keep_trace: bool, checkers: Sequence[type[Checker]]) -> Result:
     began_s = time.perf_counter()
     logger.disable("cloudless")
-    world = World(options, keep_trace=keep_trace)
+    world = (StandbyWorld if options.standbys else World)(options, keep_trace=keep_trace)
     checker = problem = ""
     converged_s = 0.0
     try:
@@ -91,6 +94,7 @@ def _run_seed(options: Options, keep_trace: bool, checkers: Sequence[type[Checke
         callbacks=world.loop.callbacks,
         writes=world.host.memory.revision,
         converged_s=converged_s,
+        coverage=tuple(sorted(world.coverage)),
     )
 
 
@@ -119,6 +123,7 @@ def collecting_later() -> Iterator[None]:
 async def _play(world: World, checkers: Sequence[type[Checker]]) -> float:
     options = world.options
     watching = [checker(world) for checker in checkers]
+    operator = Operator(world, Random(f"operator-{options.seed}"))
     broken: list[Violation] = []
     told: dict[type[object], list[Callable[[object], None]]] = {}
 
@@ -144,13 +149,24 @@ async def _play(world: World, checkers: Sequence[type[Checker]]) -> float:
     sweeping = asyncio.ensure_future(world.host.sweep())
     for name in (*world.coordinator_ids, *world.node_ids):
         world.start(name)
+    if isinstance(world, StandbyWorld):
+        converged_s = await StandbyScenario(world, look).run()
+    else:
+        converged_s = await _disturb_and_heal(world, operator, look)
+    for checker in watching:
+        checker.finish()
+    sweeping.cancel()
+    return converged_s
+
+
+async def _disturb_and_heal(world: World, operator: Operator, look: Callable[[], None]) -> float:
+    options = world.options
     if isinstance(world.users, ScheduleUsers):
         await world.users.deploy()
     faults = Faults(world, Random(f"faults-{options.seed}"))
     running = [asyncio.ensure_future(world.users.run(options.operation_pause_s)), asyncio.ensure_future(faults.run())]
     if options.schedules:
         running.append(asyncio.ensure_future(faults.force_partition_and_failover()))
-    operator = Operator(world, Random(f"operator-{options.seed}"))
     if options.membership or options.certificates:
         running.append(asyncio.ensure_future(operator.run()))
     helping = [asyncio.ensure_future(operator.help())] if options.certificates else []
@@ -165,9 +181,7 @@ async def _play(world: World, checkers: Sequence[type[Checker]]) -> float:
             raise outcome
     faults.heal()
     converged_s = await _converge(world, operator, look)
-    for checker in watching:
-        checker.finish()
-    for task in (sweeping, *helping):
+    for task in helping:
         task.cancel()
     return converged_s
 
@@ -194,6 +208,8 @@ async def _converge(world: World, operator: Operator, look: Callable[[], None]) 
 
 def _converge_s(options: Options) -> float:
     """Return how long a healed cluster may take: members come and go one after the other."""
+    if options.standbys:
+        return DURATION_MAX_S
     return CONVERGE_S + (MEMBERS_CONVERGE_S if options.membership is not None else 0.0)
 
 

@@ -122,7 +122,7 @@ class SimTransfers:
             if agent.runner is None or not agent.runner.tasks_loaded:
                 raise TemporaryError("it cannot tell yet")
             with agent.runner.lock_volume_for_copy(transfer.source_id):
-                self._tell(CopyBegan(copy.number, transfer.source_id))
+                self._tell(CopyBegan(copy.number, transfer.source_id, transfer.source_node))
                 copy.sending = True
                 while not copy.over and self._own.alive:
                     await asyncio.sleep(PART_MAX_S)
@@ -138,7 +138,7 @@ class SimTransfers:
             if agent.runner is None or not agent.runner.tasks_loaded:
                 raise TemporaryError("it cannot tell yet")
             if not agent.volumes.has(held.id):
-                self._tell(Copied(copy.number, held.id))
+                self._tell(Copied(copy.number, held.id, move.node_id))
                 await agent.volumes.import_volume(held, Path("/nowhere"))
             copy.received = True
         except CloudlessError as error:

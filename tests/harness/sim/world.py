@@ -59,6 +59,7 @@ class World:
         self.host.before = lambda by, txn: self.before_commit(by, txn)
         self.host.after = lambda by, txn: self.after_commit(by, txn)
         self.truth = StateMachine()
+        self.coverage: set[str] = set()
         self.listeners: list[Callable[[Any], None]] = []
         self.before_commit: Callable[[Process, Txn | None], bool] = lambda by, txn: True
         self.after_commit: Callable[[Process, Txn | None], bool] = lambda by, txn: True
@@ -156,12 +157,16 @@ class World:
         self.trace.note(name, "starts")
         life: CoordinatorLife | AgentLife
         if name in self.hosts:
-            life = self.agents[name] = AgentLife(self.hosts[name], self._lives, self.surroundings, seed)
+            life = self.agents[name] = self._build_agent(name, seed)
         else:
-            life = self.coordinators[name] = CoordinatorLife(
-                name, self._lives, self.surroundings, self.clocks[name], seed
-            )
+            life = self.coordinators[name] = self._build_coordinator(name, seed)
         life.start()
+
+    def _build_agent(self, name: str, seed: str) -> AgentLife:
+        return AgentLife(self.hosts[name], self._lives, self.surroundings, seed)
+
+    def _build_coordinator(self, name: str, seed: str) -> CoordinatorLife:
+        return CoordinatorLife(name, self._lives, self.surroundings, self.clocks[name], seed)
 
     def life(self, name: str) -> CoordinatorLife | AgentLife | None:
         return self.agents.get(name) if name in self.hosts else self.coordinators.get(name)
@@ -355,6 +360,8 @@ class World:
 
 
 def _choose_feature_level(options: Options) -> str:
+    if options.standbys:
+        return "0.10"
     return "0.9" if options.schedules else "0.3" if options.networked else "0.2" if options.volumes else ""
 
 

@@ -50,6 +50,7 @@ class StoreHost:
         self.memory = MemoryStore(loop.time, loses_last_deletions=old_etcd)
         self.cluster: EtcdCluster | None = None
         self.failed = False
+        self.has_quorum = True
         self.prompt_expiry = False
         self._loop = loop
         self._trace = trace
@@ -60,7 +61,7 @@ class StoreHost:
 
     @property
     def down(self) -> bool:
-        return self.failed or (self.cluster is not None and not self.cluster.leader_id)
+        return self.failed or not self.has_quorum or (self.cluster is not None and not self.cluster.leader_id)
 
     def do(self, by: Process | None, work: Coroutine[Any, Any, Any], txn: Txn | None = None, lease_id: int = 0) -> Any:
         """Carry out one call now; return its result or its typed error."""

@@ -1,0 +1,105 @@
+"""Add a pool, a watchdog and the production fence monitor to a simulated agent."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from random import Random
+from signal import SIGKILL, SIGTERM
+from typing import Any
+
+from cloudless.adapters.watchdog.program import TICK_S, UPDATE_DELAY_S
+from cloudless.agent.coordinators.assignments import AssignmentGate
+from cloudless.agent.coordinators.fence_monitor import FenceMonitor
+from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.core.model import TaskDesired
+from cloudless.core.tasks.fence_lease import FenceDeadline
+from cloudless.core.tasks.node_features import FIELD_RELEASES, PROTECT_VOLUMES, field_feature_of
+from cloudless.ports import StartRequest
+from tests.harness.sim.agent import ABILITIES, AgentLife, Host, SimExecutor
+from tests.harness.sim.events import Tell
+from tests.harness.sim.standbys.data import Pool
+from tests.harness.sim.surroundings import Surroundings
+from tests.harness.sim.volumes import SimVolumes
+
+
+class Runtime:
+    """The container runtime and the watchdog of a host, which both outlive the agent.
+
+    A frozen runtime starts no task and delivers no stop signal. The watchdog can then only kill through the cgroup.
+    """
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self.is_frozen = False
+        self.deadlines: Sequence[FenceDeadline] = ()
+
+    async def send_deadlines(self, deadlines: Sequence[FenceDeadline]) -> None:
+        self.deadlines = deadlines
+
+    def enforce_deadlines(self) -> None:
+        now_s, machine = self._host.clock.monotonic_s(), self._host.machine
+        for deadline in (deadline for deadline in self.deadlines if now_s - UPDATE_DELAY_S >= deadline.stop_at_s):
+            for key in (key for key in machine.attempts if key[0] == deadline.task_id):
+                if now_s >= deadline.kill_at_s:
+                    machine.end(*key, signal_number=SIGKILL)
+                elif not self.is_frozen and not machine.attempts[key].stubborn:
+                    machine.end(*key, signal_number=SIGTERM)
+
+    async def wait_until_thawed(self) -> None:
+        while self.is_frozen:
+            await asyncio.sleep(TICK_S)
+
+
+class _FreezableExecutor(SimExecutor):
+    def __init__(self, host: Host, random: Random, tell: Tell, runtime: Runtime) -> None:
+        super().__init__(host, random, tell)
+        self._runtime = runtime
+
+    async def prepare(self, request: StartRequest) -> Any:
+        await self._runtime.wait_until_thawed()
+
+    async def stop(self, task_id: str, attempt: int, *, grace_s: float) -> None:
+        await self._runtime.wait_until_thawed()
+        await super().stop(task_id, attempt, grace_s=grace_s)
+
+
+class PooledVolumes(SimVolumes):
+    """A volume store that puts unused protected directories into the pool before their task starts."""
+
+    def __init__(self, host: Host, random: Random, on_change: Callable[[], None], pool: Pool) -> None:
+        super().__init__(host.disk.volumes, random, on_change)
+        self._directories = pool.directories
+        self._pooled_ids = pool.pooled_ids
+
+    async def open(self, desired: TaskDesired) -> None:
+        await super().open(desired)
+        for volume_id in desired.protected_volume_ids:
+            if not self._directories[volume_id].list_writers():
+                self.move_into_pool(volume_id)
+
+    def move_into_pool(self, volume_id: str) -> None:
+        self._pooled_ids.add(volume_id)
+        self._on_change()
+
+
+class StandbyAgent(AgentLife):
+    """One run of an agent process that supports protected volumes."""
+
+    features = ABILITIES | dict.fromkeys((PROTECT_VOLUMES, *map(field_feature_of, FIELD_RELEASES)), "")
+
+    def __init__(self, host: Host, life: int, world: Surroundings, seed: str, *, pool: Pool, runtime: Runtime) -> None:
+        super().__init__(host, life, world, seed)
+        self.pool = pool
+        self._runtime = runtime
+
+    def _build_executor(self, random: Random) -> SimExecutor:
+        return _FreezableExecutor(self.host, random, self._world.tell, self._runtime)
+
+    def _build_volumes(self, random: Random, on_change: Callable[[], None]) -> SimVolumes:
+        return PooledVolumes(self.host, random, on_change, self.pool)
+
+    def _install_fences(self, gate: AssignmentGate, runner: TaskRunner) -> FenceMonitor:
+        fences = FenceMonitor(gate, runner, self.host.clock, self.host.boot_id, self._runtime.send_deadlines)
+        runner.fences = fences
+        return fences

@@ -1,0 +1,40 @@
+"""Add the production controllers and handlers for protected volumes to a simulated coordinator."""
+
+from __future__ import annotations
+
+from random import Random
+from types import SimpleNamespace
+from typing import Any
+
+from cloudless.coordinator.api.storage.volume_protection import ProtectionHandlers
+from cloudless.coordinator.controllers.controller import Controller
+from cloudless.coordinator.controllers.standbys import StandbyController
+from cloudless.coordinator.controllers.volume_mover import VolumeMover
+from cloudless.coordinator.standbys.fence_updater import FenceUpdater
+from tests.harness.sim.clock import SimClock
+from tests.harness.sim.coordinator import CoordinatorLife
+from tests.harness.sim.standbys.storage import SimStandbyStorage
+from tests.harness.sim.surroundings import Surroundings
+from tests.harness.sim.trace import Trace
+
+
+class StandbyCoordinator(CoordinatorLife):
+    """One run of a coordinator process that supports protected volumes."""
+
+    def __init__(
+        self, own_id: str, life: int, world: Surroundings, clock: SimClock, seed: str, *, trace: Trace
+    ) -> None:
+        super().__init__(own_id, life, world, clock, seed)
+        self._storage = SimStandbyStorage(own_id, world, trace, Random(f"{seed}-pools"))
+        self._standbys = StandbyController(self.replica, self.heartbeats, lambda: self._storage, clock)
+        context: Any = SimpleNamespace(access=self.access)
+        self.protection = ProtectionHandlers(context)
+
+    def _controllers(self) -> tuple[Controller, ...]:
+        replica, clock = self.replica, self.clock
+        return (
+            *super()._controllers(),
+            self._standbys,
+            FenceUpdater(replica, clock),
+            VolumeMover(replica, self.transfers, clock),
+        )

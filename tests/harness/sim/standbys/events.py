@@ -1,0 +1,41 @@
+"""The additional events of a run with protected volumes."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from cloudless.core.model import SwitchKind, TaskDesired, VolumeRecord, VolumeSwitch
+from tests.harness.sim.standbys.data import Directory
+
+
+@dataclass(frozen=True, slots=True)
+class Mounted:
+    """A task is about to write to a directory of the volume `name`."""
+
+    task: TaskDesired
+    name: str
+    volume_id: str
+
+
+@dataclass(frozen=True, slots=True)
+class Switched:
+    """A transaction switched a volume from the directory `old` to `new`. `switch` is None for a planned move."""
+
+    before: VolumeRecord
+    after: VolumeRecord
+    old: Directory
+    new: Directory
+    switch: VolumeSwitch | None
+
+    @property
+    def is_failover(self) -> bool:
+        return self.switch is not None and self.switch.kind is SwitchKind.FAILOVER
+
+    @property
+    def is_automatic(self) -> bool:
+        return self.switch is not None and self.is_failover and self.switch.automatic
+
+    def describe(self) -> str:
+        if self.is_failover:
+            return "automatic failover" if self.is_automatic else "manual failover"
+        return "revert" if self.switch else "planned move"

@@ -1,0 +1,98 @@
+"""Inject the outages that last long enough for a failover. `Faults` adds short faults at the same time."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+from random import Random
+
+from tests.harness.sim.standbys.users import StandbyUsers
+from tests.harness.sim.standbys.world import StandbyWorld
+
+POLL_PERIOD_S = 0.05
+OUTAGE_MAX_S = 32.0
+
+
+class Outages:
+    """Each outage affects the node that stores the database when the outage starts."""
+
+    def __init__(self, world: StandbyWorld, users: StandbyUsers, random: Random) -> None:
+        self._world = world
+        self._users = users
+        self._random = random
+
+    async def run(self, kind: str) -> None:
+        await asyncio.sleep(self._random.uniform(0, 4))
+        await self._inject(kind)
+        if self._random.random() < 0.15:  # The next outage may precede the first copy to a new standby.
+            await asyncio.sleep(self._random.uniform(0, 2))
+            await self._inject(self._random.choice(("power-cut", "partition")))
+
+    async def _inject(self, kind: str) -> None:
+        node_id = self._users.get_database_volume().node_id
+        self._world.trace.note(node_id, f"outage {kind} starts")
+        await getattr(self, "_" + kind.replace("-", "_"))(node_id)
+        self._world.trace.note(node_id, f"outage {kind} ends")
+
+    async def _none(self, node_id: str) -> None:
+        await asyncio.sleep(self._world.options.safety_s)
+
+    async def _power_cut(self, node_id: str) -> None:
+        world, names = self._world, self._world.list_colocated(node_id)
+        world.power_off(names)
+        if self._users.automatic:
+            await self._wait_for_return(node_id)
+        else:
+            await self._users.confirm_failover(node_id)
+        world.power_on(names)
+        if self._random.random() < 0.3:  # The host boots before its network is up.
+            await self._cut(world.list_links(names), asyncio.sleep(3))
+
+    async def _partition(self, node_id: str) -> None:
+        links = self._world.list_links(self._random.choice(([node_id], self._world.list_colocated(node_id))))
+        await self._cut(self._random.choice((links, links, links[::2], links[1::2])), self._wait_for_return(node_id))
+
+    async def _freeze_agent(self, node_id: str) -> None:
+        if self._random.random() < 0.7:
+            self._world.freeze(node_id)
+        else:
+            self._world.kill(node_id, told=True)
+        await self._wait_for_return(node_id)
+        self._world.thaw(node_id)
+        self._world.start(node_id)
+
+    async def _freeze_runtime(self, node_id: str) -> None:
+        self._world.runtimes[node_id].is_frozen = True
+        await self._random.choice((self._freeze_agent, self._partition))(node_id)
+        self._world.runtimes[node_id].is_frozen = False
+
+    async def _lag_then_partition(self, node_id: str) -> None:
+        for pool in self._world.pools.values():
+            pool.is_full = True
+        await asyncio.sleep(self._random.uniform(2, 15))
+        for pool in self._world.pools.values():
+            pool.is_full = False
+        await self._partition(node_id)
+
+    async def _site_power_cut(self, node_id: str) -> None:
+        world, primary = self._world, self._world.list_colocated(node_id)
+        world.power_off(list(world.clocks))
+        await asyncio.sleep(self._random.uniform(0.5, 20))
+        world.power_on([name for name in world.clocks if name not in primary])
+        await self._wait_for_return(node_id)
+        world.power_on(primary)
+
+    async def _cut(self, links: list[tuple[str, str]], duration: Awaitable[None]) -> None:
+        for link in links:
+            self._world.network.cut(*link)
+        await duration
+        for link in links:
+            self._world.network.heal(*link)
+
+    async def _wait_for_return(self, node_id: str) -> None:
+        """Wait for the end of an outage. Most outages end close to the failover, where races are most likely."""
+        loop, random = self._world.loop, self._random
+        ends_s = loop.now_s + random.choice((random.uniform(2, 16), random.uniform(16, 20), OUTAGE_MAX_S, OUTAGE_MAX_S))
+        while loop.now_s < ends_s and self._users.get_database_volume().node_id == node_id:
+            await asyncio.sleep(POLL_PERIOD_S)
+        await asyncio.sleep(random.choice((0, 0, 1.5)))

@@ -1,0 +1,141 @@
+"""Implement `StandbyStorage` on simulated pools.
+
+Each operation is a call over the simulated network and runs in the agent's process. An operation can therefore take
+effect although its response is lost, or after its caller has lost the leadership.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from random import Random
+from typing import Any
+
+from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.core.model import HeldVolume
+from cloudless.errors import AgentUnreachable, Conflict, NoSpace, NotFound, TemporaryError
+from tests.harness.sim.connections.streams import call_unary
+from tests.harness.sim.standbys.data import Capture, Directory, Pool
+from tests.harness.sim.surroundings import Surroundings
+from tests.harness.sim.trace import Trace
+from tests.harness.sim.volumes import SIZE_BYTES
+
+TIMEOUT_S = 10.0
+OPERATION_MAX_S = 0.05
+INCREMENT_MAX_S = 0.2
+FULL_COPY_MAX_S = 1.0
+
+
+class SimStandbyStorage:
+    """The pools of all nodes, as one coordinator process reaches them."""
+
+    def __init__(self, own_id: str, world: Surroundings, trace: Trace, random: Random) -> None:
+        self._own_id = own_id
+        self._world = world
+        self._trace = trace
+        self._random = random
+
+    async def convert(self, disk: Disk, volume_id: str, *, final: bool) -> None:
+        async def convert(agent: Any) -> None:
+            if not agent.volumes.get(volume_id).pooled and final:
+                with agent.runner.lock_volume_for_copy(volume_id):
+                    agent.volumes.move_into_pool(volume_id)
+
+        await self._call(disk, convert, f"converts {volume_id}, final={final}")
+
+    async def capture(self, disk: Disk, snapshots: Sequence[Snapshot], *, final: bool = False) -> None:
+        async def capture(agent: Any) -> None:
+            now_s = self._world.loop.now_s
+            with ExitStack() as locks:
+                for snapshot in snapshots:
+                    if not agent.volumes.get(snapshot.volume_id).pooled:
+                        raise Conflict(f"volume {snapshot.volume_id} is not in the pool")
+                    if final:
+                        locks.enter_context(agent.runner.lock_volume_for_copy(snapshot.volume_id))
+                for snapshot in snapshots:
+                    content = agent.pool.directories[snapshot.volume_id].read(now_s)
+                    agent.pool.captures.setdefault((snapshot.volume_id, snapshot.id), Capture(snapshot, content, now_s))
+
+        await self._call(disk, capture, f"captures {[(item.volume_id, item.id) for item in snapshots]}, final={final}")
+
+    async def transfer(self, source: Disk, target: Disk, snapshot: Snapshot, on_copied: Callable[[int], None]) -> None:
+        existing_ids = [
+            other.id for other in await self.list_snapshots(target) if other.volume_id == snapshot.volume_id
+        ]
+        if snapshot.id in existing_ids:
+            return
+
+        async def send(agent: Any) -> Capture:
+            capture = _get_capture(agent.pool, snapshot.volume_id, snapshot.id)
+            has_parent = any((snapshot.volume_id, id) in agent.pool.captures for id in existing_ids)
+            await asyncio.sleep(self._random.uniform(0, INCREMENT_MAX_S if has_parent else FULL_COPY_MAX_S))
+            return capture
+
+        async def receive(agent: Any) -> None:
+            if agent.pool.is_full:
+                raise NoSpace(f"the pool of node {agent.id} is full")
+            agent.pool.captures.setdefault((snapshot.volume_id, snapshot.id), sent)
+
+        sent = await self._call(source, send)
+        await self._call(target, receive, f"receives {snapshot.volume_id}@{snapshot.id}")
+        on_copied(SIZE_BYTES)
+
+    async def clone(self, disk: Disk, volume_id: str, snapshot_id: str, directory: HeldVolume) -> None:
+        async def clone(agent: Any) -> None:
+            if agent.volumes.has(directory.id):
+                if agent.pool.directories[directory.id].origin.snapshot.id != snapshot_id:
+                    raise Conflict(f"directory {directory.id} was created from another snapshot")
+            else:
+                capture = _get_capture(agent.pool, volume_id, snapshot_id)
+                agent.pool.directories[directory.id] = Directory(dict(capture.content), capture)
+                agent.volumes.move_into_pool(directory.id)
+                await agent.volumes.import_volume(directory, Path("/nowhere"))
+
+        await self._call(disk, clone, f"clones {volume_id}@{snapshot_id} to {directory.id}")
+
+    async def list_snapshots(self, disk: Disk) -> Sequence[Snapshot]:
+        async def list_snapshots(agent: Any) -> list[Snapshot]:
+            return [capture.snapshot for capture in agent.pool.captures.values()]
+
+        return list(await self._call(disk, list_snapshots))
+
+    async def delete_snapshots(self, disk: Disk, snapshot_ids: Mapping[str, Sequence[str]]) -> None:
+        keys = sorted((volume_id, id) for volume_id, ids in snapshot_ids.items() for id in ids)
+
+        async def delete(agent: Any) -> None:
+            for key in keys:
+                agent.pool.captures.pop(key, None)
+
+        await self._call(disk, delete, f"deletes {keys}")
+
+    async def _call(self, disk: Disk, operation: Callable[[Any], Awaitable[Any]], note: str = "") -> Any:
+        world = self._world
+
+        async def handle(agent: Any) -> Any:
+            await asyncio.sleep(self._random.uniform(0, max(OPERATION_MAX_S, agent.host.disk.slow_max_s)))
+            if agent.runner is None or not agent.runner.tasks_loaded:
+                raise TemporaryError(f"node {disk.node_id} has not loaded its volumes yet")
+            agent.volumes.require_own_disk(disk.agent_id)
+            result = await operation(agent)
+            if note:
+                self._trace.note(disk.node_id, f"{note} for {self._own_id}")
+            return result
+
+        def find_handler() -> Any:
+            agent = world.find_agent(disk.node_id)
+            return (agent.process, lambda *_: handle(agent)) if agent is not None and agent.process.alive else None
+
+        try:
+            return await call_unary(
+                world.loop, world.network, self._own_id, disk.node_id, find_handler, None, TIMEOUT_S
+            )
+        except TimeoutError as error:
+            raise AgentUnreachable(f"node {disk.node_id} does not respond") from error
+
+
+def _get_capture(pool: Pool, volume_id: str, snapshot_id: str) -> Capture:
+    if (volume_id, snapshot_id) not in pool.captures:
+        raise NotFound(f"snapshot {snapshot_id} of volume {volume_id} does not exist")
+    return pool.captures[volume_id, snapshot_id]
