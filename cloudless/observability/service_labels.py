@@ -34,6 +34,7 @@ COORDINATOR_SERVICES = (
     "VolumeProtectionService",
     "VolumeRestoreService",
     "VolumeService",
+    "VolumeUndoService",
     "WhatIfService",
     "WorkloadService",
 )

@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from cloudless.cli.commands import volume_protection
+from cloudless.cli.commands import volume_protection, volume_undo
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options import confirmation
 from cloudless.cli.options.confirmation import accepts_yes
@@ -84,6 +84,8 @@ volume.add_command(volume_protection.protect)
 volume.add_command(volume_protection.unprotect)
 volume.add_command(volume_protection.failover)
 volume.add_command(volume_protection.acknowledge)
+volume.add_command(volume_undo.snapshots)
+volume.add_command(volume_undo.revert)
 
 
 @volume.command("import", cls=Command)
@@ -190,6 +192,8 @@ def move(
     The task is stopped, the data is copied, and the task starts on the new node. The original data is kept until the
     copy is complete. If the move fails, the task starts again on its original node. Any other volumes that the task
     needs are also moved.
+
+    A protected volume is copied while its task runs. The task stops only for the transfer of the last changes.
     """
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified

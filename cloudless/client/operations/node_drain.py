@@ -10,6 +10,8 @@ from contextlib import suppress
 from cloudless.client.operations.nodes import get_node, list_node_tasks
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
+from cloudless.client.operations.volumes.move_progress import describe_move
+from cloudless.client.operations.volumes.volume_lookup import list_volumes_on_node
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import EXPLAIN_WORKLOAD, LIST_TASKS
 from cloudless.client.transport.sync_client import Client
@@ -18,6 +20,7 @@ from cloudless.core.text.qualified_names import qualified
 from cloudless.errors import CloudlessError, UserError, WaitTimeout
 from cloudless.rpc.v1.node_pb2 import Node
 from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING
+from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import ExplainWorkloadRequest, ListTasksRequest, Task
 
 SHOWN_MAX = 3
@@ -46,7 +49,7 @@ def _find_abandoned_data(client: Client, node_id: str) -> Iterator[str]:
         if IMAGE_VOLUME in desired.volume_ids:
             volumes = get_node(client, node_id).info.volumes
             for volume in (volume for volume in volumes if volume.id == desired.volume_ids[IMAGE_VOLUME]):
-                if not volume.database:
+                if not volume.database and not (volume.pooled and _is_protected(client, node_id, volume.id)):
                     yield (
                         f"task {desired.id} of workload {workload} will restart with an empty volume, because its "
                         "current data stays on this node. To keep using the current data, first run `cloudless "
@@ -54,14 +57,38 @@ def _find_abandoned_data(client: Client, node_id: str) -> Iterator[str]:
                     )
 
 
+def _is_protected(client: Client, node_id: str, volume_id: str) -> bool:
+    return any(volume.id == volume_id for volume in _list_protected_volumes(client, node_id))
+
+
+def _list_protected_volumes(client: Client, node_id: str) -> list[PersistentVolume]:
+    return [volume for volume in list_volumes_on_node(client, node_id) if volume.HasField("protection")]
+
+
+def _describe_pending_moves(client: Client, node: Node) -> str:
+    """Describe the protected volumes that have yet to leave a node. A drain with a deadline ignores failed moves."""
+    pooled_ids = {directory.id for directory in node.info.volumes if directory.pooled}
+    if not pooled_ids or node.phase == "OFFLINE":
+        return ""
+    return ", ".join(
+        f"volume {qualified(volume.namespace, volume.name)} "
+        f"({describe_move(volume) if volume.HasField('move') else 'waiting to move'})"
+        for volume in _list_protected_volumes(client, node.id)
+        if volume.id in pooled_ids and not (volume.move.fault and node.spec.drain_until_ms)
+    )
+
+
 def wait_drained(client: Client, node_id: str, timeout_s: float) -> None:
-    """Wait until a node has no tasks. Raises WaitTimeout with the remaining tasks and what blocks them."""
+    """Wait until a node has no tasks or protected volumes. Raises WaitTimeout with what remains and why."""
     reported: set[str] = set()
     due_s = 0.0
 
     def poll() -> tuple[bool, None, str]:
         nonlocal due_s
         node = get_node(client, node_id)
+        if moves := _describe_pending_moves(client, node):
+            _report_new_reasons([moves], reported)
+            return False, None, f"{node_id} still has {moves}"
         live = node.tasks_live
         if live and _only_docker_is_awaited(client, node):
             warn(

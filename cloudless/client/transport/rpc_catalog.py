@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1 import volume_backup_pb2
     from cloudless.rpc.v1 import volume_protection_pb2
     from cloudless.rpc.v1 import volume_restore_pb2
+    from cloudless.rpc.v1 import volume_undo_pb2
     from cloudless.rpc.v1 import what_if_pb2
     from cloudless.rpc.v1 import workload_pb2
 
@@ -155,6 +156,8 @@ ACKNOWLEDGE_FAILOVER: Method[volume_protection_pb2.AcknowledgeFailoverRequest, v
 RESTORE_VOLUME_BACKUP: Method[volume_restore_pb2.RestoreVolumeBackupRequest, volume_restore_pb2.RestoreVolumeBackupResponse] = Method("VolumeRestoreService/RestoreVolumeBackup", "volume_restore", attempt_s=6.0)
 CANCEL_VOLUME_RESTORE: Method[volume_restore_pb2.CancelVolumeRestoreRequest, volume_restore_pb2.CancelVolumeRestoreResponse] = Method("VolumeRestoreService/CancelVolumeRestore", "volume_restore")
 EXPORT_VOLUME: Method[volume_restore_pb2.ExportVolumeRequest, volume_restore_pb2.ExportVolumeResponse] = Method("VolumeRestoreService/ExportVolume", "volume_restore")
+LIST_UNDO_SNAPSHOTS: Method[volume_undo_pb2.ListUndoSnapshotsRequest, volume_undo_pb2.ListUndoSnapshotsResponse] = Method("VolumeUndoService/ListUndoSnapshots", "volume_undo", attempt_s=25.0)
+REVERT_VOLUME: Method[volume_undo_pb2.RevertVolumeRequest, volume_undo_pb2.RevertVolumeResponse] = Method("VolumeUndoService/RevertVolume", "volume_undo", attempt_s=25.0)
 PREDICT_LOSS: Method[what_if_pb2.PredictLossRequest, what_if_pb2.PredictLossResponse] = Method("WhatIfService/PredictLoss", "what_if", attempt_s=20.0)
 APPLY_WORKLOAD: Method[workload_pb2.ApplyWorkloadRequest, workload_pb2.ApplyWorkloadResponse] = Method("WorkloadService/ApplyWorkload", "workload")
 LIST_WORKLOADS: Method[workload_pb2.ListWorkloadsRequest, workload_pb2.ListWorkloadsResponse] = Method("WorkloadService/ListWorkloads", "workload")

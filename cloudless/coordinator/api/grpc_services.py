@@ -32,6 +32,7 @@ from cloudless.rpc.v1 import volume_backup_pb2
 from cloudless.rpc.v1 import volume_pb2
 from cloudless.rpc.v1 import volume_protection_pb2
 from cloudless.rpc.v1 import volume_restore_pb2
+from cloudless.rpc.v1 import volume_undo_pb2
 from cloudless.rpc.v1 import what_if_pb2
 from cloudless.rpc.v1 import workload_pb2
 
@@ -62,6 +63,7 @@ SERVICES: dict[str, ServiceDescriptor] = {
     "volume-backups": volume_backup_pb2.DESCRIPTOR.services_by_name["VolumeBackupService"],
     "volume-protection": volume_protection_pb2.DESCRIPTOR.services_by_name["VolumeProtectionService"],
     "volume-restores": volume_restore_pb2.DESCRIPTOR.services_by_name["VolumeRestoreService"],
+    "volume-undo": volume_undo_pb2.DESCRIPTOR.services_by_name["VolumeUndoService"],
     "what_if": what_if_pb2.DESCRIPTOR.services_by_name["WhatIfService"],
     "workloads": workload_pb2.DESCRIPTOR.services_by_name["WorkloadService"],
     "tasks": workload_pb2.DESCRIPTOR.services_by_name["TaskService"],
@@ -100,6 +102,8 @@ LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("volume-restores", "RestoreVolumeBackup"): "volume_backups.restores.RestoreHandlers",
     ("volume-restores", "CancelVolumeRestore"): "volume_backups.restores.RestoreHandlers",
     ("volume-restores", "ExportVolume"): "volume_backups.export.ExportHandler",
+    ("volume-undo", "ListUndoSnapshots"): "storage.volume_undo.UndoHandlers",
+    ("volume-undo", "RevertVolume"): "storage.volume_undo.UndoHandlers",
     ("what_if", "PredictLoss"): "disaster_recovery.what_if.WhatIfHandler",
     ("tasks", "ForwardPort"): "task_streams.port_forward.PortForwardHandlers",
     ("tasks", "CopyTaskFiles"): "task_streams.copy_files.CopyHandlers",

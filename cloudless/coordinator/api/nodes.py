@@ -34,6 +34,7 @@ from cloudless.core.scheduling.node_equivalence import NUMERIC_LABELS, millionth
 from cloudless.core.state import Node, View
 from cloudless.core.volumes.image_volumes import IMAGE_MOUNT
 from cloudless.core.volumes.names import build_volume_name
+from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import node_pb2 as pb
@@ -191,7 +192,17 @@ def _list_node_bound_tasks(view: View, node_id: str) -> list[pb.BoundTask]:
         pb.BoundTask(task_id=task.id, namespace=task.namespace, volume=name)
         for task in tasks
         for name in _list_required_volumes(view, task)
+        if not _moves_with_drain(view, task.namespace, name)
     ]
+
+
+def _moves_with_drain(view: View, namespace: str, name: str) -> bool:
+    stored = find_volume(view, namespace, name)
+    if stored is None or stored.record.protection is None:
+        return False
+    from cloudless.core.standbys.drain_moves import can_drain
+
+    return can_drain(view, stored.record)
 
 
 def _list_required_volumes(view: View, task: TaskDesired) -> list[str]:

@@ -17,7 +17,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import islice, takewhile
 
 from loguru import logger
@@ -26,6 +26,7 @@ from cloudless.coordinator.controllers.controller import wait_for_event
 from cloudless.coordinator.controllers.failing_workloads import FailingWorkloads, Ref, workload_of
 from cloudless.coordinator.controllers.failure_backoff import FailureBackoff
 from cloudless.coordinator.controllers.rebalancer import Rebalancer
+from cloudless.coordinator.standbys.release_gate import ReleaseGate
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.commit_tracing import SchedulingSpans
 from cloudless.coordinator.state.group_commit import Committer
@@ -143,6 +144,7 @@ class WorkloadScheduler:
         self._runtime_failure_widespread = False
         self._capacity_cache: FreeCapacity | None = None
         self._rebalancer = Rebalancer()
+        self._release_gate = ReleaseGate()
         self._touched: set[str] = set()
         self._wake = asyncio.Event()
         self._round_s = 0.0
@@ -207,7 +209,10 @@ class WorkloadScheduler:
 
         def plan(view: View) -> OrchestrationPlan:
             capacity = self._refresh_capacity(unreachable_s) if view is machine else FreeCapacity(view, unreachable_s)
-            return plan_workloads(view, refs, now_ms, term, unreachable_s, capacity)
+            delayed = self._release_gate.plan_delays(view, refs, now_s)
+            admitted = [ref for ref in refs if ref not in delayed]
+            result = plan_workloads(view, admitted, now_ms, term, unreachable_s, capacity)
+            return replace(result, workloads=(*result.workloads, *delayed.values()))
 
         self._events_during_planning.clear()
         try:
@@ -349,6 +354,7 @@ class WorkloadScheduler:
         ):
             table.clear()
         self._capacity_cache = None
+        self._release_gate = ReleaseGate()
         self._rebalancer.reset(self._clock.monotonic_s())
 
     def _start_resync(self) -> None:

@@ -70,6 +70,8 @@ ATTRIBUTE_SOURCES: dict[str, str] = {
     "cloudless.rpc.v1.VolumeRestoreService/RestoreVolumeBackup": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.VolumeRestoreService/CancelVolumeRestore": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.VolumeRestoreService/ExportVolume": "FIELD_OR_DEFAULT",
+    "cloudless.rpc.v1.VolumeUndoService/ListUndoSnapshots": "FIELD_OR_DEFAULT",
+    "cloudless.rpc.v1.VolumeUndoService/RevertVolume": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.WorkloadService/ApplyWorkload": "MANIFEST",
     "cloudless.rpc.v1.WorkloadService/ListWorkloads": "FIELD_OR_ALL",
     "cloudless.rpc.v1.WorkloadService/GetWorkload": "FIELD_OR_DEFAULT",

@@ -36,6 +36,7 @@ from cloudless.core.scheduling import Diagnosis, FreeCapacity
 from cloudless.core.state.cluster_view import Task, View, Workload, find_runtime_failure
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.text.workload_state import display_state
+from cloudless.core.volumes.volume_lookup import is_handing_over
 from cloudless.errors import NotFound
 
 UNKNOWN = "UNKNOWN"
@@ -199,7 +200,7 @@ def summarize_node(view: View, node_id: str) -> NodeSummary:
     capacity = node.info.capacity if node.info else Resources()
     return NodeSummary(
         node_id=node_id,
-        phase=node.phase(len(live)),
+        phase=find_phase(view, node_id),
         live_tasks=len(live),
         reserved=reserved,
         free=_at_least_zero(capacity - reserved),
@@ -210,7 +211,7 @@ def find_phase(view: View, node_id: str) -> NodePhase:
     """Return a node's phase without computing its resource usage. Raises KeyError for an unknown node."""
     node = view.nodes[node_id]
     live = node.spec.draining and any(not view.tasks[task_id].ended for task_id in sorted(view.tasks_on(node_id)))
-    return node.phase(int(live))
+    return node.phase(int(live or (node.spec.draining and is_handing_over(view, node_id))))
 
 
 def explain_workload(

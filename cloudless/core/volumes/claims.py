@@ -16,7 +16,7 @@ from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.volumes.names import is_claim, parse_name
 from cloudless.core.volumes.restore_state import is_waiting_for_restore
 from cloudless.core.volumes.standby_state import describe_switch_stop
-from cloudless.core.volumes.volume_lookup import StoredVolume, find_move
+from cloudless.core.volumes.volume_lookup import StoredVolume, find_blocking_move
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +104,7 @@ def has_move(view: View, namespace: str, workload: str) -> bool:
     moving = (
         stored.record.name
         for stored in list_stored_volumes(view, namespace)
-        if find_move(stored.record) is not None
+        if find_blocking_move(stored.record) is not None
         or is_waiting_for_restore(view, stored.record)
         or describe_switch_stop(stored.record)
     )

@@ -9,6 +9,8 @@ Each move request gives its copy a unique ID, and an agent reports the copy only
 While a move is active, no task starts with the volume (see `binding`), and copying starts after the last task has
 exited. A reported copy therefore contains all data, regardless of which leader started it. An unreported copy only
 costs time. The old directory is deleted by the same change that switches the volume to the copy, never earlier.
+
+`core.standbys.incremental_moves` plans the moves of protected volumes.
 """
 
 from __future__ import annotations
@@ -57,17 +59,22 @@ def find_active_moves(view: View) -> dict[str, list[StoredVolume]]:
     return moves
 
 
+def get_move(record: VolumeRecord) -> VolumeMove:
+    assert record.move is not None, "expected a move in the volume's record"
+    return record.move
+
+
 def plan_moves(view: View) -> MovePlan:
-    """Plan the next store changes and data transfers for all active volume moves."""
+    """Plan the next store changes and data transfers for the active volume moves that are not incremental."""
     changes: list[Change] = []
     transfers: list[Transfer] = []
-    moves = find_active_moves(view)
-    for volumes in moves.values():
-        missing = [volume.record for volume in volumes if not _is_copy_complete(view, volume.record)]
+    moves = [volumes for volumes in find_active_moves(view).values() if not get_move(volumes[0].record).incremental]
+    for volumes in moves:
+        missing = [volume.record for volume in volumes if not is_copy_complete(view, volume.record)]
         if error := find_move_error(view, volumes, arrived=not missing):
             changes.append(abort_move(view, volumes, error))
         elif not missing:
-            changes.append(_switch_to_copies(view, volumes))
+            changes.append(switch_to_copies(view, volumes))
         elif not any(find_tasks_using(view, volume.record.id, volume.record.node_id) for volume in volumes):
             transfers.extend(_build_transfer(record) for record in missing)
     return MovePlan(tuple(changes), tuple(transfers), len(moves))
@@ -125,7 +132,7 @@ def record_progress(volume: StoredVolume, copied_bytes: int) -> Change:
     )
 
 
-def _switch_to_copies(view: View, volumes: Sequence[StoredVolume]) -> Change:
+def switch_to_copies(view: View, volumes: Sequence[StoredVolume]) -> Change:
     """Return the store change that completes a volume move. The change points each volume to its copy on the target
     node.
 
@@ -163,7 +170,7 @@ def _switch_to_copies(view: View, volumes: Sequence[StoredVolume]) -> Change:
     return replace(schedule_deletion(view, to_delete, change), reason=reason)
 
 
-def _is_copy_complete(view: View, record: VolumeRecord) -> bool:
+def is_copy_complete(view: View, record: VolumeRecord) -> bool:
     """Return whether the agent on the target node has a complete copy of the volume."""
     move = record.move
     node = view.nodes.get(move.node_id) if move is not None else None

@@ -62,6 +62,7 @@ from cloudless.core.volumes.standby_state import combine_protections, describe_s
 from cloudless.core.volumes.task_fences import build_fence
 from cloudless.core.volumes.volume_lookup import (
     StoredVolume,
+    find_blocking_move,
     find_copies,
     find_move,
     find_volume,
@@ -277,7 +278,7 @@ def find_stop_reason(view: View, task: Task) -> str:
                     return f"the task's volume {name} was deleted"
             elif (stored.record.id, stored.record.node_id) != (desired.volume_ids[volume.name], desired.node_id):
                 return f"volume {name} was released, so the task's data no longer belongs to the volume"
-            elif (move := find_move(stored.record)) is not None:
+            elif (move := find_blocking_move(stored.record)) is not None:
                 return f"the task's volume {name} is being moved to node {move.node_id}"
             elif is_switching(stored.record):
                 return f"the task's volume {name} is being restored from a backup"
@@ -298,8 +299,8 @@ def _describe_standby_wait(view: View, record: VolumeRecord) -> str:
 
 
 def _describe_move(record: VolumeRecord) -> str:
-    """Describe the progress of a volume move, or return "" if the volume is not being moved."""
-    move = find_move(record)
+    """Describe the progress of a volume move, or return "" if no move prevents its tasks from running."""
+    move = find_blocking_move(record)
     if move is None:
         return ""
     copied, size = format_mb(move.copied_bytes >> 20), format_mb(move.size_bytes >> 20)

@@ -46,6 +46,19 @@ def find_move(record: VolumeRecord) -> VolumeMove | None:
     return record.move if record.move is not None and not record.move.fault else None
 
 
+def find_blocking_move(record: VolumeRecord) -> VolumeMove | None:
+    """Return a volume's active move if the volume's tasks must not run, or None otherwise."""
+    move = find_move(record)
+    return move if move is not None and (move.final_snapshot_id or not move.incremental) else None
+
+
+def is_handing_over(view: View, node_id: str) -> bool:
+    """Return whether a protected volume is being moved off a node."""
+    records = (entry.record for entry in view.entries_of(Kind.VOLUME).values())
+    moves = (find_move(record) for record in records if isinstance(record, VolumeRecord) and record.node_id == node_id)
+    return any(move is not None and move.incremental for move in moves)
+
+
 def list_copies(view: View) -> Iterator[VolumeCopy]:
     """Yield all volume directories that agents have reported, except directories that are scheduled for deletion.
 

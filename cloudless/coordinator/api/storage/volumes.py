@@ -20,6 +20,7 @@ from cloudless.coordinator.identity.caller import may_see
 from cloudless.core import keys
 from cloudless.core.orchestration.volumes.move_requests import (
     VolumeMovePlan,
+    can_move_incrementally,
     cancel_move,
     find_colocated_volumes,
     plan_volume_move,
@@ -169,7 +170,8 @@ class VolumeHandlers:
         if missing := sorted(name for id, name in names.items() if id not in source.size_bytes):
             raise Conflict(f"the directory of volume {missing[0]} does not exist on node {group[0].record.node_id}")
         size = sum(source.size_bytes.values())
-        if size > target.free_bytes:
+        # A pool has its own free space, and an incremental move that lacks space fails before any task stops.
+        if size > target.free_bytes and not can_move_incrementally(view, group):
             required, free = format_mb(-(-size >> 20)), format_mb(target.free_bytes >> 20)
             has_deleted = any(volume.node_id == request.node_id for volume in trash.list_deleted(view))
             raise Conflict(

@@ -148,3 +148,17 @@ class VolumeFailover(Evolving):
     captured_at_ms: int = 0
     completed_at_ms: int = 0
     automatic: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UndoSnapshot(Evolving):
+    """A snapshot of the directory `source_id`, taken before the release that `label` describes.
+
+    Users select a snapshot by its `number`. Volumes that were captured together have the same `id`.
+    """
+
+    number: int
+    id: str
+    source_id: str
+    captured_at_ms: int = 0
+    label: str = ""

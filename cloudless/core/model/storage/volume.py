@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
-from cloudless.core.model.storage.standby import VolumeFailover, VolumeProtection, VolumeSwitch
+from cloudless.core.model.storage.standby import UndoSnapshot, VolumeFailover, VolumeProtection, VolumeSwitch
 from cloudless.core.model.unknown_fields import Evolving
 
 
@@ -74,6 +74,9 @@ class VolumeMove(Evolving):
     `id` is the ID of the directory that is created on the target node. Volumes with the same `order` are moved
     together. If `fault` is set, the move has failed and the volume is still on its original node. `copied_bytes` is the
     progress of the copy, both during the move and after a failure.
+
+    An `incremental` move copies snapshots of a protected volume, whose tasks run until `final_snapshot_id` is set.
+    `for_drain` means that the leader started the move to drain the volume's node.
     """
 
     order: str
@@ -84,6 +87,9 @@ class VolumeMove(Evolving):
     copied_bytes: int = 0
     ordered_at_ms: int = 0
     fault: str = ""
+    incremental: bool = False
+    final_snapshot_id: str = ""
+    for_drain: bool = False
 
 
 class RestorePhase(Enum):
@@ -148,7 +154,8 @@ class VolumeRecord(Evolving):
     completed, a volume without a node is not recreated.
 
     `protection` is set if the volume must have a standby. `switch` is the latest conversion, failover or revert, and
-    `failovers` lists the failovers that no user has acknowledged.
+    `failovers` lists the failovers that no user has acknowledged. `undo_snapshots` is sorted from oldest to newest.
+    `admitted_releases` lists the pending releases that no longer wait for a snapshot.
 
     Two fields apply only to image volumes (`core.volumes.image_volumes`). `database` is the kind of database that the
     volume contains. `replaced_id` is the directory that was left on another node when this volume was created empty.
@@ -168,6 +175,8 @@ class VolumeRecord(Evolving):
     protection: VolumeProtection | None = None
     switch: VolumeSwitch | None = None
     failovers: tuple[VolumeFailover, ...] = ()
+    undo_snapshots: tuple[UndoSnapshot, ...] = ()
+    admitted_releases: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -45,6 +45,7 @@ from cloudless.core.volumes.restore_state import has_unfinished_restore, is_swit
 from cloudless.core.volumes.standby_state import describe_switch_stop
 from cloudless.core.volumes.task_binding import Binding, VolumeLocation, find_binding
 from cloudless.core.volumes.volume_lookup import (
+    find_blocking_move,
     find_copies,
     find_move,
     find_volume,
@@ -125,7 +126,7 @@ def find_lost_image_volume(view: View, occupant: Occupant) -> str:
             return f"the task's {switch}"
         if is_switching(record):
             return f"the task's volume {name} is being restored from a backup"
-        move = find_move(record)
+        move = find_blocking_move(record)
         return f"the task's volume {name} is being moved to node {move.node_id}" if move is not None else ""
     if record.replaced_id == volume_id and not occupant.staying and occupant.absent_s is None:
         return ""  # The task keeps serving until its replacement on the other node is available.

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 
 from cloudless.core import keys
 from cloudless.core.model import NodeInfo, VolumeMove, VolumeRecord
+from cloudless.core.model.node_condition import POOL_FULL
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.orchestration.task_transactions import Template
 from cloudless.core.orchestration.volumes.colocation import find_dependent_workloads, select_colocated_names
@@ -30,6 +31,7 @@ from cloudless.core.volumes.moves import abort_move, find_active_moves, find_mov
 from cloudless.core.volumes.names import IMAGE_VOLUME, NODE_VOLUMES_MAX, parse_name
 from cloudless.core.volumes.network_drive_volumes import find_drive_volume
 from cloudless.core.volumes.restore_state import require_not_restoring
+from cloudless.core.volumes.standby_state import require_no_switch
 from cloudless.core.volumes.task_binding import Binding, VolumeLocation, describe_newer_copy
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_move, find_volume, monotonic_timestamp_ms
 from cloudless.errors import Conflict, NotFound
@@ -69,12 +71,25 @@ def find_colocated_volumes(view: View, namespace: str, name: str) -> tuple[Store
     same_node = [
         volume for volume in list_stored_volumes(view, namespace) if volume.record.node_id == stored.record.node_id
     ]
+    if any(volume.record.protection for volume in same_node):
+        from cloudless.core.standbys.groups import find_volume_group
+
+        if (group := find_volume_group(view, namespace, name)) is not None and group.protection is not None:
+            return group.volumes
     names = select_colocated_names(view, namespace, name, [volume.record.name for volume in same_node])
     return tuple(volume for volume in same_node if volume.record.name in names)
 
 
 def plan_volume_move(
-    view: View, namespace: str, name: str, node_id: str, order_id: str, now_ms: int, sizes: Mapping[str, int]
+    view: View,
+    namespace: str,
+    name: str,
+    node_id: str,
+    order_id: str,
+    now_ms: int,
+    sizes: Mapping[str, int],
+    *,
+    for_drain: bool = False,
 ) -> VolumeMovePlan:
     """Plan the move of a volume and of all volumes that must stay on the same node.
 
@@ -95,6 +110,7 @@ def plan_volume_move(
         return VolumeMovePlan(None, names)
     for stored in volumes:
         require_not_restoring(stored, "moved")
+        require_no_switch(stored.record, "moved")
         if (move := find_move(stored.record)) is not None:
             if move.node_id == node_id:
                 return VolumeMovePlan(None, names)
@@ -103,7 +119,7 @@ def plan_volume_move(
                 hint=f"run `cloudless volume move {qualified(namespace, stored.record.name)} --cancel` to "
                 "cancel that move",
             )
-    moved = []
+    moved, incremental = [], can_move_incrementally(view, volumes)
     for stored in volumes:
         if newer := describe_newer_copy(
             view, stored.record
@@ -113,8 +129,9 @@ def plan_volume_move(
         # ignore it.
         ordered_at_ms = max(now_ms, monotonic_timestamp_ms(view, namespace, stored.record.name, stored, 0) + 1)
         move = _build_move(stored.record, node.info, order_id, ordered_at_ms, sizes)
+        move = replace(move, incremental=incremental, for_drain=for_drain)
         moved.append(StoredVolume(replace(stored.record, move=move), stored.mod_revision))
-    if problem := find_move_error(view, moved, arrived=False) or _find_obstacle(view, namespace, volumes, node_id):
+    if problem := find_move_error(view, moved, arrived=False) or find_move_obstacle(view, namespace, volumes, node_id):
         raise Conflict(f"volume {name} cannot be moved to node {node_id}: {problem}")
     if len(node.info.volumes) + len(volumes) > NODE_VOLUMES_MAX:
         raise Conflict(
@@ -131,6 +148,14 @@ def plan_volume_move(
     return VolumeMovePlan(change, names)
 
 
+def can_move_incrementally(view: View, volumes: Sequence[StoredVolume]) -> bool:
+    """Return whether the volumes are protected and all of them are in their node's pool."""
+    node = view.nodes.get(volumes[0].record.node_id)
+    directories = node.info.volumes if node is not None and node.info is not None else ()
+    pooled_ids = {directory.id for directory in directories if directory.pooled}
+    return all(volume.record.protection and volume.record.id in pooled_ids for volume in volumes)
+
+
 def cancel_move(view: View, namespace: str, name: str) -> Change | None:
     """Return the change that cancels a volume move, or None if the volume is not being moved.
 
@@ -139,7 +164,12 @@ def cancel_move(view: View, namespace: str, name: str) -> Change | None:
     stored = find_volume(view, namespace, name)
     if stored is None:
         raise NotFound(f"volume {name} does not exist", hint="run `cloudless volume list` to see all volumes")
-    move = find_move(stored.record)
+    move, node = find_move(stored.record), view.nodes.get(stored.record.node_id)
+    if move is not None and move.for_drain and node is not None and node.spec.draining:
+        raise Conflict(
+            f"the move of volume {name} cannot be canceled, because it is part of the drain of node {node.id}",
+            hint=f"run `cloudless node uncordon {node.id}` to cancel the drain",
+        )
     return abort_move(view, find_active_moves(view)[move.order]) if move is not None else None
 
 
@@ -157,7 +187,7 @@ def _build_move(
     )
 
 
-def _find_obstacle(view: View, namespace: str, volumes: Sequence[StoredVolume], node_id: str) -> str:
+def find_move_obstacle(view: View, namespace: str, volumes: Sequence[StoredVolume], node_id: str) -> str:
     """Return the reason why volumes cannot move to a node, or "" if they can. A move is blocked if a task that uses the
     volumes cannot run on that node.
     """
@@ -166,6 +196,8 @@ def _find_obstacle(view: View, namespace: str, volumes: Sequence[StoredVolume], 
     parsed = (parse_name(stored.record.name) for stored in volumes)
     if FIELDS_OF_0_4 not in info.capabilities and any(name and name.volume == IMAGE_VOLUME for name in parsed):
         return "the node's agent is older than version 0.4 and cannot use an image volume"
+    if any(stored.record.protection for stored in volumes) and (problem := _check_target_pool(view, info)):
+        return problem
     binding = Binding(namespace, place=VolumeLocation(volumes[0].record.name, node_id, info.agent_id))
     capacity = FreeCapacity(view)
     dependents = find_dependent_workloads(view, namespace, [stored.record.name for stored in volumes])
@@ -182,3 +214,17 @@ def _find_obstacle(view: View, namespace: str, volumes: Sequence[StoredVolume], 
                 workload_suffix = f" of workload {record.name}" if len(dependents) > 1 else ""
                 return f"cannot schedule replica {slot}{workload_suffix} on the target node: {outcome.diagnosis.text}"
     return ""
+
+
+def _check_target_pool(view: View, info: NodeInfo) -> str:
+    from cloudless.core.standbys.standby_choice import check_pool
+
+    if has_full_pool(view, info.id):
+        return f"the pool for protected volumes on node {info.id} is full"
+    return check_pool(view, info.id, info.agent_id)
+
+
+def has_full_pool(view: View, node_id: str) -> bool:
+    node = view.nodes.get(node_id)
+    conditions = node.info.conditions if node is not None and node.info is not None else ()
+    return any(condition.kind == POOL_FULL for condition in conditions)

@@ -1,0 +1,61 @@
+"""The `volume` commands for the snapshots that are taken before releases: `snapshots` and `revert`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.name_completion import VOLUME
+from cloudless.cli.options.volume_backups import request_id_option, wait_options
+
+
+@click.command(cls=Command)
+@click.argument("name", type=VOLUME)
+def snapshots(name: str) -> None:
+    """List the undo snapshots of protected volume NAME.
+
+    A snapshot is taken before each release in the volume's namespace, and the last five are kept. Snapshots are stored
+    only on the volume's node, so they do not replace backups.
+    """
+    from cloudless.cli.output.formats import show_list
+    from cloudless.cli.output.undo_views import UNDO_SNAPSHOTS
+    from cloudless.client.operations.volumes.volume_undo import list_undo_snapshots
+
+    options = current()
+    with options.client() as client:
+        listed = list_undo_snapshots(client, *options.target(name))
+    show_list(options, UNDO_SNAPSHOTS, listed, f"Volume {name} has no snapshots. The next release creates a snapshot.")
+
+
+@click.command(cls=Command)
+@click.argument("name", type=VOLUME)
+@click.argument("snapshot", type=int)
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@wait_options
+@click.option(
+    "--if-revision", default=0, metavar="N", help="Apply the change only if the volume is still at revision N."
+)
+@request_id_option
+def revert(name: str, snapshot: int, yes: bool, wait: bool, wait_timeout: float, **write: Any) -> None:
+    """Return protected volume NAME to its state before a release.
+
+    SNAPSHOT is a number from `volume snapshots`. The volumes that were captured together with NAME are reverted too,
+    and their tasks restart. The current data is kept as a copy.
+
+    Only the data is reverted. Roll back the release first, so that it does not repeat its migration.
+    """
+    from cloudless.cli.interaction.volume_prompts import build_prompt, confirm
+    from cloudless.cli.output.undo_views import build_revert_question, show_revert
+    from cloudless.client.operations.volumes.volume_undo import revert_volume, wait_reverted
+
+    options = current()
+    namespace, name = options.target(name)
+    with options.client() as client:
+        if not yes:
+            plan = revert_volume(client, namespace, name, snapshot, dry_run=True)
+            confirm(build_prompt(client, plan.volumes, build_revert_question(plan.snapshot)))
+        response = revert_volume(client, namespace, name, snapshot, **write)
+        volumes = wait_reverted(client, namespace, name, response.order, wait_timeout) if wait else response.volumes
+    show_revert(options, response, volumes, "was reverted" if wait else "is being reverted")

@@ -1,0 +1,106 @@
+"""Copy the snapshots of a group to the target of its move."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+
+from cloudless.coordinator.standbys.cycle import Cycle
+from cloudless.coordinator.standbys.jobs import StandbyContext
+from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.core.model import HeldVolume
+from cloudless.core.orchestration.volumes.move_requests import has_full_pool
+from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby
+from cloudless.core.standbys.incremental_moves import has_active_run
+from cloudless.core.standbys.snapshot_cleanup import index_by_volume
+from cloudless.core.standbys.snapshot_ids import build_snapshot_id
+from cloudless.core.volumes.moves import get_move
+from cloudless.errors import CloudlessError, Unavailable
+
+ROUNDS_MAX = 6
+SHORT_ROUND_S = 1.5
+"""After a round this short, the remaining changes are few enough to copy while the tasks are stopped."""
+RUN_POLL_PERIOD_S = 5.0
+ATTEMPTS_MAX = 5
+RETRY_DELAY_S = 0.5
+"""The delay after the first failed attempt. It doubles after each further failure."""
+REPORT_TIMEOUT_S = 30.0
+
+
+def build_move_snapshot_id(context: StandbyContext) -> str:
+    return build_snapshot_id(context.term, context.clock.monotonic_s(), "move")
+
+
+class MoveCopy:
+    """`copied_bytes` is the progress of the latest transfer of each directory."""
+
+    def __init__(self, context: StandbyContext, group: VolumeGroup) -> None:
+        self._context = context
+        self._group = group
+        self._move = get_move(group.records[0])
+        self._source = Disk(group.node_id, group.agent_id)
+        self._target = Disk(self._move.node_id, self._move.agent_id)
+        self._previous: Sequence[Snapshot] = ()
+        self.copied_bytes: dict[str, int] = {}
+
+    async def catch_up(self) -> None:
+        """Copy snapshots while the tasks run, until the target is almost current and no run uses the volumes."""
+        clock = self._context.clock
+        for _ in range(ROUNDS_MAX):
+            started_s = clock.monotonic_s()
+            await self._retry(self._copy_round)
+            if clock.monotonic_s() - started_s <= SHORT_ROUND_S:
+                break
+        while has_active_run(self._context.view, self._group):
+            await clock.sleep(RUN_POLL_PERIOD_S)
+            await self._retry(self._copy_round)
+
+    async def finish(self) -> None:
+        """Create the new directories. The target's report completes the move, which cancels this call."""
+        await self._retry(self._copy_final)
+        await self._context.clock.sleep(REPORT_TIMEOUT_S)
+        raise Unavailable(f"node {self._target.node_id} has not reported the new directory")
+
+    async def _copy_round(self) -> None:
+        context = self._context
+        if has_full_pool(context.view, self._source.node_id):
+            return  # A full pool allows only the final snapshot.
+        standby = find_newest_standby(context.view, self._group)
+        if standby is not None and Disk(standby.node_id, standby.agent_id) == self._target:
+            await Cycle(context, self._group, self._target).run()  # This keeps the standby eligible for a failover.
+            return
+        obsolete, self._previous = self._previous, await self._copy(build_move_snapshot_id(context), final=False)
+        for disk in (self._source, self._target) if obsolete else ():
+            await context.storage.delete_snapshots(disk, index_by_volume(obsolete))
+
+    async def _copy_final(self) -> None:
+        await self._copy(self._move.final_snapshot_id, final=True)
+        for record in self._group.records:
+            move = get_move(record)
+            directory = HeldVolume(
+                id=move.id,
+                namespace=record.namespace,
+                name=record.name,
+                created_at_ms=move.ordered_at_ms,
+                database=record.database,
+                pooled=True,
+            )
+            await self._context.storage.clone(self._target, record.id, move.final_snapshot_id, directory)
+
+    async def _copy(self, snapshot_id: str, *, final: bool) -> Sequence[Snapshot]:
+        storage, now_ms = self._context.storage, self._context.clock.wall_ms()
+        snapshots = [Snapshot(volume_id=id, id=snapshot_id, captured_at_ms=now_ms) for id in self._group.ids]
+        await storage.capture(self._source, snapshots, final=final)
+        for snapshot in snapshots:
+            on_copied = partial(self.copied_bytes.__setitem__, snapshot.volume_id)
+            await storage.transfer(self._source, self._target, snapshot, on_copied)
+        return snapshots
+
+    async def _retry(self, operation: Callable[[], Awaitable[None]]) -> None:
+        for attempt in range(1, ATTEMPTS_MAX + 1):
+            try:
+                return await operation()
+            except CloudlessError as error:
+                if not error.retryable or attempt == ATTEMPTS_MAX:
+                    raise
+            await self._context.clock.sleep(RETRY_DELAY_S * 2 ** (attempt - 1))

@@ -1,0 +1,115 @@
+"""Carry out the moves of protected volumes, and start such moves for draining nodes."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from cloudless.coordinator.controllers.volume_mover import PROGRESS_STEP
+from cloudless.coordinator.standbys.jobs import Job, StandbyContext, describe_failure
+from cloudless.coordinator.standbys.move_copy import MoveCopy, build_move_snapshot_id
+from cloudless.core.plan import Change
+from cloudless.core.standbys.drain_moves import is_draining, plan_drain_move, record_drain_failure
+from cloudless.core.standbys.groups import VolumeGroup, list_group_tasks
+from cloudless.core.standbys.incremental_moves import (
+    has_active_run,
+    list_incremental_moves,
+    plan_final_phase,
+    plan_move_end,
+)
+from cloudless.core.volumes.moves import abort_move, get_move, record_progress
+from cloudless.core.volumes.volume_lookup import find_move
+from cloudless.errors import Conflict
+
+DRAIN_RETRY_S = 2.0
+"""The delay after the first failed move of a drain. It doubles after each further failure."""
+DRAIN_RETRY_MAX_S = 60.0
+
+
+@dataclass(slots=True)
+class _Drain:
+    """The attempts to move one group off its node. `orders` maps each target node to the latest move there."""
+
+    orders: dict[str, str] = field(default_factory=dict)
+    delay_s: float = 0.0
+    retry_at_s: float = -math.inf
+
+
+class MoveRunner:
+    """While `is_active` is set, any change to a task or node can advance a move."""
+
+    def __init__(self, context: StandbyContext) -> None:
+        self._context = context
+        self._copies: dict[tuple[str, str], tuple[MoveCopy, Job]] = {}
+        self._drains: dict[tuple[str, ...], _Drain] = {}
+        self.is_active = False
+
+    def reconcile(self, groups: Sequence[VolumeGroup]) -> list[Change | None]:
+        """Start and cancel the calls to agents, and return the changes to commit."""
+        view = self._context.view
+        moves = {_build_key(group): group for group in list_incremental_moves(view)}
+        self.is_active = bool(moves)
+        for key in [key for key in self._copies if key not in moves]:
+            self._copies.pop(key)[1].cancel()
+        draining = [group for group in groups if is_draining(view, group)]
+        self._drains = {group.ids: self._drains.get(group.ids) or _Drain() for group in draining}
+        return [
+            *(plan_move_end(view, group) or self._advance(group) for group in moves.values()),
+            *map(self._drain, draining),
+        ]
+
+    def _advance(self, group: VolumeGroup) -> Change | None:
+        view, key = self._context.view, _build_key(group)
+        if key not in self._copies:
+            self._start_copy(group)
+            return None
+        copy, job = self._copies[key]
+        if error := describe_failure(job):
+            return abort_move(view, group.volumes, error)
+        if not job.done():
+            return _plan_progress(group, copy)
+        if has_active_run(view, group):  # The run has started since the job ended.
+            self._start_copy(group)
+            return None
+        return plan_final_phase(view, group, build_move_snapshot_id(self._context))
+
+    def _start_copy(self, group: VolumeGroup) -> None:
+        context, move = self._context, get_move(group.records[0])
+        if move.final_snapshot_id and list_group_tasks(context.view, group):
+            return
+        copy = MoveCopy(context, group)
+        work = copy.finish() if move.final_snapshot_id else copy.catch_up()
+        job = context.start_job(f"moving {group.describe()} to node {move.node_id}", work)
+        self._copies[_build_key(group)] = (copy, job)
+
+    def _drain(self, group: VolumeGroup) -> Change | None:
+        drain, clock = self._drains[group.ids], self._context.clock
+        if move := next(filter(None, map(find_move, group.records)), None):
+            if drain.orders.get(move.node_id) != move.order:
+                if move.node_id in drain.orders:  # All candidates have failed, so each of them gets another attempt.
+                    drain.orders.clear()
+                drain.orders[move.node_id] = move.order
+                drain.delay_s = min(2 * drain.delay_s or DRAIN_RETRY_S, DRAIN_RETRY_MAX_S)
+            drain.retry_at_s = clock.monotonic_s() + drain.delay_s
+        if move or clock.monotonic_s() < drain.retry_at_s:
+            return None
+        try:
+            return plan_drain_move(self._context.view, group, clock.wall_ms(), avoid=drain.orders)
+        except Conflict as error:
+            drain.retry_at_s = clock.monotonic_s() + DRAIN_RETRY_S
+            return record_drain_failure(group, error.message)
+
+
+def _plan_progress(group: VolumeGroup, copy: MoveCopy) -> Change | None:
+    for volume in group.volumes:
+        move = get_move(volume.record)
+        copied_bytes = min(copy.copied_bytes.get(volume.record.id, 0), move.size_bytes)
+        if copied_bytes - move.copied_bytes > PROGRESS_STEP * move.size_bytes:
+            return record_progress(volume, copied_bytes)
+    return None
+
+
+def _build_key(group: VolumeGroup) -> tuple[str, str]:
+    move = get_move(group.records[0])
+    return move.id, move.final_snapshot_id
