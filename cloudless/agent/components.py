@@ -203,7 +203,14 @@ class Components:
                 condition.kind in RUNTIME_FAILURES for condition in self._docker_health.list_conditions()
             ),
             report_progress=report_progress,
+            wait_for_standbys=self._wait_for_standbys,
         ).run(reboot=reboot)
+
+    async def _wait_for_standbys(self) -> None:
+        if volume_ids := [volume.id for volume in self._volumes.volumes if volume.pooled]:
+            from cloudless.agent.snapshots.final_replication import wait_for_replication
+
+            await wait_for_replication(self._snapshots, volume_ids, self._clock)
 
     def _build_stores(self) -> None:
         data_dir = self._settings.data_dir

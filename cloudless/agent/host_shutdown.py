@@ -9,6 +9,7 @@ The sessions, the service network and the task runner keep running during these 
    ports and finishes its requests.
 4. The frontend tasks, and then all other tasks, are drained and stopped as in a rollout. They resume after the boot,
    unless their restart policy is NEVER.
+5. The standbys of protected volumes receive the last writes, so that a failover loses nothing.
 
 Every step has a time limit, so the shutdown also completes without a coordinator or without Docker.
 """
@@ -32,6 +33,7 @@ from cloudless.core.network.map.local_task_endpoints import DRAIN_MAX_S, find_re
 from cloudless.core.network.service_map import ServiceMap
 from cloudless.core.network.shutdown_order import awaits_replacement, find_service, is_frontend
 from cloudless.core.tasks.state_machine_types import LocalTask
+from cloudless.errors import CloudlessError
 from cloudless.ports import Clock
 
 REPLACEMENT_WAIT_S = 20.0
@@ -41,6 +43,7 @@ START_WAIT_S = 5.0
 """How long to wait for tasks that are starting. A start that has not completed by then is repeated after the boot."""
 EXIT_MARGIN_S = 5.0
 REPORT_WAIT_S = 2.0
+STANDBY_WAIT_S = 30.0
 POLL_S = 0.05
 PROGRESS_PERIOD_S = 2.0
 
@@ -54,6 +57,7 @@ class HostShutdown:
     - `report_condition` reports a condition, and returns whether the leader can now act on it.
     - `has_runtime_failed` returns whether Docker is down or hung.
     - `report_progress` is called regularly, so that systemd does not kill the agent during a long grace period.
+    - `wait_for_standbys` returns when the standbys of the node's volumes are up to date.
     """
 
     runner: TaskRunner
@@ -63,6 +67,7 @@ class HostShutdown:
     report_condition: Callable[[NodeCondition], Awaitable[bool]]
     has_runtime_failed: Callable[[], bool]
     report_progress: Callable[[], None]
+    wait_for_standbys: Callable[[], Awaitable[None]]
 
     async def run(self, *, reboot: bool) -> None:
         progress = asyncio.create_task(self._keep_reporting_progress(), name="shutdown-progress")
@@ -75,6 +80,7 @@ class HostShutdown:
             await self.clock.sleep(max(0.0, close_at_s - self.clock.monotonic_s()))
             await self._stop_serving()
             await self._wait_until(lambda: not self.reports.pending_count, REPORT_WAIT_S)
+            await self._update_standbys()
             if not reboot:  # The condition remains in the node's record for as long as the host is off.
                 await self.report_condition(replace(condition, message="the host was shut down"))
         finally:
@@ -93,6 +99,14 @@ class HostShutdown:
         if not is_done():
             logger.info("waiting up to {:g} s for other nodes to take over services", REPLACEMENT_WAIT_S)
             await self._wait_until(is_done, REPLACEMENT_WAIT_S)
+
+    async def _update_standbys(self) -> None:
+        try:
+            async with asyncio.timeout(STANDBY_WAIT_S):
+                await self.wait_for_standbys()
+        except (CloudlessError, OSError) as error:
+            reason = f"timed out after {STANDBY_WAIT_S:g} s" if isinstance(error, TimeoutError) else error
+            logger.warning("the standbys of this node's volumes may lack the last writes: {}", reason)
 
     async def _stop_serving(self) -> None:
         routed = [service for service in self._services.services if service.routes]

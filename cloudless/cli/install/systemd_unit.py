@@ -104,7 +104,8 @@ def render_unit(
         shutdown=_AGENT_SHUTDOWN if agent else "",
         path=PATH,
         # Without its data directory, the service would start as a new host and exit permanently.
-        data=_quote_path(str("/" / data)),
+        # The path of an agent's volume pool also keeps the pool mounted until the agent has sent its last snapshots.
+        data=_quote_path(str("/" / data / ("pool" if agent else ""))),
         settings=_escape(str(settings)),
         settings_argument=_quote(str(settings)),
         broken=_BROKEN_INSTALLATION.format(option="" if agent else "--coordinator "),

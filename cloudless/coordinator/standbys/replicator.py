@@ -12,7 +12,7 @@ from cloudless.coordinator.standbys.cycle import Cycle
 from cloudless.coordinator.standbys.jobs import Job, StandbyContext, describe_failure
 from cloudless.coordinator.standbys.storage_interface import Disk
 from cloudless.core.model import VolumeProtection, VolumeStandby
-from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby, is_moving
+from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby, is_moving, is_stopped_for_shutdown
 from cloudless.core.standbys.standby_choice import check_pool, check_workloads, choose_standby, is_disk_gone
 from cloudless.errors import Conflict
 
@@ -23,6 +23,8 @@ RETRY_DELAY_S = 1.0
 """The delay after the first failed cycle. It doubles up to the interval, or up to `FULL_COPY_DELAY_MAX_S`."""
 FULL_COPY_DELAY_MAX_S = 60.0
 TARGET_POLL_PERIOD_S = 2.0
+SHUTDOWN_INTERVAL_S = 1.0
+"""The interval while an agent delays the shutdown of its host until the standby has the last writes."""
 
 
 class Replicator:
@@ -50,6 +52,8 @@ class Replicator:
                 return math.inf
             self._end_cycle(group, protection, cycle, outage or describe_failure(job))
         due_s = self._started_s + protection.interval_s if self._retry_at_s is None else self._retry_at_s
+        if is_stopped_for_shutdown(self._context.view, group):
+            due_s = min(due_s, self._started_s + SHUTDOWN_INTERVAL_S)
         if due_s > now_s:
             return due_s - now_s
         target = self._select_target(group, now_s)

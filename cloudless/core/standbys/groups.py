@@ -10,7 +10,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from cloudless.core.keys import Kind
-from cloudless.core.model import HeldVolume, VolumeProtection, VolumeRecord, VolumeStandby
+from cloudless.core.model import HeldVolume, TaskState, VolumeProtection, VolumeRecord, VolumeStandby
+from cloudless.core.model.node_condition import find_shutdown
 from cloudless.core.orchestration.volumes.colocation import select_colocated_names
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.volumes.claims import list_stored_volumes
@@ -101,6 +102,14 @@ def list_group_tasks(view: View, group: VolumeGroup) -> Sequence[Task]:
     """Return the tasks that may still be using a volume of the group."""
     tasks = {task.id: task for volume_id in group.ids for task in find_tasks_using(view, volume_id, group.node_id)}
     return tuple(tasks.values())
+
+
+def is_stopped_for_shutdown(view: View, group: VolumeGroup) -> bool:
+    """Return whether the group's host is shutting down and has stopped the group's tasks."""
+    node = view.nodes.get(group.node_id)
+    if node is None or find_shutdown(node.conditions) is None:
+        return False
+    return all(task.state not in (TaskState.RUNNING, TaskState.STOPPING) for task in list_group_tasks(view, group))
 
 
 def find_directory(view: View, node_id: str, volume_id: str) -> HeldVolume | None:

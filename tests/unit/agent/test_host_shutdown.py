@@ -8,7 +8,7 @@ import pytest
 
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.coordinators.service_map_receiver import MapUpdates
-from cloudless.agent.host_shutdown import LOAD_BALANCER_WAIT_S, REPLACEMENT_WAIT_S, HostShutdown
+from cloudless.agent.host_shutdown import LOAD_BALANCER_WAIT_S, REPLACEMENT_WAIT_S, STANDBY_WAIT_S, HostShutdown
 from cloudless.agent.network.component_interface import NetworkParts
 from cloudless.agent.network.proxy.request_tracker import RequestTracker
 from cloudless.agent.network.service_network import ServiceNetwork
@@ -96,6 +96,9 @@ class Agent:
         )
         self.conditions, self.progress_s = [], []
 
+    async def wait_for_standbys(self):
+        pass
+
     async def _find_start_blocker(self):
         return self.start_blocker
 
@@ -145,6 +148,7 @@ class Agent:
             clock=CLOCK,
             report_condition=report_condition,
             has_runtime_failed=lambda: runtime_failed,
+            wait_for_standbys=self.wait_for_standbys,
             report_progress=lambda: self.progress_s.append(CLOCK.monotonic_s()),
         ).run(reboot=reboot)
         return CLOCK.monotonic_s() - started_s
@@ -359,3 +363,10 @@ async def test_the_proxy_stays_open_until_load_balancers_have_noticed(tmp_path, 
         agent.send_map(**settings)
         await agent.shut_down()
     assert proxy.closed_s - proxy.announced_s == pytest.approx(delay_s, abs=0.01)
+
+
+@virtually
+async def test_the_wait_for_standbys_is_limited(tmp_path):
+    async with booted(tmp_path) as agent:
+        agent.wait_for_standbys = asyncio.Event().wait
+        assert await agent.shut_down() == pytest.approx(STANDBY_WAIT_S, abs=1)

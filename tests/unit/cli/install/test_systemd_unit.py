@@ -90,7 +90,7 @@ def test_a_coordinator_whose_data_are_damaged_is_started_again_which_replaces_it
 
 def test_a_service_waits_for_the_disk_of_its_data():
     unit = read(render_unit("agent", ["x"], Path("x"), Path("/mnt/my 1% disk")))
-    assert unit["RequiresMountsFor"] == '"/mnt/my 1%% disk"'
+    assert unit["RequiresMountsFor"] == '"/mnt/my 1%% disk/pool"'
 
 
 def test_a_program_may_lie_anywhere():

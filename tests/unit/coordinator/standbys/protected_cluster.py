@@ -11,6 +11,7 @@ from cloudless.coordinator.controllers.workload_scheduler import WorkloadSchedul
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, FailoverMode, HeldVolume, TaskState, VolumeProtection
+from cloudless.core.model.node_condition import SHUTTING_DOWN, NodeCondition
 from cloudless.core.standbys.groups import find_complete_standby, find_volume_group, list_volume_records
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.status import find_tasks_using
@@ -91,6 +92,7 @@ class ProtectedCluster(Serving):
         self.view = cluster.replica.machine
         self.pools = Pools(self.view)
         self.leader = None
+        self.shutting_down = set()
         self._terms, self._sequences = count(1), count(1)
 
     @property
@@ -151,6 +153,7 @@ class ProtectedCluster(Serving):
     async def _report_tasks(self, node_id):
         for task in [self.view.tasks[task_id] for task_id in self.view.tasks_on(node_id)]:
             state = TaskState.RUNNING if task.wanted else TaskState.STOPPED
+            state = TaskState.BACKOFF if node_id in self.shutting_down else state
             if task.state is state:
                 continue
             for record in list_volume_records(self.view):
@@ -167,6 +170,8 @@ class ProtectedCluster(Serving):
             directories.pop(volume_id, None)
         volumes = tuple(directories.values())
         info = replace(info, agent_id=f"disk-{node_id}", zone=ZONES[node_id], volumes=volumes)
+        if node_id in self.shutting_down:
+            info = replace(info, conditions=(NodeCondition(kind=SHUTTING_DOWN, message="rebooting"),))
         if info != node.info:
             await self.cluster.put(keys.node_info(node_id), info)
 
