@@ -24,11 +24,12 @@ from cloudless.core.keys import Kind
 from cloudless.core.membership.member_status import MemberView, describe_health
 from cloudless.core.membership.membership_queries import autopilot_of, autopilot_status_of, joins_of
 from cloudless.core.membership.quorum import fault_tolerance
-from cloudless.core.model import AuthorityPhase, NodePhase, RolloutPhase, RolloutRecord, TaskState
+from cloudless.core.model import AuthorityPhase, RolloutPhase, RolloutRecord, TaskState
 from cloudless.core.network.certificates.status import CertificateState, list_certificate_statuses
+from cloudless.core.orchestration.status_summary import find_phase
 from cloudless.core.orchestration.task_statistics import RESTARTS_MIN
 from cloudless.core.orchestration.unhealthy_replicas import count_unhealthy_replicas
-from cloudless.core.state import Node, View
+from cloudless.core.state import View
 from cloudless.core.volumes.volume_lookup import uses_standbys
 from cloudless.observability import tracing
 from cloudless.observability.metrics import (
@@ -242,7 +243,7 @@ def _node_metrics(components: Components) -> dict[str, Value]:
     )
     phases: Counter[str] = Counter()
     for node in machine.nodes.values():
-        phases[_node_phase(components, node).value] += 1
+        phases[find_phase(components.replica.machine, node.id).value] += 1
         if node.reachable:
             reachable += 1
             silent += silent_s.get(node.id, float("inf")) > timeout_s
@@ -253,12 +254,6 @@ def _node_metrics(components: Components) -> dict[str, Value]:
         "nodes_reachable": float(reachable),
         "nodes_silent": float(silent),
     }
-
-
-def _node_phase(components: Components, node: Node) -> NodePhase:
-    machine = components.replica.machine
-    live = sum(not machine.tasks[id].ended for id in machine.tasks_on(node.id)) if node.spec.draining else 0
-    return node.phase(live)
 
 
 def _task_metrics(components: Components) -> dict[str, Value]:

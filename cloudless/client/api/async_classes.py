@@ -28,7 +28,7 @@ from cloudless.client.api.routes import Route, Routes
 from cloudless.client.api.runs import Run, Runs
 from cloudless.client.api.secrets import Secret, Secrets
 from cloudless.client.api.tasks import ExecResult, Task, Tasks
-from cloudless.client.api.volumes import Volume, Volumes
+from cloudless.client.api.volumes import UndoSnapshot, Volume, Volumes
 from cloudless.client.api.workloads import Rollout, Workload, WorkloadChange, Workloads
 from cloudless.core.loss_report import LossReport
 
@@ -496,6 +496,7 @@ class AsyncNodes:
         """Move all tasks off a node, and wait until the node is empty.
 
         A task whose persistent volume is stored on the node cannot move. It is stopped until you uncordon the node.
+        Protected volumes are the exception: they move to another node together with their tasks.
 
         Args:
             force: Drain the node even if a task would restart without the data in its image's `VOLUME` directories.
@@ -764,6 +765,7 @@ class AsyncVolumes:
     async def move(self, name: str, node_id: str, *, namespace: str | None = None, timeout: float = 3600.0) -> Volume:
         """Move a volume to another node, and wait until the data is there. Its task is stopped during the move.
 
+        The task of a protected volume is stopped only for the transfer of the last changes.
         With a `timeout` of 0, the method does not wait.
 
         Raises:
@@ -771,6 +773,27 @@ class AsyncVolumes:
             WaitTimeout: The move has not finished after `timeout`. It continues.
         """
         return await run_in_thread(lambda: self._blocking.move(name, node_id, namespace=namespace, timeout=timeout))
+
+    async def snapshots(self, name: str, *, namespace: str | None = None) -> tuple[UndoSnapshot, ...]:
+        """Return the snapshots that were taken of a protected volume before recent releases, oldest first.
+
+        Raises:
+            NotFound: The volume does not exist.
+            Conflict: The volume is not protected, or its node is offline.
+        """
+        return await run_in_thread(lambda: self._blocking.snapshots(name, namespace=namespace))
+
+    async def revert(self, name: str, snapshot: int, *, namespace: str | None = None, timeout: float = 300.0) -> Volume:
+        """Revert a volume, and the volumes that were captured with it, to the snapshot with the given number.
+
+        The tasks restart, and the current data is kept as a copy. With a `timeout` of 0, the method does not wait.
+
+        Raises:
+            NotFound: The volume or the snapshot does not exist.
+            Conflict: The revert was rejected or has failed.
+            WaitTimeout: The revert has not finished after `timeout`. It continues.
+        """
+        return await run_in_thread(lambda: self._blocking.revert(name, snapshot, namespace=namespace, timeout=timeout))
 
     async def delete(self, name: str, *, namespace: str | None = None, force: bool = False) -> None:
         """Delete a volume that no task uses.

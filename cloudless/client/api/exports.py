@@ -39,7 +39,7 @@ from cloudless.client.api.secrets import Secret, Secrets
 from cloudless.client.api.standbys import Standby
 from cloudless.client.api.stream import Stream
 from cloudless.client.api.tasks import ExecResult, Task, Tasks
-from cloudless.client.api.volumes import Volume, Volumes
+from cloudless.client.api.volumes import UndoSnapshot, Volume, Volumes
 from cloudless.client.api.workloads import Rollout, Workload, WorkloadChange, Workloads
 from cloudless.client.progress import ProgressEvent, ProgressKind
 from cloudless.core.loss_report import LossReport, QuorumOutcome, TaskOutcome, VolumeOutcome
@@ -50,7 +50,7 @@ __all__ = [  # noqa: RUF022
     "Runs", "AsyncRuns", "Run",
     "Tasks", "AsyncTasks", "Task", "ExecResult",
     "Nodes", "AsyncNodes", "Node", "LossReport", "QuorumOutcome", "TaskOutcome", "VolumeOutcome",
-    "Volumes", "AsyncVolumes", "Volume", "Standby",
+    "Volumes", "AsyncVolumes", "Volume", "UndoSnapshot", "Standby",
     "Backups", "AsyncBackups", "Backup",
     "Secrets", "AsyncSecrets", "Secret",
     "Images", "AsyncImages", "Image",

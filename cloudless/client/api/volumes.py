@@ -8,7 +8,13 @@ from datetime import datetime
 from cloudless.client.api.session import SessionBound
 from cloudless.client.api.standbys import Standby, to_standby
 from cloudless.client.api.timestamps import to_datetime
-from cloudless.client.operations.volumes import volume_lifecycle, volume_lookup, volume_move, volume_protection
+from cloudless.client.operations.volumes import (
+    volume_lifecycle,
+    volume_lookup,
+    volume_move,
+    volume_protection,
+    volume_undo,
+)
 from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.volumes.data_directory_selection import COPY
@@ -39,6 +45,21 @@ class Volume:
     created_at: datetime | None
     standby: Standby | None = None
     unacknowledged_failovers: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UndoSnapshot:
+    """The data of a protected volume before a release.
+
+    Attributes:
+        number: The number to pass to `revert`.
+        label: The release that followed the snapshot, such as `release 7`.
+        captured_at: The time at which the snapshot was taken.
+    """
+
+    number: int
+    label: str
+    captured_at: datetime
 
 
 class Volumes(SessionBound):
@@ -150,6 +171,7 @@ class Volumes(SessionBound):
     def move(self, name: str, node_id: str, *, namespace: str | None = None, timeout: float = 3600.0) -> Volume:
         """Move a volume to another node, and wait until the data is there. Its task is stopped during the move.
 
+        The task of a protected volume is stopped only for the transfer of the last changes.
         With a `timeout` of 0, the method does not wait.
 
         Raises:
@@ -161,6 +183,37 @@ class Volumes(SessionBound):
             volume_move.move_volume(client, namespace, name, node_id)
             if timeout:
                 volume_move.wait_moved(client, namespace, name, node_id, timeout)
+            return to_volume(_get_volume(client, namespace, name))
+
+    def snapshots(self, name: str, *, namespace: str | None = None) -> tuple[UndoSnapshot, ...]:
+        """Return the snapshots that were taken of a protected volume before recent releases, oldest first.
+
+        Raises:
+            NotFound: The volume does not exist.
+            Conflict: The volume is not protected, or its node is offline.
+        """
+        with self._session.operation() as client:
+            listed = volume_undo.list_undo_snapshots(client, *self._session.split_name(name, namespace))
+        return tuple(
+            UndoSnapshot(number=snapshot.number, label=snapshot.label, captured_at=to_datetime(snapshot.captured_at_ms))
+            for snapshot in listed
+        )
+
+    def revert(self, name: str, snapshot: int, *, namespace: str | None = None, timeout: float = 300.0) -> Volume:
+        """Revert a volume, and the volumes that were captured with it, to the snapshot with the given number.
+
+        The tasks restart, and the current data is kept as a copy. With a `timeout` of 0, the method does not wait.
+
+        Raises:
+            NotFound: The volume or the snapshot does not exist.
+            Conflict: The revert was rejected or has failed.
+            WaitTimeout: The revert has not finished after `timeout`. It continues.
+        """
+        with self._session.operation() as client:
+            namespace, name = self._session.split_name(name, namespace)
+            order = volume_undo.revert_volume(client, namespace, name, snapshot).order
+            if timeout:
+                volume_undo.wait_reverted(client, namespace, name, order, timeout)
             return to_volume(_get_volume(client, namespace, name))
 
     def delete(self, name: str, *, namespace: str | None = None, force: bool = False) -> None:

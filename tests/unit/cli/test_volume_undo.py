@@ -1,0 +1,60 @@
+"""`volume snapshots`, `volume revert`, and the wait of `node drain` for protected volumes."""
+
+import json
+
+import pytest
+
+from cloudless.client.transport import rpc_catalog as rpc
+from cloudless.rpc.v1 import node_pb2, objects_pb2, volume_pb2, workload_pb2
+from cloudless.rpc.v1 import volume_undo_pb2 as pb
+from tests.unit.cli.scripted_coordinator import FakeCoordinator
+from tests.unit.cli.test_commands import run
+
+SNAPSHOT = objects_pb2.UndoSnapshot(number=3, label="release 7", captured_at_ms=1_800_000_000_000)
+
+
+@pytest.fixture
+def coordinator():
+    fake = FakeCoordinator()
+    yield fake
+    fake.stop()
+
+
+def list_volume(**fields):
+    volume = {"namespace": "shop", "name": "db", "id": "v1", "node_id": "n1", "protection": {"interval_s": 10}}
+    return volume_pb2.ListVolumesResponse(volumes=[volume | fields])
+
+
+def test_snapshots_are_listed_with_their_releases(coordinator):
+    coordinator.answer(rpc.LIST_UNDO_SNAPSHOTS, pb.ListUndoSnapshotsResponse(snapshots=[SNAPSHOT]))
+    assert "release 7" in run(coordinator, "volume", "snapshots", "shop/db").stdout
+    assert json.loads(run(coordinator, "volume", "snapshots", "shop/db", "-o", "json").stdout)[0]["number"] == 3
+
+
+@pytest.mark.parametrize(("phase", "text"), [("COMPLETED", "was reverted"), ("FAILED", "was not reverted")])
+def test_a_revert_needs_a_confirmation_and_reports_its_result(coordinator, phase, text):
+    dry_runs, listed = [], list_volume(switch={"order": "o", "phase": f"SWITCH_PHASE_{phase}"})
+
+    def revert(request):
+        dry_runs.append(request.dry_run)
+        return pb.RevertVolumeResponse(volumes=listed.volumes, snapshot=SNAPSHOT, order="o")
+
+    coordinator.answer(rpc.REVERT_VOLUME, revert)
+    coordinator.answer(rpc.LIST_VOLUMES, listed)
+    assert "All later writes are undone" in run(coordinator, "volume", "revert", "shop/db", "3").stderr
+    result = run(coordinator, "volume", "revert", "shop/db", "3", "-y", "--wait")
+    assert dry_runs == [True, False]
+    assert text in result.stdout + result.stderr
+    assert (result.exit_code == 0) == (phase == "COMPLETED")
+
+
+def test_a_drain_waits_for_a_protected_volume_whose_task_has_stopped(coordinator):
+    node = node_pb2.Node(id="n1", phase="DRAINING", info={"volumes": [{"id": "v1", "pooled": True}]})
+    pending = [list_volume(move={"node_id": "n2", "incremental": True, "final_snapshot_id": "s"})]
+    coordinator.answer(rpc.UPDATE_NODE, node_pb2.UpdateNodeResponse(node=node))
+    coordinator.answer(rpc.GET_NODE, node_pb2.GetNodeResponse(node=node))
+    coordinator.answer(rpc.LIST_TASKS, workload_pb2.ListTasksResponse())
+    coordinator.answer(rpc.LIST_VOLUMES, lambda request: pending.pop() if pending else list_volume(node_id="n2"))
+    result = run(coordinator, "node", "drain", "n1", "--wait")
+    assert "waiting for volume shop/db (switching to n2)" in result.stderr
+    assert result.exit_code == 0
