@@ -1844,6 +1844,8 @@ class VolumeRecord(_message.Message):
     PROTECTION_FIELD_NUMBER: _builtins.int
     SWITCH_FIELD_NUMBER: _builtins.int
     FAILOVERS_FIELD_NUMBER: _builtins.int
+    UNDO_SNAPSHOTS_FIELD_NUMBER: _builtins.int
+    ADMITTED_RELEASES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it."""
@@ -1875,6 +1877,14 @@ class VolumeRecord(_message.Message):
     def failovers(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeFailover]:
         """The failovers that no user has acknowledged."""
 
+    @_builtins.property
+    def undo_snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___UndoSnapshot]:
+        """Oldest first. The node may have deleted some of the snapshots."""
+
+    @_builtins.property
+    def admitted_releases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The pending releases that no longer wait for a snapshot of this volume."""
+
     def __init__(
         self,
         *,
@@ -1892,10 +1902,12 @@ class VolumeRecord(_message.Message):
         protection: Global___VolumeProtection | None = ...,
         switch: Global___VolumeSwitch | None = ...,
         failovers: _abc.Iterable[Global___VolumeFailover] | None = ...,
+        undo_snapshots: _abc.Iterable[Global___UndoSnapshot] | None = ...,
+        admitted_releases: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move", "protection", b"protection", "restore", b"restore", "switch", b"switch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "failovers", b"failovers", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "protection", b"protection", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore", "switch", b"switch"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admitted_releases", b"admitted_releases", "agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "database", b"database", "failovers", b"failovers", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "protection", b"protection", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore", "switch", b"switch", "undo_snapshots", b"undo_snapshots"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2592,6 +2604,9 @@ class VolumeMove(_message.Message):
     COPIED_BYTES_FIELD_NUMBER: _builtins.int
     ORDERED_AT_MS_FIELD_NUMBER: _builtins.int
     FAULT_FIELD_NUMBER: _builtins.int
+    INCREMENTAL_FIELD_NUMBER: _builtins.int
+    FINAL_SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    FOR_DRAIN_FIELD_NUMBER: _builtins.int
     order: _builtins.str
     """Identifies the request. Volumes with the same value are moved together."""
     node_id: _builtins.str
@@ -2603,6 +2618,12 @@ class VolumeMove(_message.Message):
     ordered_at_ms: _builtins.int
     fault: _builtins.str
     """The reason why the move was aborted, leaving the volume on its original node. Empty while the move is active."""
+    incremental: _builtins.bool
+    """Set for a protected volume, which is copied as snapshots while its tasks keep running. Since 0.10."""
+    final_snapshot_id: _builtins.str
+    """The last snapshot of an incremental move. The tasks stop when this field is set."""
+    for_drain: _builtins.bool
+    """Whether the leader started the move to drain the volume's node."""
     def __init__(
         self,
         *,
@@ -2614,14 +2635,54 @@ class VolumeMove(_message.Message):
         copied_bytes: _builtins.int = ...,
         ordered_at_ms: _builtins.int = ...,
         fault: _builtins.str = ...,
+        incremental: _builtins.bool = ...,
+        final_snapshot_id: _builtins.str = ...,
+        for_drain: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "copied_bytes", b"copied_bytes", "fault", b"fault", "id", b"id", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "copied_bytes", b"copied_bytes", "fault", b"fault", "final_snapshot_id", b"final_snapshot_id", "for_drain", b"for_drain", "id", b"id", "incremental", b"incremental", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___VolumeMove: _TypeAlias = VolumeMove  # noqa: Y015
+
+@_typing.final
+class UndoSnapshot(_message.Message):
+    """A snapshot of a protected volume that was taken before a release. Since 0.10."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NUMBER_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    SOURCE_ID_FIELD_NUMBER: _builtins.int
+    CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
+    LABEL_FIELD_NUMBER: _builtins.int
+    number: _builtins.int
+    """Identifies the snapshot for users. Later snapshots of a volume have higher numbers."""
+    id: _builtins.str
+    """Identifies the snapshot on the node. Volumes that were captured together have the same ID."""
+    source_id: _builtins.str
+    """The ID of the directory that was captured."""
+    captured_at_ms: _builtins.int
+    label: _builtins.str
+    """Describes the release."""
+    def __init__(
+        self,
+        *,
+        number: _builtins.int = ...,
+        id: _builtins.str = ...,
+        source_id: _builtins.str = ...,
+        captured_at_ms: _builtins.int = ...,
+        label: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured_at_ms", b"captured_at_ms", "id", b"id", "label", b"label", "number", b"number", "source_id", b"source_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UndoSnapshot: _TypeAlias = UndoSnapshot  # noqa: Y015
 
 @_typing.final
 class HeldVolume(_message.Message):
