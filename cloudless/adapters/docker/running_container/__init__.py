@@ -1,1 +1,1 @@
-"""Operations that users request on the container of a running task. The agent imports them on first use."""
+"""Access the container of a running task. The agent imports the operations that users request on first use."""
