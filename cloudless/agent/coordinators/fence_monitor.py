@@ -2,6 +2,9 @@
 
 The agent and the watchdog enforce the same deadlines. A renewal takes effect in the agent only after the watchdog has
 received it. The agent can therefore attribute every stop by the watchdog to the fence, and resumes the task later.
+
+A fence that is added to an existing task is *pending* until the node has a recent lease, so that adding the fence does
+not stop the task. A pending fence is neither enforced nor acknowledged.
 """
 
 from __future__ import annotations
@@ -52,6 +55,7 @@ class FenceMonitor(FenceHooks):
         self._pinged_s = -math.inf
         self._deadlines: dict[str, FenceDeadline] = {}
         self._acknowledged: dict[str, VolumeFence] = {}
+        self._pending: set[str] = set()
         self._posted: set[tuple[str, int]] = set()
         self._watchdog_error = ""
         self._sending = asyncio.Lock()
@@ -72,13 +76,16 @@ class FenceMonitor(FenceHooks):
 
     # --- hooks of the task runner ---
 
-    def after_step(self, task: LocalTask) -> None:
-        if task.desired.fence is not None:
+    def after_step(self, before: LocalTask, after: LocalTask) -> None:
+        if after.desired.fence is not None:
             self._in_use.set()
+            if before.desired.fence is None:
+                self._pending.add(after.id)
 
     def has_expired(self, task: LocalTask) -> bool:
-        fence = task.desired.fence
-        return fence is not None and self._clock.monotonic_s() >= self._get_deadline(task, fence).stop_at_s
+        if (fence := task.desired.fence) is None or task.id in self._pending:
+            return False
+        return self._clock.monotonic_s() >= self._get_deadline(task, fence).stop_at_s
 
     def limit_grace_s(self, task: LocalTask, grace_s: float) -> float:
         if (fence := task.desired.fence) is None:
@@ -86,14 +93,17 @@ class FenceMonitor(FenceHooks):
         return max(0.0, min(grace_s, self._get_deadline(task, fence).kill_at_s - self._clock.monotonic_s()))
 
     def awaits_lease(self, task: LocalTask) -> bool:
+        if (fence := task.desired.fence) is None:  # a user may have failed the volume over while the host was off
+            return bool(task.desired.protected_volume_ids) and not self._lease.applied_revision
         # A saved lease permits no start, because the previous agent process may have crashed before it journaled the
         # assignments on which that lease depended.
-        fence = task.desired.fence
-        return fence is not None and self._clock.monotonic_s() >= self._lease.renewed_s + fence.stop_after_s
+        return self._clock.monotonic_s() >= self._lease.renewed_s + fence.stop_after_s
 
     async def find_start_blocker(self, task: LocalTask) -> str:
         if self.awaits_lease(task):
             return NO_LEASE
+        if task.desired.fence is None:
+            return ""
         await self._update_watchdog()
         return self._watchdog_error
 
@@ -121,7 +131,9 @@ class FenceMonitor(FenceHooks):
 
     async def _update_watchdog(self) -> None:
         async with self._sending:
-            fenced = self._list_fenced()
+            if self._clock.monotonic_s() < self._lease.renewed_s + PING_AFTER_S:
+                self._pending.clear()
+            fenced = [(task, fence) for task, fence in self._list_fenced() if task.id not in self._pending]
             deadlines = [self._extend(build_deadline(task, fence, self._renewed_s)) for task, fence in fenced]
             try:
                 await self._send_deadlines(deadlines)

@@ -67,7 +67,7 @@ class TaskHooks(StartHook):
 class FenceHooks:
     """The calls through which the runner enforces volume fences. `coordinators.fence_monitor` implements them."""
 
-    def after_step(self, task: LocalTask) -> None:
+    def after_step(self, before: LocalTask, after: LocalTask) -> None:
         """Handle a change of a task."""
 
     def has_expired(self, task: LocalTask) -> bool:
@@ -79,7 +79,7 @@ class FenceHooks:
         return grace_s
 
     def awaits_lease(self, task: LocalTask) -> bool:
-        """Return whether the task's next attempt must wait until the node has a lease."""
+        """Return whether the task's next attempt must wait for a lease or, without a fence, for assignments."""
         return False
 
     async def find_start_blocker(self, task: LocalTask) -> str:

@@ -487,7 +487,7 @@ class TaskRunner:
         self._hooks.after_step(after)
         self._logs.after_step(after)
         self._sidecars.after_step(after)
-        self.fences.after_step(after)
+        self.fences.after_step(before, after)
         self._prefetcher.update(after)
         for action in actions:
             self._execute_action(after, action)
@@ -572,7 +572,7 @@ class TaskRunner:
 
     async def _find_fence_blocker(self, task_id: str) -> str:
         task = self._tasks.get(task_id)
-        if task is None or task.desired.fence is None:
+        if task is None or not (task.desired.fence or task.desired.protected_volume_ids):
             return ""
         blocker = await self.fences.find_start_blocker(task)
         async with self._lock(task_id):  # a stop that arrived together with the lease must take effect first

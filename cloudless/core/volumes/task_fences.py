@@ -28,7 +28,7 @@ def build_fence(volumes: Iterable[VolumeRecord]) -> VolumeFence | None:
 
 
 def plan_fence_updates(view: View) -> tuple[Change, ...]:
-    """Plan to add, change or remove the fences of active tasks after the protection of their volumes has changed.
+    """Plan to update `fence` and `protected_volume_ids` of active tasks after a volume's protection has changed.
 
     A task that mounts a former directory of a volume keeps its fence.
     """
@@ -42,13 +42,18 @@ def plan_fence_updates(view: View) -> tuple[Change, ...]:
         for task in (view.tasks[task_id] for task_id in sorted(view.tasks_on(node_id))):
             volume_ids = set(task.desired.volume_ids.values())
             if volume_ids and task.active and volume_ids <= volumes.keys():
-                changes.append(_plan_update(task, [volumes[id] for id in sorted(volume_ids)], view.revision))
+                changes.append(_plan_update(view, task, [volumes[id] for id in sorted(volume_ids)]))
     return tuple(change for change in changes if change is not None)
 
 
-def _plan_update(task: Task, volumes: list[StoredVolume], revision: int) -> Change | None:
-    fence, existing = build_fence(volume.record for volume in volumes), task.desired.fence
-    if fence == (existing and VolumeFence(stop_after_s=existing.stop_after_s, stop_grace_s=existing.stop_grace_s)):
+def _plan_update(view: View, task: Task, volumes: list[StoredVolume]) -> Change | None:
+    records = [volume.record for volume in volumes]
+    updated = replace(
+        task.desired,
+        fence=_update_fence(task.desired.fence, build_fence(records), view.revision),
+        protected_volume_ids=_update_protected_ids(view, task, records),
+    )
+    if updated == task.desired:
         return None
     key = keys.task_desired(task.id)
     unchanged_volumes = (
@@ -56,7 +61,24 @@ def _plan_update(task: Task, volumes: list[StoredVolume], revision: int) -> Chan
         for volume in volumes
     )
     return Change(
-        puts=(PutRecord(key, replace(task.desired, fence=replace(fence, revision=revision) if fence else None)),),
+        puts=(PutRecord(key, updated),),
         preconditions=(Precondition(key, task.desired_revision), *unchanged_volumes),
-        reason=f"{'set' if fence else 'remove'} the volume fence of task {task.id}",
+        reason=f"update the volume protection of task {task.id}",
     )
+
+
+def _update_fence(existing: VolumeFence | None, required: VolumeFence | None, revision: int) -> VolumeFence | None:
+    if required is None:
+        return None
+    if existing and (existing.stop_after_s, existing.stop_grace_s) == (required.stop_after_s, required.stop_grace_s):
+        return existing
+    return replace(required, revision=revision)
+
+
+def _update_protected_ids(view: View, task: Task, volumes: list[VolumeRecord]) -> tuple[str, ...]:
+    """Add only directories that are already in the pool. The conversion of any other directory replaces the task."""
+    existing, node = task.desired.protected_volume_ids, view.nodes.get(task.desired.node_id)
+    protected = {volume.id for volume in volumes if volume.protection is not None}
+    directories = node.info.volumes if protected and node is not None and node.info is not None else ()
+    pooled = (directory.id for directory in directories if directory.pooled)
+    return tuple(volume_id for volume_id in dict.fromkeys((*existing, *pooled)) if volume_id in protected)

@@ -179,3 +179,29 @@ async def test_a_start_that_outlasts_the_lease_is_postponed_even_for_a_run(tmp_p
         assert agent.machine.starts == 1
         await agent.stay_in_contact(3)
         assert agent.report("migration").state is TaskState.RUNNING
+
+
+@virtually
+async def test_adding_a_fence_does_not_stop_a_task_whose_node_has_no_lease_yet(tmp_path):
+    async with run_agent(tmp_path, replace(DB, fence=None)) as agent:
+        await CLOCK.sleep(60)
+        agent.assign(DB)
+        await CLOCK.sleep(3)
+        assert agent.report("db").fence is None
+        await agent.stay_in_contact(3)
+        assert (agent.report("db").fence, agent.executor.signaled_s) == (FENCE, {})
+
+
+@virtually
+async def test_after_a_reboot_a_protected_task_without_a_fence_waits_for_its_assignment(tmp_path):
+    always = RestartPolicy(condition=RestartCondition.ALWAYS)
+    task = replace(build_task("db", ports=(), restart_policy=always), protected_volume_ids=("v1",))
+    async with run_agent(tmp_path, task) as first:
+        pass
+    first.machine.end("db", 1, signal_number=9)
+    async with run_agent(tmp_path, previous=first, boot_id="boot-2") as agent:
+        await CLOCK.sleep(600)
+        assert agent.machine.starts == 1
+        agent.assign(task)
+        await CLOCK.sleep(3)
+        assert agent.state is TaskState.RUNNING

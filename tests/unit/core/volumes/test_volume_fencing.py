@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys
-from cloudless.core.model import Desired, FailoverMode, TaskState, VolumeProtection, VolumeRecord
+from cloudless.core.model import Desired, FailoverMode, HeldVolume, TaskState, VolumeProtection, VolumeRecord
 from cloudless.core.plan import Change
 from cloudless.core.volumes.task_fences import build_fence, plan_fence_updates
 from cloudless.core.volumes.volume_fencing import NodeOutage, find_fence_wait
@@ -79,3 +79,11 @@ def test_a_replaced_node_needs_a_confirmation():
     cluster = build_cluster()
     cluster.add_node("n1", agent_id="a2")
     assert find_wait(cluster).needs_confirmation
+
+
+def test_a_running_task_follows_the_protection_of_a_pooled_volume():
+    cluster = build_cluster()
+    cluster.add_node("n1", volumes=(HeldVolume(id="v1", namespace="default", name="data", pooled=True),))
+    for protection, expected in ((VolumeProtection(), ("v1",)), (None, ())):
+        update_volume(cluster, protection=protection)
+        assert cluster.machine.tasks["db"].desired.protected_volume_ids == expected
