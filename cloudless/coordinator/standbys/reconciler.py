@@ -9,9 +9,11 @@ from contextlib import suppress
 from cloudless.coordinator.standbys.group_supervisor import GroupSupervisor
 from cloudless.coordinator.standbys.jobs import StandbyContext
 from cloudless.coordinator.standbys.lag_tracker import LagTracker
+from cloudless.coordinator.standbys.move_runner import MoveRunner
 from cloudless.coordinator.standbys.outage_timer import OutageTimer
 from cloudless.coordinator.standbys.pool_sweeper import PoolSweeper
 from cloudless.coordinator.standbys.switch_runner import SwitchRunner
+from cloudless.coordinator.standbys.undo_snapshotter import UndoSnapshotter
 from cloudless.core.keys import Kind
 from cloudless.core.plan import Change
 from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, list_protected_groups
@@ -32,6 +34,8 @@ class StandbyReconciler:
         self._lags = lags
         self._outages = outages
         self._switch_runner = SwitchRunner(context, self._observe)
+        self._moves = MoveRunner(context)
+        self._undo = UndoSnapshotter(context)
         self._sweeper = PoolSweeper(context)
         self._supervisors: dict[tuple[str, ...], GroupSupervisor] = {}
         self._groups: Sequence[VolumeGroup] | None = None
@@ -56,7 +60,7 @@ class StandbyReconciler:
     def _apply(self, applied: Applied) -> None:
         if applied.kinds & _GROUP_KINDS:
             self._groups = None
-        if self._switches or applied.kinds & _RELEVANT_KINDS:
+        if self._switches or self._moves.is_active or applied.kinds & _RELEVANT_KINDS:
             self._context.wake.set()
 
     def _reconcile(self) -> list[Change | None]:
@@ -68,6 +72,8 @@ class StandbyReconciler:
         return [
             *self._switch_runner.reconcile(self._switches),
             *(self._supervisors[group.ids].reconcile(group, self._observe(group)) for group in self._groups),
+            *self._moves.reconcile(self._groups),
+            *self._undo.reconcile(self._groups),
             *plan_retirements(view),
         ]
 

@@ -12,6 +12,7 @@ from cloudless.core.plan import Change
 from cloudless.core.standbys.groups import VolumeGroup
 from cloudless.core.standbys.switch_records import abort_switch, get_switch
 from cloudless.core.standbys.switch_steps import SwitchFacts, plan_switch_step
+from cloudless.core.standbys.undo_snapshots import find_source_id
 from cloudless.errors import CloudlessError, Unavailable
 
 ATTEMPTS_MAX = 5
@@ -76,7 +77,7 @@ class SwitchRunner:
             database=record.database,
             pooled=True,
         )
-        await storage.clone(disk, record.id, switch.snapshot_id, directory)
+        await storage.clone(disk, find_source_id(record, switch.snapshot_id), switch.snapshot_id, directory)
 
 
 def _build_key(group: VolumeGroup) -> tuple[str, str, SwitchPhase]:
