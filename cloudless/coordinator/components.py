@@ -85,6 +85,7 @@ from cloudless.coordinator.controllers.service_addresses import AddressControlle
 from cloudless.coordinator.controllers.standbys import StandbyController
 from cloudless.coordinator.controllers.volume_backups import VolumeBackupController
 from cloudless.coordinator.controllers.volume_mover import VolumeMover
+from cloudless.coordinator.controllers.volume_protection import ProtectionController
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
 from cloudless.coordinator.election.failover_trace import FailoverTrace
 from cloudless.coordinator.election.leadership import RESIGN_TIMEOUT_S, Leadership, LeadershipSettings
@@ -119,7 +120,6 @@ from cloudless.coordinator.recovery.process_restart import SHUTDOWN_TIMEOUT_S, r
 from cloudless.coordinator.recovery.replica_watchdog import ReplicaWatchdog
 from cloudless.coordinator.recovery.task_supervision import supervise_task
 from cloudless.coordinator.standbys.fence_updater import FenceUpdater
-from cloudless.coordinator.standbys.protection_controller import ProtectionController
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.expiry_leases import RecordLeases
 from cloudless.coordinator.state.group_commit import Committer

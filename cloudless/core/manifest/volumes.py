@@ -11,10 +11,10 @@ from cloudless.core.keys import PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.manifest.fields.value_types import TextMap
 from cloudless.core.manifest.names import check_unique_name
 from cloudless.core.model import Volume
+from cloudless.core.model.storage.protection_limits import check_max_lag
 from cloudless.core.redaction import is_secret_name
 from cloudless.core.tasks.network_drives import LOCAL, SLOT, find_flags
 from cloudless.core.text.field_reader import Fields, quote
-from cloudless.core.volumes.protection_settings import check_max_lag
 
 PATH_LENGTH_MAX = 4_096
 OPTIONS_MAX = 32

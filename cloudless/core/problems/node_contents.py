@@ -21,7 +21,7 @@ class NodeContents:
     """The active tasks and the volumes of one node.
 
     `hidden_volumes` counts the volumes in namespaces that the caller may not see. They are not listed in `volumes`.
-    `backed_up` lists those of `volumes` that have a backup, and `replicated` those that have a complete standby.
+    `backed_up` lists those of `volumes` that have a backup, and `replicated` lists the volumes with a standby.
     """
 
     tasks: tuple[TaskDesired, ...] = ()

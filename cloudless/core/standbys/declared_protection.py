@@ -31,7 +31,7 @@ def plan_declared_protections(view: View) -> list[Change]:
 
 
 def require_consistent_with_manifests(view: View, group: VolumeGroup, settings: VolumeProtection | None) -> None:
-    """Raise Conflict if the leader would immediately replace a user's settings with those of a manifest."""
+    """Raise Conflict if the leader would immediately replace a user's settings with a manifest's settings."""
     if apply_declarations(view, group.namespace, group.names, settings) != settings:
         workloads = dict(list_declarations(view, group.namespace, group.names))
         raise Conflict(

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from cloudless.core.model import FailoverMode, SwitchKind, SwitchPhase, VolumeFence, VolumeProtection, VolumeRecord
+from cloudless.core.model.storage.protection_limits import RANGES_S, check_max_lag, fit_max_lag_s
 from cloudless.core.plan import Change
 from cloudless.core.standbys.declared_protection import require_consistent_with_manifests, require_pool
 from cloudless.core.standbys.groups import VolumeGroup, find_volume_group, is_pooled, list_group_tasks
@@ -19,7 +20,6 @@ from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.drive_fencing import DRIFT
 from cloudless.core.volumes.network_drive_volumes import list_drive_volumes
 from cloudless.core.volumes.protection_declarations import apply_declarations
-from cloudless.core.volumes.protection_settings import RANGES_S, check_max_lag, fit_max_lag_s
 from cloudless.core.volumes.restore_state import find_restore
 from cloudless.core.volumes.standby_state import find_standby, find_switch, require_no_switch
 from cloudless.core.volumes.volume_fencing import fence_duration_s

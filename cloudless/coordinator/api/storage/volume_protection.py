@@ -11,6 +11,7 @@ from cloudless.coordinator.api.state_access import WriteDecision, serialize_requ
 from cloudless.coordinator.api.storage.standby_messages import add_standbys
 from cloudless.coordinator.api.storage.volumes import check_volume_revision, parse_volume_ref, to_volume_message
 from cloudless.core.model import FailoverMode, VolumeRecord
+from cloudless.core.model.storage.protection_limits import RANGES_S
 from cloudless.core.model.storage.standby import STANDBY_FEATURE_LEVEL
 from cloudless.core.plan import Change
 from cloudless.core.standbys import protection_requests
@@ -18,7 +19,6 @@ from cloudless.core.standbys.failover import FailoverPlan, plan_failover
 from cloudless.core.standbys.standby_choice import check_workloads
 from cloudless.core.standbys.switch_records import get_switch
 from cloudless.core.state import View
-from cloudless.core.volumes.protection_settings import RANGES_S
 from cloudless.core.volumes.status import list_volumes
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc.v1 import volume_protection_pb2 as pb

@@ -8,9 +8,9 @@ import pytest
 
 from cloudless.coordinator.api.storage.volume_protection import ProtectionHandlers
 from cloudless.coordinator.api.storage.volumes import VolumeHandlers
+from cloudless.coordinator.controllers.volume_protection import ProtectionController
 from cloudless.coordinator.metrics_collector import collect_standby_metrics
 from cloudless.coordinator.problems.monitor import ProblemMonitor
-from cloudless.coordinator.standbys.protection_controller import ProtectionController
 from cloudless.core import keys
 from cloudless.core.problems.standby_problems import find_standby_problems
 from cloudless.errors import Conflict, InvalidSpec, NotFound

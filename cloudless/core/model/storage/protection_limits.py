@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cloudless.core.model import VolumeProtection
+from cloudless.core.model.storage.standby import VolumeProtection
 
 RANGES_S = {
     "interval_s": (1.0, 3_600.0),

@@ -43,7 +43,7 @@ class ProtectionController:
             stop_listening()
 
     async def _run_while_in_use(self, committer: Committer) -> None:
-        from cloudless.coordinator.standbys.standby_events import StandbyEvents
+        from cloudless.coordinator.controllers.standby_events import StandbyEvents
         from cloudless.core.standbys.declared_protection import plan_declared_protections
 
         events = StandbyEvents(self._replica.machine, self._clock.wall_ms())
