@@ -25,7 +25,7 @@ def snapshots(name: str) -> None:
 
     options = current()
     with options.client() as client:
-        listed = list_undo_snapshots(client, *options.target(name))
+        listed = list_undo_snapshots(client, *options.target(name), read=options.read())
     show_list(options, UNDO_SNAPSHOTS, listed, f"Volume {name} has no snapshots. The next release creates a snapshot.")
 
 

@@ -21,7 +21,15 @@ from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.keys import Kind
 from cloudless.core.plan import Change
 from cloudless.core.state import Applied
-from cloudless.core.volumes.moves import MovePlan, Transfer, abort_move, find_active_moves, plan_moves, record_progress
+from cloudless.core.volumes.moves import (
+    PROGRESS_STEP,
+    MovePlan,
+    Transfer,
+    abort_move,
+    find_active_moves,
+    plan_moves,
+    record_progress,
+)
 from cloudless.core.volumes.volume_lookup import find_move, find_volume
 from cloudless.errors import CloudlessError
 from cloudless.ports import Clock
@@ -32,8 +40,6 @@ RETRY_DELAY_S = 2.0
 """Delay after the first failed copy. The delay doubles after each further failure."""
 POLL_PERIOD_S = 2.0
 POLL_INTERVAL_MIN_S = 0.1
-PROGRESS_STEP = 0.1
-"""The fraction of a volume that must be copied between two progress updates."""
 
 
 class Copier(Protocol):

@@ -6,7 +6,6 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from cloudless.coordinator.controllers.volume_mover import PROGRESS_STEP
 from cloudless.coordinator.standbys.jobs import Job, StandbyContext, describe_failure
 from cloudless.coordinator.standbys.move_copy import MoveCopy, build_move_snapshot_id
 from cloudless.core.plan import Change
@@ -18,7 +17,7 @@ from cloudless.core.standbys.incremental_moves import (
     plan_final_phase,
     plan_move_end,
 )
-from cloudless.core.volumes.moves import abort_move, get_move, record_progress
+from cloudless.core.volumes.moves import PROGRESS_STEP, abort_move, get_move, record_progress
 from cloudless.core.volumes.volume_lookup import find_move
 from cloudless.errors import Conflict
 

@@ -28,6 +28,9 @@ from cloudless.core.volumes.deletions import schedule_deletion
 from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_move, monotonic_timestamp_ms
 
+PROGRESS_STEP = 0.1
+"""The fraction of a volume that must be copied between two progress updates."""
+
 
 @dataclass(frozen=True, slots=True)
 class Transfer:

@@ -58,6 +58,7 @@ ARGUMENTS = {
     "task stop": "web --no-wait",
     "token create": "--role viewer --description Zoë",
     "volume move": "web --cancel",
+    "volume revert": "web 1",
     "workload apply": "-f wéb.yaml",
     "workload delete": "-f wéb.yaml",
     "workload init": "web --image nginx -e OWNER=Zoë -f -",

@@ -11,14 +11,17 @@ from cloudless.client.transport.sync_client import Client
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1 import volume_undo_pb2 as pb
-from cloudless.rpc.v1.common_pb2 import WriteOptions
+from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 NUMBER_MAX = 2**31 - 1
 
 
-def list_undo_snapshots(client: Client, namespace: str, name: str) -> list[objects_pb2.UndoSnapshot]:
-    return list(client.call(LIST_UNDO_SNAPSHOTS, pb.ListUndoSnapshotsRequest(namespace=namespace, name=name)).snapshots)
+def list_undo_snapshots(
+    client: Client, namespace: str, name: str, *, read: ReadOptions | None = None
+) -> list[objects_pb2.UndoSnapshot]:
+    request = pb.ListUndoSnapshotsRequest(read=read, namespace=namespace, name=name)
+    return list(client.call(LIST_UNDO_SNAPSHOTS, request).snapshots)
 
 
 def revert_volume(
