@@ -33,6 +33,9 @@ def list_predecessors(task: TaskDesired, tasks: Mapping[str, LocalTask]) -> tupl
     previous = max(earlier, key=lambda other: (other.desired.created_at_ms, other.id), default=None)
     if previous is None or not is_final(previous.state) or previous.desired.spec != task.spec:
         return (task.id,)
+    if not set(task.protected_volume_ids) <= set(previous.desired.volume_ids.values()):
+        # After a failover, move or revert, the files are outdated, and copying them would prolong the downtime.
+        return (task.id,)
     continues = task.resumes or previous.desired.task_generation == task.task_generation
     return (task.id, previous.id) if continues else (task.id,)
 
