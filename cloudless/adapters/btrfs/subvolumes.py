@@ -5,7 +5,6 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
-import shutil
 import stat
 import struct
 from collections.abc import Iterator
@@ -14,6 +13,7 @@ from pathlib import Path
 
 _SUBVOL_CREATE, _SNAP_DESTROY, _SNAP_CREATE_V2 = 0x5000940E, 0x5000940F, 0x50009417
 _ARGUMENTS, _ARGUMENTS_V2 = struct.Struct("8x4088s"), struct.Struct("q8xQ32x4040s")
+_GET_SUBVOL_ROOTREF, _ROOTREF_ARGUMENTS = 0xD000943D, struct.Struct("4088xB7x")
 _READ_ONLY = 2
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _SUBVOLUME_INODE = 256
@@ -28,6 +28,17 @@ def is_subvolume(path: Path) -> bool:
     return stat.S_ISDIR(status.st_mode) and status.st_ino == _SUBVOLUME_INODE
 
 
+def has_nested_subvolumes(subvolume: Path) -> bool:
+    """Return whether a subvolume contains other subvolumes, which appear as empty directories in its snapshots."""
+    try:
+        result = call_ioctl(subvolume, _GET_SUBVOL_ROOTREF, bytes(_ROOTREF_ARGUMENTS.size))
+    except OSError as error:
+        if error.errno not in (errno.EOVERFLOW, errno.ENOTTY):  # too many results, or a kernel before Linux 4.18
+            raise
+        return any(_find_nested_subvolumes(subvolume))
+    return bool(_ROOTREF_ARGUMENTS.unpack(result)[0])
+
+
 def create_subvolume(path: Path) -> None:
     call_ioctl(path.parent, _SUBVOL_CREATE, _ARGUMENTS.pack(os.fsencode(path.name)))
 
@@ -39,13 +50,25 @@ def create_snapshot(source: Path, target: Path, *, read_only: bool) -> None:
         call_ioctl(target.parent, _SNAP_CREATE_V2, arguments)
 
 
+def clone_recursively(source: Path, target: Path) -> None:
+    """Take writable snapshots of a subvolume and its nested subvolumes. Nothing may write to the source."""
+    create_snapshot(source, target, read_only=False)
+    if has_nested_subvolumes(source):
+        for nested in _find_nested_subvolumes(source):
+            placeholder = target / nested.relative_to(source)
+            placeholder.rmdir()
+            clone_recursively(nested, placeholder)
+
+
 def delete_subvolume(path: Path) -> None:
     """Delete a subvolume if it exists. Btrfs frees the space later, in the background."""
     try:
         call_ioctl(path.parent, _SNAP_DESTROY, _ARGUMENTS.pack(os.fsencode(path.name)))
     except OSError as error:
         if error.errno == errno.ENOTEMPTY:  # a task has created a nested subvolume
-            shutil.rmtree(path)
+            for nested in _find_nested_subvolumes(path):
+                delete_subvolume(nested)
+            call_ioctl(path.parent, _SNAP_DESTROY, _ARGUMENTS.pack(os.fsencode(path.name)))
         elif error.errno != errno.ENOENT:
             raise
 
@@ -60,6 +83,19 @@ def call_ioctl(directory: Path, request: int, arguments: bytes) -> bytes:
             number = ctypes.get_errno()
             raise OSError(number, os.strerror(number), str(directory))
     return bytes(buffer)
+
+
+def _find_nested_subvolumes(subvolume: Path) -> Iterator[Path]:
+    """Yield the subvolumes whose parent is `subvolume`. This reads all of its directories."""
+    pending = [subvolume]
+    while pending:
+        with os.scandir(pending.pop()) as entries:
+            directories = [Path(entry) for entry in entries if entry.is_dir(follow_symlinks=False)]
+        for directory in directories:
+            if is_subvolume(directory):
+                yield directory
+            else:
+                pending.append(directory)
 
 
 @contextmanager

@@ -13,7 +13,8 @@ from cloudless.core.model.node_condition import POOL_BROKEN, POOL_FULL, NodeCond
 from cloudless.errors import CloudlessError
 from cloudless.ports import Clock
 
-CHECK_PERIOD_S = 1.0
+CHECK_PERIOD_S = 0.25
+"""A task can write into the page cache at more than a gigabyte per second."""
 RETRY_PERIOD_S = 10.0
 CHECK_TIMEOUT_S = 60.0
 _FULL = NodeCondition(

@@ -7,7 +7,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from cloudless.adapters.btrfs.subvolumes import create_snapshot, delete_subvolume, is_subvolume
+from cloudless.adapters.btrfs.subvolumes import create_snapshot, delete_subvolume, has_nested_subvolumes, is_subvolume
 from cloudless.adapters.volume_backups.tree_sync import remove_tree
 from cloudless.agent.pool.conversion import VolumeConverter
 from cloudless.agent.pool.volume_operations import VolumeOperations, run_to_completion
@@ -41,15 +41,22 @@ class PooledVolumes:
         volume = self._volumes.get(volume_id)
         if not volume.pooled:
             raise Conflict(f"volume {volume.name} has not been moved into the node's pool yet")
+        subvolume = self.pool.subvolumes_dir / volume_id
         async with self._operations.lock(volume_id):
             await self._volumes.open_volume(volume)
+            if await asyncio.to_thread(has_nested_subvolumes, subvolume):
+                raise Conflict(
+                    f"a snapshot of volume {volume.name} would be incomplete, because the volume contains nested "
+                    "Btrfs subvolumes",
+                    hint="replace them with ordinary directories, or unprotect the volume and use volume backups",
+                )
         for entry in await self._images.locate_unmigrated(volume_id) if self._images else ():
             raise Conflict(
                 f"a snapshot of volume {volume.name} would be incomplete, because the data in {entry.path} is still "
                 f"stored in Docker volume {entry.short_name}",
                 hint=f"restart task {entry.task_id} to migrate the data",
             )
-        return self.pool.subvolumes_dir / volume_id
+        return subvolume
 
     async def convert(self, volume_id: str, *, final: bool) -> None:
         await self.converter.convert(volume_id, final=final)

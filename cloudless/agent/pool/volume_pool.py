@@ -11,18 +11,20 @@ import os
 import secrets
 import threading
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
 from loguru import logger
 
+from cloudless.adapters.btrfs.free_space import measure_btrfs_space
 from cloudless.adapters.btrfs.pool_file import PoolFile
 from cloudless.adapters.btrfs.subvolumes import delete_subvolume
 from cloudless.adapters.btrfs.support import check_pool_support, is_on_btrfs
 from cloudless.adapters.host.disk_stats import measure_space
 from cloudless.adapters.host.durable_files import sync_filesystem, write_durably
-from cloudless.agent.pool.pool_space import PoolSpace
+from cloudless.agent.pool.pool_space import GROWTH_UNIT_BYTES, PoolSpace
 from cloudless.agent.state.pool_layout import POOL, POOL_FILE, POOL_ID, POOL_STAGING, SNAPSHOTS, SUBVOLUMES, has_pool
 from cloudless.core.unit_formatting import size
 from cloudless.errors import Conflict, ExecutorUnavailable, InsufficientDiskSpace
@@ -46,8 +48,9 @@ class VolumePool:
         self._on_created = on_created
         self._is_open = False
         self._growth_error = ""
-        # These are thread locks, because a thread keeps running after its caller has been canceled.
-        self._mount_lock, self._growth_lock = threading.Lock(), threading.Lock()
+        self._mount_lock = threading.Lock()  # a thread keeps running after its caller has been canceled
+        # Heavy writes can block all shared threads in syncs, exactly when the pool must grow.
+        self._growth_thread = ThreadPoolExecutor(1, "pool-growth")
 
     @property
     def is_native(self) -> bool:
@@ -84,11 +87,11 @@ class VolumePool:
 
     async def grow(self, needed_bytes: int = 0) -> PoolSpace:
         """Grow the pool file if that is necessary and possible, and return the resulting space."""
-        return await self._call(lambda: self._grow(needed_bytes))
+        return await self._call(lambda: self._grow(needed_bytes), self._growth_thread)
 
-    async def _call(self, operation: Callable[[], T]) -> T:
+    async def _call(self, operation: Callable[[], T], thread: ThreadPoolExecutor | None = None) -> T:
         try:
-            return await asyncio.to_thread(operation)
+            return await asyncio.get_running_loop().run_in_executor(thread, operation)
         except OSError as error:
             raise ExecutorUnavailable(
                 f"the volume pool {self.path} is unavailable: {error.strerror or error}",
@@ -144,24 +147,27 @@ class VolumePool:
 
     def _measure(self) -> PoolSpace:
         if self.is_native:
-            return PoolSpace(measure_space(self.path), self._reserve_bytes)
-        disk, file = measure_space(self._file.path), measure_space(self.path)
+            return PoolSpace(measure_btrfs_space(self.path), self._reserve_bytes)
+        disk, file = measure_space(self._file.path), measure_btrfs_space(self.path)
         return PoolSpace(disk, self._reserve_bytes, file, self._file.measure_unassigned())
 
     def _grow(self, needed_bytes: int) -> PoolSpace:
         self._open()
-        with self._growth_lock:
-            space = self._measure()
-            if space.file is None:
-                return space
-            try:
-                self._file.fill_holes(space.growable_bytes)
-                if growth_bytes := space.plan_growth(needed_bytes):
-                    self._file.grow(space.file.total_bytes + growth_bytes)
-                    logger.info("enlarged the volume pool to {}", size(space.file.total_bytes + growth_bytes))
-                self._growth_error = ""
-            except OSError as error:
-                if not self._growth_error:
-                    logger.warning("cannot enlarge the volume pool: {}", error)
-                self._growth_error = str(error.strerror or error)
-            return self._measure()
+        space = self._measure()
+        if space.file is None:
+            return space
+        try:
+            self._file.fill_holes(space.growable_bytes)
+            planned_bytes = space.file.total_bytes + space.plan_growth(needed_bytes)
+            # After a crash during growth, the file is larger than its file system, and may have filled the disk.
+            size_bytes = max(planned_bytes, self._file.path.stat().st_size)
+            if size_bytes >= space.file.total_bytes + GROWTH_UNIT_BYTES:
+                self._file.grow(size_bytes)
+                logger.info("enlarged the volume pool to {}", size(size_bytes))
+                space = self._measure()
+            self._growth_error = ""
+        except OSError as error:
+            if not self._growth_error:
+                logger.warning("cannot enlarge the volume pool: {}", error)
+            self._growth_error = str(error.strerror or error)
+        return space

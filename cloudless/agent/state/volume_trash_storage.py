@@ -170,11 +170,11 @@ class TrashFiles:
 
     def _restore_subvolume(self, deleted: HeldVolume, restored: HeldVolume) -> None:
         """Restore a volume in the pool from a snapshot. Creating the symlink is the commit point."""
-        from cloudless.adapters.btrfs.subvolumes import create_snapshot, delete_subvolume
+        from cloudless.adapters.btrfs.subvolumes import clone_recursively, delete_subvolume
 
         staging = self._data_dir / POOL_STAGING / f"undelete-{restored.id}"
         delete_subvolume(staging)
-        create_snapshot(self._data_dir / SUBVOLUMES / deleted.id, staging, read_only=False)
+        clone_recursively(self._data_dir / SUBVOLUMES / deleted.id, staging)
         if is_claim(deleted.name) != is_claim(restored.name):
             content = staging / CONTENT
             previous = content.rename(staging / f".{deleted.id}")

@@ -22,11 +22,12 @@ from weakref import WeakValueDictionary
 
 from loguru import logger
 
+from cloudless.adapters.btrfs.subvolumes import has_nested_subvolumes
 from cloudless.adapters.host.durable_files import sync_filesystem
 from cloudless.adapters.volume_backups.staging_copy import OnProgress, start_copy
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
 from cloudless.adapters.volume_backups.tree_sync import COPY_NAME, remove_tree
-from cloudless.agent.state.pool_layout import POOL, POOL_FILE
+from cloudless.agent.state.pool_layout import POOL, POOL_FILE, SUBVOLUMES
 from cloudless.agent.state.volumes import STAGING_PREFIX, VOLUMES, VolumeStore, volume_path
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
 from cloudless.agent.tasks.runner import TaskRunner
@@ -93,10 +94,7 @@ class VolumeCapture:
     ) -> AsyncIterator[Capture]:
         """Copy the volumes as they were at a single moment."""
         volumes = [self._get_volume(volume_id) for volume_id in sorted(set(volume_ids))]
-        pool = self._volumes.pool
-        # A snapshot needs a healthy pool, but the data in a full or read-only pool can still be copied.
-        if pool and not (pool.is_full or pool.is_broken) and all(volume.pooled for volume in volumes):
-            await pool.require()
+        if await self._can_use_snapshots(volumes):
             async with self._open_snapshots(volumes, freeze_timeout_s or FREEZE_TIMEOUT_S) as capture:
                 yield capture
             return
@@ -151,6 +149,16 @@ class VolumeCapture:
                 )
             captured[volume.id] = CapturedVolume(self._staging_path(volume) / COPY_NAME, file_count, size_bytes)
         return Capture(copy.method, copy.captured_at_ms, freeze_s, time.monotonic() - started_s, captured)
+
+    async def _can_use_snapshots(self, volumes: Sequence[HeldVolume]) -> bool:
+        """Snapshots need a healthy pool and omit nested subvolumes. A copy has neither limit."""
+        pool = self._volumes.pool
+        if pool is None or pool.is_full or pool.is_broken or not all(volume.pooled for volume in volumes):
+            return False
+        await pool.require()
+        subvolumes = [self._data_dir / SUBVOLUMES / volume.id for volume in volumes]
+        with _convert_os_errors():
+            return not await asyncio.to_thread(lambda: any(map(has_nested_subvolumes, subvolumes)))
 
     @asynccontextmanager
     async def _open_snapshots(self, volumes: Sequence[HeldVolume], timeout_s: float) -> AsyncIterator[Capture]:

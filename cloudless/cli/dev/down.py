@@ -10,6 +10,8 @@ import shutil
 import signal
 from pathlib import Path
 
+from cloudless.adapters.btrfs.pool_file import PoolFile
+from cloudless.adapters.btrfs.subvolumes import delete_subvolume
 from cloudless.adapters.caddy.process import kill_proxy
 from cloudless.adapters.etcd_process.pidfile import ProcessIdentity
 from cloudless.adapters.host.tmpfs_files import find_memory_dir
@@ -48,11 +50,19 @@ def purge(state_dir: Path) -> None:
         if path.name.startswith(("coordinator-", "agent-", "admin")) and path.is_dir():
             if (secrets := find_memory_dir(path / "data")) is not None:  # left behind by a killed agent
                 shutil.rmtree(secrets, ignore_errors=True)
+            _release_pool(path / "data")
             shutil.rmtree(path)
         elif path.name in ("state.json", "state.lock", "port-offset", "founding", FORMER_CONTEXT):
             path.unlink()
     if state_dir.is_dir() and not any(state_dir.iterdir()):
         state_dir.rmdir()
+
+
+def _release_pool(data_dir: Path) -> None:
+    """Unmount an agent's pool file, or delete the read-only snapshots of a pool that has no file."""
+    PoolFile(data_dir / "pool.img", data_dir / "pool").unmount()
+    for snapshot in data_dir.glob("pool/snapshots/*/data"):
+        delete_subvolume(snapshot)
 
 
 def _stop_processes(

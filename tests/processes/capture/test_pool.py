@@ -2,25 +2,39 @@
 
 import asyncio
 import errno
+import io
 import os
 import subprocess
+import tarfile
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
-from cloudless.adapters.btrfs.subvolumes import create_snapshot
+from cloudless.adapters.btrfs.subvolumes import create_snapshot, create_subvolume
 from cloudless.adapters.btrfs.support import check_pool_support
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.host import tar_stream, tree_copy
+from cloudless.agent.api.volume_backups import AgentBackups
+from cloudless.agent.api.volumes import AgentVolumes
+from cloudless.agent.host_cleanup import CleanupResult, clean_up_host
 from cloudless.agent.pool import conversion
 from cloudless.agent.pool.loader import PoolLoader
+from cloudless.agent.pool.volume_pool import VolumePool
 from cloudless.agent.state.volume_trash import POOL_PURGE_PERIOD_S, VolumeTrash
-from cloudless.agent.state.volumes import VolumeStore, volume_path
+from cloudless.agent.state.volumes import VolumeStore, data_path, volume_path
 from cloudless.agent.tasks.image_volumes.local_volume_store import ImageVolumeStore
+from cloudless.agent.volume_backups.export import stream_archive
+from cloudless.cli.dev.down import purge
 from cloudless.core.model import HeldVolume
 from cloudless.errors import Conflict, ExecutorUnavailable, InsufficientDiskSpace, TemporaryError
+from cloudless.rpc.v1 import agent_backup_pb2, agent_pb2
+from cloudless.settings import AgentSettings
 from tests.processes.capture.node import DATA, mounted_filesystem, running_node
+from tests.processes.restic.test_agent_service import finish, to_message
+from tests.restic_binary import needs_restic
+from tests.restic_repository import create_repository
+from tests.unit.agent.test_folder_sync import V1, V2, bring, read
 from tests.waiting import until
 
 pytestmark = pytest.mark.root
@@ -277,3 +291,109 @@ async def test_a_backup_reads_a_snapshot_and_freezes_only_for_several_volumes(no
             assert (capture.method, bool(capture.freeze_s)) == (method, len(ids) > 1)
             assert ((copy.path / "rows").read_text(), copy.file_count, copy.size_bytes) == ("1", 1, 1)
         assert not os.listdir(node.pool.staging_dir)
+
+
+async def create_nested_subvolumes(node):
+    await create(node)
+    create_subvolume(node.data / "nested")
+    (node.data / "nested/rows").write_text("2")
+    create_snapshot(node.data / "nested", node.data / "nested/frozen", read_only=True)
+
+
+@both_filesystems
+async def test_nested_subvolumes_prevent_snapshots_and_are_included_in_backups(node):
+    await create_nested_subvolumes(node)
+    async with node.capture.copy(["data"]) as capture:
+        assert (capture.volumes["data"].path / "nested/frozen/rows").read_text() == "2"
+    with pytest.raises(Conflict, match="nested"):
+        await take_snapshot(node)
+    run("btrfs", "subvolume", "delete", node.data / "nested/frozen", node.data / "nested")
+    await take_snapshot(node)
+
+
+async def test_an_undelete_keeps_nested_subvolumes(node):
+    await create_nested_subvolumes(node)
+    trash = VolumeTrash(node.data_dir, node.volumes, 0, SystemClock(), lambda: None)
+    await trash.add("data")
+    await trash.restore("data", COPY)
+    assert (volume_path(node.data_dir, "copy") / "nested/frozen/rows").read_text() == "2"
+    assert os.listdir(node.pool.subvolumes_dir) == ["copy"]
+
+
+@both_filesystems
+async def test_writes_in_the_page_cache_count_as_used_space(node):
+    await create(node)
+    await node.pool.make_room(500 << 20)
+    before = await node.pool.grow()
+    (node.data / "rows").write_bytes(bytes(32 << 20))
+    assert (await node.pool.grow()).available_bytes < before.available_bytes - (16 << 20)
+
+
+async def test_interrupted_growth_is_completed_on_a_full_disk(node):
+    await create(node)
+    space = await node.pool.grow()
+    size_bytes = space.file.total_bytes + space.growable_bytes
+    run("fallocate", "-l", str(size_bytes), node.data_dir / "pool.img")
+    assert (await node.pool.grow()).file.total_bytes == size_bytes
+
+
+@needs_restic
+async def test_a_pooled_volume_can_be_backed_up_and_restored(node, tmp_path):
+    await create(node)
+    service = AgentBackups(node.data_dir, 0, node.volumes, node.runner)
+    repository = to_message(create_repository(tmp_path / "repository"))
+    volumes = [{"volume_id": "data", "volume_name": VOLUME.name, "repository": repository}]
+    result = await finish(
+        service.BackUpVolumes(agent_backup_pb2.BackUpVolumesRequest(volumes=volumes, run_id="r"), None)
+    )
+    request = agent_backup_pb2.RestoreSnapshotRequest(
+        source={"repository": repository, "snapshot_id": result.snapshots[0].snapshot_id},
+        volume={"id": "copy", "namespace": "default", "name": VOLUME.name},
+    )
+    await finish(service.RestoreSnapshot(request, None))
+    assert (result.method, (volume_path(node.data_dir, "copy") / "rows").read_text()) == ("snapshot", "1")
+
+
+async def test_a_pooled_volume_can_be_exported_and_sent_to_another_node(node):
+    await create(node)
+    service = AgentVolumes(node.data_dir, 0, node.volumes, node.runner, None)
+    for stream in (
+        service.SendVolume(agent_pb2.SendVolumeRequest(volume_id="data"), None),
+        stream_archive(node.capture, agent_backup_pb2.ArchiveVolumeRequest(volume_id="data", volume_name=VOLUME.name)),
+    ):
+        with tarfile.open(fileobj=io.BytesIO(b"".join([part.data async for part in stream]))) as archive:
+            assert archive.extractfile("./rows").read() == b"1"
+
+
+async def test_a_clone_keeps_the_sync_state_of_a_pushed_folder(node):
+    claim = replace(DATA, claim="files")
+    await node.volumes.open(node.build(volumes=(claim,), protected_volume_ids=("data",)))
+    bring(data_path(node.data_dir, "data", claim), V1)
+    await node.pooled.clone(await take_snapshot(node), replace(COPY, name="files"))
+    directory = data_path(node.data_dir, "copy", claim)
+    assert (bring(directory, V2), read(directory)) == ([], V2)
+
+
+async def test_an_uninstall_unmounts_the_pool_and_keeps_its_data(node, tmp_path):
+    await create(node)
+    settings = AgentSettings(
+        node_id="n1", advertise_address="127.0.0.1:1", data_dir=node.data_dir, docker_host=f"unix://{tmp_path}/none"
+    )
+    assert await clean_up_host(settings) == CleanupResult()
+    assert not node.pool.path.is_mount()
+    await restart(node)
+    assert (node.data / "rows").read_text() == "1"
+
+
+@both_filesystems
+async def test_purging_a_dev_cluster_removes_its_pools(node):
+    data_dir = node.data_dir / "dev/agent-1/data"
+    data_dir.mkdir(parents=True)
+    pool = VolumePool(data_dir, 0)
+    await pool.ensure()
+    create_subvolume(pool.subvolumes_dir / "v1")
+    write_rows(pool.subvolumes_dir / "v1/volume")
+    (pool.snapshots_dir / "v1@s1").mkdir()
+    create_snapshot(pool.subvolumes_dir / "v1", pool.snapshots_dir / "v1@s1/data", read_only=True)
+    purge(node.data_dir / "dev")
+    assert not (node.data_dir / "dev").exists()
