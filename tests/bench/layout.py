@@ -383,6 +383,26 @@ LAYOUTS = (
             "standalone Caddy server."
         )),
     )),
+    Layout(("volumes",), "Protected volumes",
+        "A PostgreSQL database in a pool file is replicated to a second pool file over mutual TLS.", (
+        Table(("Measurement", "Result"), (
+            ("Size of the first copy", "full_size"),
+            ("Time for the first copy", "full"),
+            ("Time for a plain pipe from `btrfs send` to `btrfs receive`", "plain"),
+            ("First copy relative to the plain pipe", "full_to_plain"),
+            ("pgbench transactions on an unprotected volume", "unprotected"),
+            ("pgbench transactions on a protected volume", "protected"),
+            ("Protected relative to unprotected", "throughput"),
+        )),
+        Table(("Incremental cycle after 10 seconds", "50 transactions per second", "Peak load"), (
+            ("Time to capture and transfer the snapshot", "cycle", "peak_cycle"),
+            ("Transferred data", "cycle_size", "peak_cycle_size"),
+        )),
+    ), method=(
+        "Two processes run the agent's snapshot service. They share one disk and the CPUs with the database, so the "
+        "protected throughput also includes the cost of the standby's node. Both full copies start with an empty page "
+        "cache and include the time to flush the data to disk. pgbench runs with 8 clients at scale 40."
+    )),
     Layout(("backup",), "Volume backups",
         "An agent backs up the volume of a running task to a directory on the same disk, and then restores it. Plain "
         "restic does the same with the same files.", (

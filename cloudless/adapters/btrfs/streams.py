@@ -1,7 +1,7 @@
 """Run `btrfs send` and `btrfs receive`. Both functions raise `StreamError` if the program fails.
 
-Each process has a thread for its pipe. The event loop therefore handles only whole chunks, and slow transfers cannot
-exhaust the shared thread pool. If the agent is killed, the pipe closes and the process exits.
+Each process has its own threads, so that slow transfers cannot exhaust the shared thread pool. If the agent is killed,
+the pipe closes and the process exits.
 """
 
 from __future__ import annotations
@@ -18,10 +18,14 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.adapters.btrfs.support import find_program
+from cloudless.adapters.host.malloc_tuning import reuse_large_buffers
 from cloudless.errors import InsufficientDiskSpace, ToolMissing
 
 CHUNK_BYTES = 1 << 20
+PIPE_BYTES = 1 << 20
 STDERR_BYTES_MAX = 1_000
+_REMOUNT_NODEV = 'mount -n -o remount,bind,nodev "$(findmnt -fno TARGET -T "$0")" && exec "$@"'
+"""Without `nodev`, a stream could create a device node and write to it. The option is set in a private namespace."""
 
 
 class StreamError(Exception):
@@ -46,32 +50,49 @@ async def send(snapshot: Path, parent: Path | None, heartbeat_s: float) -> Async
 
 async def receive(directory: Path, chunks: AsyncIterator[bytes]) -> None:
     """Create the subvolume of a stream in `directory`, which is the root for all paths that the stream writes to."""
-    async with aclosing(_Process("receive", "--chroot", "-e", directory)) as process:
+    is_nodev = (await asyncio.to_thread(os.statvfs, directory)).f_flag & os.ST_NODEV
+    wrapper = () if is_nodev else ("unshare", "--mount", "sh", "-c", _REMOUNT_NODEV, str(directory))
+    async with aclosing(_Process("receive", "--chroot", "-e", directory, wrapper=wrapper)) as process:
         with suppress(BrokenPipeError):  # the exit code and stderr report the failure
+            os.set_blocking(process.pipe.fileno(), False)
             async for chunk in chunks:
-                await process.run_in_thread(process.pipe.write, chunk)
-            await process.run_in_thread(process.pipe.close)
+                await _write(process.pipe.fileno(), memoryview(chunk))
+            process.pipe.close()
         await process.require_success()
+
+
+async def _write(fd: int, data: memoryview) -> None:
+    while data:
+        try:
+            data = data[os.write(fd, data) :]
+        except BlockingIOError:
+            loop, writable = asyncio.get_running_loop(), asyncio.Event()
+            loop.add_writer(fd, writable.set)
+            try:
+                await writable.wait()
+            finally:
+                loop.remove_writer(fd)
 
 
 class _Process:
     """A running `btrfs send` or `btrfs receive`. `pipe` carries the stream."""
 
-    def __init__(self, command: str, *arguments: str | Path) -> None:
+    def __init__(self, command: str, *arguments: str | Path, wrapper: tuple[str, ...] = ()) -> None:
         program = find_program("btrfs")
         if program is None:
             raise ToolMissing("the `btrfs` program is not installed on the node", hint="install btrfs-progs")
+        reuse_large_buffers()
         self._command = command
         self._process = subprocess.Popen(
-            (program, command, "-q", *arguments),
+            (*wrapper, program, command, "-q", *arguments),
             stdin=subprocess.PIPE if command == "receive" else subprocess.DEVNULL,
             stdout=subprocess.PIPE if command == "send" else subprocess.DEVNULL,
             stderr=subprocess.PIPE,
-            env={"LC_ALL": "C"},
+            env={"LC_ALL": "C", "PATH": os.environ.get("PATH", os.defpath)},
         )
         self.pipe: Any = self._process.stdin or self._process.stdout
         with suppress(OSError):  # the default size is only slower
-            fcntl.fcntl(self.pipe, fcntl.F_SETPIPE_SZ, CHUNK_BYTES)
+            fcntl.fcntl(self.pipe, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
         self._threads = ThreadPoolExecutor(2, f"btrfs-{command}")
         self._stderr = self.run_in_thread(self._read_stderr)
 

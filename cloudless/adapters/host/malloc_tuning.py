@@ -11,7 +11,7 @@ import asyncio
 import ctypes
 
 TRIM_INTERVAL_S = 30.0
-_M_ARENA_MAX = -8
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
 _LIBC = ctypes.CDLL(None)
 
 
@@ -19,6 +19,13 @@ def limit_arenas(count: int) -> None:
     """Limit the number of malloc arenas to `count`. Call this before the first thread starts."""
     if hasattr(_LIBC, "mallopt"):
         _LIBC.mallopt(_M_ARENA_MAX, count)
+
+
+def reuse_large_buffers() -> None:
+    """Keep freed buffers in the heap until `trim_heap` runs, so that a bulk transfer causes few page faults."""
+    if hasattr(_LIBC, "mallopt"):
+        _LIBC.mallopt(_M_MMAP_THRESHOLD, 4 << 20)
+        _LIBC.mallopt(_M_TRIM_THRESHOLD, 32 << 20)
 
 
 def trim_heap() -> None:

@@ -30,6 +30,7 @@ from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
 from cloudless.rpc.v1.agent_snapshot_pb2_grpc import AgentSnapshotServiceStub
 
 SPACE_CHECK_BYTES = 64 << 20
+WRITEBACK_INTERVAL_S = 0.5
 
 Chunks = AsyncGenerator[pb.SnapshotChunk, None]
 
@@ -46,7 +47,7 @@ async def receive_snapshot(
         parent = store.use(build_name(snapshot.volume_id, parent_id)) if parent_id else nullcontext()
         async with parent, store.stage() as staging, aclosing(_read_data(store, chunks, on_copied)) as data:
             with convert_stream_errors(incremental=bool(parent_id)):
-                await streams.receive(staging, data)
+                await _receive_with_writeback(staging, data)
                 await asyncio.to_thread(_require_single_subvolume, staging)
             await asyncio.to_thread(sync_filesystem, staging)
             await store.publish(staging, replace(snapshot, received=True))
@@ -79,6 +80,18 @@ async def read_request(requests: AsyncIterator[pb.ReceiveSnapshotRequest]) -> pb
             return await anext(requests, None)
     except TimeoutError:
         return None
+
+
+async def _receive_with_writeback(staging: Path, data: AsyncIterator[bytes]) -> None:
+    """Flush the data while more arrives. Otherwise, the disk is idle until the final sync."""
+    receiving = asyncio.create_task(streams.receive(staging, data))
+    try:
+        while not (await asyncio.wait((receiving,), timeout=WRITEBACK_INTERVAL_S))[0]:
+            await asyncio.to_thread(sync_filesystem, staging)
+        receiving.result()
+    finally:
+        receiving.cancel()
+        await asyncio.gather(receiving, return_exceptions=True)
 
 
 async def _read_data(

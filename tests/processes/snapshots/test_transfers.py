@@ -3,6 +3,7 @@
 import asyncio
 import os
 import shutil
+import subprocess
 from contextlib import aclosing
 from dataclasses import replace
 
@@ -90,6 +91,19 @@ async def test_a_full_copy_is_followed_by_increments_and_can_be_cloned(pair, rou
         await pair.storage.delete_snapshots(pair.target.disk, {"v1": ["s1", "s2"]})
     assert (pair.target.data_dir / "volumes/v2/log-reflink").read_bytes() == b"commit" * 5000
     assert list_entries(pair.target) == []
+
+
+async def test_a_native_pool_receives_increments_without_changing_the_mounts_of_the_host(pair):
+    await pair.target.store.pool.ensure()
+    disk = pair.target.store.pool.path
+    await asyncio.to_thread(subprocess.check_call, ["mount", "-o", "remount,bind,dev", disk])
+    pair.target = SnapshotNode(disk / "c", *pair.leader.issue_identity("c"))
+    async with pair.target.serve():
+        pair.leader.add_node("c", pair.target.address)
+        assert await pair.replicate("s1") > len(TABLE) > await pair.replicate("s2")
+        assert pair.target.store.pool.is_native
+        assert pair.read_standby("s2") == TABLE
+    assert not os.statvfs(disk).f_flag & os.ST_NODEV
 
 
 async def test_an_unusable_parent_causes_a_full_copy(pair, route):

@@ -20,7 +20,7 @@ from tests.bench.load import Step, run_load, take_turns
 from tests.bench.machine import machine_facts
 from tests.bench.plots import PLOTS, draw
 from tests.bench.results import merge
-from tests.bench.sections import backup, deploy
+from tests.bench.sections import backup, deploy, volumes
 from tests.bench.table import bar_text, number
 
 STORED = ROOT / "docs/results/bench.json"
@@ -172,6 +172,8 @@ def test_what_the_page_has_a_place_for_is_measured() -> None:
     stored = merge(stored, build_result(*build_deploy_figures(), key="deploy"))
     stored = merge(stored, build_result(*build_budget_figures(), key="memory:budget"))
     stored = merge(stored, build_result(*build_backup_figures(), key="backup"))
+    volume_figures = volumes.build_figures(dict.fromkeys(volumes.MEASUREMENTS, (1.0,)))
+    stored = merge(stored, build_result(*volume_figures, key="volumes"))
     for layout in LAYOUTS:
         placed = [name for table in layout.tables for name in table.names()]
         assert set(placed) <= layout.figures(stored).keys()
