@@ -48,9 +48,9 @@ class Postgres:
 
     async def run(self, program: str, *arguments: str) -> str:
         environment = {"PGDATA": str(self._directory), "PGHOST": str(self._directory), "PGDATABASE": "postgres"}
-        command = [self._programs / program, *arguments]
+        command = ["setpriv", f"--reuid={USER}", self._programs / program, *arguments]
         result = await asyncio.to_thread(
-            subprocess.run, command, env=environment, user=USER, cwd="/", capture_output=True, text=True
+            subprocess.run, command, env=environment, cwd="/", capture_output=True, text=True
         )
         if result.returncode:
             raise RuntimeError(f"{program} failed: {result.stderr}")
