@@ -11,11 +11,13 @@ from tests.harness.sim.options import (
     Options,
     Placing,
     Rollouts,
+    Standbys,
     build_options,
     draw_certificates,
     draw_faults,
     draw_membership,
     draw_schedules,
+    draw_standbys,
     with_rebalancing,
     with_rollouts,
 )
@@ -59,9 +61,12 @@ class Mutation:
     rebalancing: bool = False
     volumes: bool = False
     schedules: bool = False
+    standbys: Standbys | None = None
 
     def options(self, seed: int) -> Options:
         """Return what a seed is run under."""
+        if self.standbys is not None:
+            return replace(draw_standbys(seed), standbys=self.standbys)
         drawn = (draw_schedules if self.schedules else draw_faults)(seed, size=self.size)
         drawn = replace(
             drawn,

@@ -31,6 +31,7 @@ from tests.simulation.placement_bugs import PLACEMENT_BUGS
 from tests.simulation.rollout_bugs import QUIET, ROLLOUT_BUGS
 from tests.simulation.schedule_bugs import SCHEDULE_BUGS
 from tests.simulation.secret_bugs import SECRET_BUGS
+from tests.simulation.standby_bugs import STANDBY_BUGS
 from tests.simulation.volume_bugs import VOLUME_BUGS
 
 PROCESSES = 2
@@ -555,6 +556,7 @@ MUTATIONS = (
     *ROLLOUT_BUGS,
     *SCHEDULE_BUGS,
     *SECRET_BUGS,
+    *STANDBY_BUGS,
     *VOLUME_BUGS,
 )
 

@@ -61,6 +61,8 @@ PEER_BEAT_PERIOD_S = 0.5
 class CoordinatorLife:
     """One life of a coordinator's process."""
 
+    publishes_service_map = True
+
     def __init__(self, own_id: str, life: int, world: Surroundings, clock: SimClock, seed: str) -> None:
         self.id = own_id
         self.life = life
@@ -138,7 +140,8 @@ class CoordinatorLife:
             async with asyncio.TaskGroup() as group:
                 for part in (self.replica, self.committer, self.peers, self.sessions, self.leadership):
                     group.create_task(part.run(), name=type(part).__name__.lower())
-                group.create_task(self.sessions.maps.run(), name="service-map")
+                if self.publishes_service_map:
+                    group.create_task(self.sessions.maps.run(), name="service-map")
                 group.create_task(self.leases.run(self.clock), name="leases")
                 if self.certificates is not None:
                     group.create_task(self.certificates.run(), name="trust")

@@ -227,6 +227,8 @@ def draw_standbys(seed: int, *, size: str = SMALL, coordinators: int = 0) -> Opt
     return replace(
         drawn,
         standbys=Standbys(outage=OUTAGES[seed % len(OUTAGES)], commands=commands, automatic=automatic),
+        # Heartbeats between coordinators are a large part of the cost of a run.
+        coordinators=drawn.coordinators if coordinators or size == FULL or seed % 2 == 0 else 1,
         agents=drawn.agents + 1 if size == FULL else random.choice((2, 3, 3)),
         fault_pause_s=random.choice((2.0, 5.0, 15.0)),
         operation_pause_s=random.choice((1.0, 3.0, 6.0)),

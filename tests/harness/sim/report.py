@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import asdict
 
-from tests.harness.sim.options import Options, draw_options
+from tests.harness.sim.options import Options, draw_options, draw_standbys
 from tests.harness.sim.run import Result
 
 
@@ -35,7 +35,7 @@ def summarize_coverage(results: Iterable[Result]) -> list[str]:
 def rerun_command(options: Options) -> str:
     """Return the command that runs the same again."""
     words = ["scripts/sim", f"--seed {options.seed}"]
-    drawn = draw_options(options.seed, size=options.size)
+    drawn = (draw_standbys if options.standbys else draw_options)(options.seed, size=options.size)
     if options.size != Options(seed=0).size:
         words.append(f"--size {options.size}")
     if options.membership is not None and drawn.membership is None:

@@ -14,7 +14,7 @@ from cloudless.agent.coordinators.fence_monitor import FenceMonitor
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import TaskDesired
 from cloudless.core.tasks.fence_lease import FenceDeadline
-from cloudless.core.tasks.node_features import FIELD_RELEASES, PROTECT_VOLUMES, field_feature_of
+from cloudless.core.tasks.node_features import FIELD_RELEASES, PROTECT_VOLUMES, SERVICE_MAP, field_feature_of
 from cloudless.ports import StartRequest
 from tests.harness.sim.agent import ABILITIES, AgentLife, Host, SimExecutor
 from tests.harness.sim.events import Tell
@@ -87,6 +87,7 @@ class StandbyAgent(AgentLife):
     """One run of an agent process that supports protected volumes."""
 
     features = ABILITIES | dict.fromkeys((PROTECT_VOLUMES, *map(field_feature_of, FIELD_RELEASES)), "")
+    features[SERVICE_MAP] = "the service map would only slow down the run"
 
     def __init__(self, host: Host, life: int, world: Surroundings, seed: str, *, pool: Pool, runtime: Runtime) -> None:
         super().__init__(host, life, world, seed)

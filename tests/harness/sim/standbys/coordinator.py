@@ -7,10 +7,13 @@ from types import SimpleNamespace
 from typing import Any
 
 from cloudless.coordinator.api.storage.volume_protection import ProtectionHandlers
+from cloudless.coordinator.api.storage.volume_undo import UndoHandlers
 from cloudless.coordinator.controllers.controller import Controller
 from cloudless.coordinator.controllers.standbys import StandbyController
 from cloudless.coordinator.controllers.volume_mover import VolumeMover
 from cloudless.coordinator.standbys.fence_updater import FenceUpdater
+from cloudless.coordinator.standbys.storage_interface import Disk
+from cloudless.core.standbys.groups import VolumeGroup
 from tests.harness.sim.clock import SimClock
 from tests.harness.sim.coordinator import CoordinatorLife
 from tests.harness.sim.standbys.storage import SimStandbyStorage
@@ -18,8 +21,20 @@ from tests.harness.sim.surroundings import Surroundings
 from tests.harness.sim.trace import Trace
 
 
+class _UndoHandlers(UndoHandlers):
+    def __init__(self, context: Any, storage: SimStandbyStorage) -> None:
+        super().__init__(context)
+        self._storage = storage
+
+    async def _list_existing(self, group: VolumeGroup) -> set[tuple[str, str]]:
+        snapshots = await self._storage.list_snapshots(Disk(group.node_id, group.agent_id))
+        return {(snapshot.volume_id, snapshot.id) for snapshot in snapshots}
+
+
 class StandbyCoordinator(CoordinatorLife):
     """One run of a coordinator process that supports protected volumes."""
+
+    publishes_service_map = False
 
     def __init__(
         self, own_id: str, life: int, world: Surroundings, clock: SimClock, seed: str, *, trace: Trace
@@ -27,8 +42,9 @@ class StandbyCoordinator(CoordinatorLife):
         super().__init__(own_id, life, world, clock, seed)
         self._storage = SimStandbyStorage(own_id, world, trace, Random(f"{seed}-pools"))
         self._standbys = StandbyController(self.replica, self.heartbeats, lambda: self._storage, clock)
-        context: Any = SimpleNamespace(access=self.access)
+        context: Any = SimpleNamespace(access=self.access, dialer=None)
         self.protection = ProtectionHandlers(context)
+        self.undo = _UndoHandlers(context, self._storage)
 
     def _controllers(self) -> tuple[Controller, ...]:
         replica, clock = self.replica, self.clock

@@ -14,6 +14,7 @@ from cloudless.rpc.v1 import volume_protection_pb2 as protection_pb2
 from cloudless.rpc.v1.node_pb2 import UpdateNodeRequest
 from cloudless.rpc.v1.objects_pb2 import FAILOVER_MODE_AUTO, FAILOVER_MODE_MANUAL
 from cloudless.rpc.v1.volume_pb2 import CancelVolumeMoveRequest, MoveVolumeRequest
+from cloudless.rpc.v1.volume_undo_pb2 import RevertVolumeRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
 from tests.harness.sim.options import Standbys
 from tests.harness.sim.standbys.world import StandbyWorld
@@ -93,7 +94,11 @@ class StandbyUsers:
         await self._release()
 
     async def _revert(self) -> None:
-        await self._release()
+        if not self.get_database_volume().undo_snapshots:
+            await self._release()
+            await asyncio.sleep(self._random.uniform(0, 2))
+        if snapshots := self.get_database_volume().undo_snapshots:
+            await self._send("undo", RevertVolumeRequest(name=self._name, number=self._random.choice(snapshots).number))
 
     async def _move(self) -> None:
         node_id = self._random.choice(self._world.node_ids)

@@ -1,7 +1,7 @@
 """A simulated cluster whose hosts have pools and can lose power.
 
 Coordinator `cN` and its etcd member share a host with node `nN`, so a power cut can also end the leadership or the
-quorum.
+quorum. If there is only one coordinator, it has its own host.
 """
 
 from __future__ import annotations
@@ -64,6 +64,8 @@ class StandbyWorld(World):
 
     def list_colocated(self, node_id: str) -> list[str]:
         """Return the names of the processes on a node's host."""
+        if len(self.coordinator_ids) == 1:
+            return [node_id]
         return [node_id, *(name for name in self.coordinator_ids if name[1:] == node_id[1:])]
 
     def list_links(self, names: list[str]) -> list[tuple[str, str]]:
