@@ -223,10 +223,13 @@ def draw_standbys(seed: int, *, size: str = SMALL, coordinators: int = 0) -> Opt
     """Return the options of a run with protected volumes. Clock rates differ by at most 1%, which fences require."""
     drawn, random = draw_faults(seed, size=size, coordinators=coordinators), Random(f"standbys-{seed}")
     automatic = random.random() < 0.85
+    outage = OUTAGES[seed % len(OUTAGES)]
     commands = tuple(command for command in VOLUME_COMMANDS if random.random() < 0.3)
+    if outage == "none":
+        commands += ("move", "drain", "revert")
     return replace(
         drawn,
-        standbys=Standbys(outage=OUTAGES[seed % len(OUTAGES)], commands=commands, automatic=automatic),
+        standbys=Standbys(outage=outage, commands=commands, automatic=automatic),
         # Heartbeats between coordinators are a large part of the cost of a run.
         coordinators=drawn.coordinators if coordinators or size == FULL or seed % 2 == 0 else 1,
         agents=drawn.agents + 1 if size == FULL else random.choice((2, 3, 3)),

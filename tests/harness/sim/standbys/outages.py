@@ -22,7 +22,7 @@ class Outages:
         self._random = random
 
     async def run(self, kind: str) -> None:
-        await asyncio.sleep(self._random.uniform(0, 4))
+        await asyncio.sleep(self._random.uniform(0, self._random.choice((1.5, 4))))
         await self._inject(kind)
         if self._random.random() < 0.15:  # The next outage may precede the first copy to a new standby.
             await asyncio.sleep(self._random.uniform(0, 2))

@@ -58,8 +58,8 @@ class StandbyUsers:
 
     async def run(self) -> None:
         while self._commands:
-            await asyncio.sleep(self._random.expovariate(1 / self._world.options.operation_pause_s))
             await getattr(self, "_" + self._random.choice(self._commands).replace("-", "_"))()
+            await asyncio.sleep(self._random.expovariate(1 / self._world.options.operation_pause_s))
 
     async def confirm_failover(self, node_id: str) -> None:
         """Fail over from a host that is off. The host must stay off until this method returns."""
@@ -101,7 +101,7 @@ class StandbyUsers:
             await self._send("undo", RevertVolumeRequest(name=self._name, number=self._random.choice(snapshots).number))
 
     async def _move(self) -> None:
-        node_id = self._random.choice(self._world.node_ids)
+        node_id = self._random.choice([id for id in self._world.node_ids if id != self.get_database_volume().node_id])
         await self._send("volumes", MoveVolumeRequest(name=self._name, node_id=node_id))
 
     async def _cancel_move(self) -> None:
