@@ -1,0 +1,15 @@
+"""Run each kind of outage of a protected volume's host with one coordinator and with three coordinators."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.harness.sim.options import OUTAGES, draw_standbys
+from tests.harness.sim.report import explain
+from tests.harness.sim.run import run_seed
+
+
+@pytest.mark.parametrize("seed", range(1, 2 * len(OUTAGES) + 1))
+def test_a_protected_volume_keeps_its_guarantees_under_faults(seed: int) -> None:
+    result = run_seed(draw_standbys(seed))
+    assert not result.failed, "\n".join(explain(result))
