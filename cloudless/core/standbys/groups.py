@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from cloudless.core.keys import Kind
 from cloudless.core.model import HeldVolume, TaskState, VolumeProtection, VolumeRecord, VolumeStandby
 from cloudless.core.model.node_condition import find_shutdown
-from cloudless.core.orchestration.volumes.colocation import select_colocated_names
+from cloudless.core.orchestration.volumes.colocation import partition_colocated_names
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.standby_state import combine_protections, find_standby
@@ -130,9 +130,5 @@ def _list_disk_groups(view: View, namespace: str, node_id: str, agent_id: str) -
         for volume in list_stored_volumes(view, namespace)
         if (volume.record.node_id, volume.record.agent_id) == (node_id, agent_id)
     }
-    groups: list[set[str]] = []
-    for name in volumes:  # Colocation is not transitive, so overlapping sets are merged.
-        names = {name} | select_colocated_names(view, namespace, name, list(volumes))
-        merged = names.union(*(group for group in groups if group & names))
-        groups = [*(group for group in groups if not group & names), merged]
+    groups = partition_colocated_names(view, namespace, list(volumes))
     return [VolumeGroup(tuple(volumes[name] for name in sorted(group))) for group in groups]

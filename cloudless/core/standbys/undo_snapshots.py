@@ -10,7 +10,6 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from cloudless.core import keys
-from cloudless.core.compose.releases.services import list_services
 from cloudless.core.model import (
     EventRecord,
     Severity,
@@ -26,7 +25,7 @@ from cloudless.core.standbys.groups import VolumeGroup, find_volume_group, is_mo
 from cloudless.core.standbys.standby_choice import check_pool
 from cloudless.core.standbys.switch_records import start_switch, write_group
 from cloudless.core.state.cluster_view import View
-from cloudless.core.state.releases import find_project
+from cloudless.core.state.releases import find_project, is_compose_service
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.restore_state import require_not_restoring
 from cloudless.core.volumes.standby_state import require_no_switch
@@ -41,8 +40,8 @@ Existing = Collection[tuple[str, str]]
 
 
 def describe_release(view: View, namespace: str, workloads: Collection[WorkloadRecord]) -> str:
-    project, services = find_project(view, namespace), list_services(view, namespace)
-    if project is not None and any(record.name in services for record in workloads):
+    project = find_project(view, namespace)
+    if project is not None and any(map(is_compose_service, workloads)):
         return f"release {project.releases[-1].number}"
     labels = [f"{record.name} generation {record.rollout_generation or 1}" for record in workloads]
     omitted = len(labels) - LABEL_WORKLOADS_MAX

@@ -28,6 +28,16 @@ def select_colocated_names(view: View, namespace: str, name: str, candidates: Se
     return {*group.claims, *(other for _, other in owned)}.intersection(candidates)
 
 
+def partition_colocated_names(view: View, namespace: str, candidates: Sequence[str]) -> list[set[str]]:
+    """Split volume names into disjoint groups. Colocation is not transitive, so overlapping sets are merged."""
+    groups: list[set[str]] = []
+    for name in candidates:
+        names = {name} | select_colocated_names(view, namespace, name, candidates)
+        merged = names.union(*(group for group in groups if group & names))
+        groups = [*(group for group in groups if not group & names), merged]
+    return groups
+
+
 def list_placement_group_members(view: View, namespace: str, names: Iterable[str]) -> list[WorkloadRecord]:
     """Return the workloads that share a placement group with any of the named workloads."""
     workloads = filter(None, (view.workloads.get((namespace, name)) for name in sorted(names)))

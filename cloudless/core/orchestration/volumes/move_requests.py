@@ -18,11 +18,15 @@ from cloudless.core.model import NodeInfo, VolumeMove, VolumeRecord
 from cloudless.core.model.node_condition import POOL_FULL
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.orchestration.task_transactions import Template
-from cloudless.core.orchestration.volumes.colocation import find_dependent_workloads, select_colocated_names
+from cloudless.core.orchestration.volumes.colocation import (
+    find_dependent_workloads,
+    partition_colocated_names,
+    select_colocated_names,
+)
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.scheduling import FreeCapacity, Unplaced, place_on
 from cloudless.core.state.cluster_view import View, feature_level_of
-from cloudless.core.tasks.node_features import FIELDS_OF_0_4
+from cloudless.core.tasks.node_features import FEATURE_DESCRIPTIONS, FIELDS_OF_0_4, PROTECT_VOLUMES
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.versions import has_reached
@@ -71,12 +75,11 @@ def find_colocated_volumes(view: View, namespace: str, name: str) -> tuple[Store
     same_node = [
         volume for volume in list_stored_volumes(view, namespace) if volume.record.node_id == stored.record.node_id
     ]
-    if any(volume.record.protection for volume in same_node):
-        from cloudless.core.standbys.groups import find_volume_group
-
-        if (group := find_volume_group(view, namespace, name)) is not None and group.protection is not None:
-            return group.volumes
-    names = select_colocated_names(view, namespace, name, [volume.record.name for volume in same_node])
+    candidates = [volume.record.name for volume in same_node]
+    if stored.record.protection is None:
+        names = select_colocated_names(view, namespace, name, candidates)
+    else:  # All volumes that are replicated together must move together.
+        names = next(group for group in partition_colocated_names(view, namespace, candidates) if name in group)
     return tuple(volume for volume in same_node if volume.record.name in names)
 
 
@@ -217,11 +220,12 @@ def find_move_obstacle(view: View, namespace: str, volumes: Sequence[StoredVolum
 
 
 def _check_target_pool(view: View, info: NodeInfo) -> str:
-    from cloudless.core.standbys.standby_choice import check_pool
-
+    if PROTECT_VOLUMES not in info.capabilities:
+        reason = info.unable.get(PROTECT_VOLUMES, "the agent is older than version 0.10")
+        return f"node {info.id} cannot {FEATURE_DESCRIPTIONS[PROTECT_VOLUMES]}: {reason}"
     if has_full_pool(view, info.id):
         return f"the pool for protected volumes on node {info.id} is full"
-    return check_pool(view, info.id, info.agent_id)
+    return ""
 
 
 def has_full_pool(view: View, node_id: str) -> bool:

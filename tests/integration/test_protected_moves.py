@@ -1,0 +1,73 @@
+"""Revert and drain a protected volume with real coordinators, agents and Btrfs."""
+
+from contextlib import closing, suppress
+
+import pytest
+
+import cloudless
+from cloudless.adapters.btrfs.support import check_pool_support
+from cloudless.client.transport.rpc_catalog import LIST_NODES
+from cloudless.rpc.v1.node_pb2 import ListNodesRequest
+from tests.integration.cluster import LocalCluster, manifest_of
+from tests.processes.capture.node import mounted_filesystem
+
+pytestmark = [pytest.mark.integration, pytest.mark.root]
+
+NAME = "db.data.0"
+SERVER = """
+trap 'echo stopped >> /mnt/rows; exit' TERM
+echo "$VERSION" >> /mnt/rows
+sleep 1000000 & wait
+"""
+
+
+@pytest.fixture
+def pooled_cluster(tmp_path, binary):
+    if reason := check_pool_support(tmp_path):
+        pytest.skip(reason)
+    with mounted_filesystem(tmp_path, "btrfs", 8192) as disk, closing(LocalCluster(tmp_path, binary.path)) as cluster:
+        cluster.add_coordinators(["coordinator-1"])
+        cluster.bootstrap_with("coordinator-1")
+        for name in ("agent-1", "agent-2"):
+            cluster.add_agent(name)
+            agent = cluster.processes[name]
+            agent.data_dir = disk / name
+            agent.settings["DATA_DIR"] = str(agent.data_dir)
+        cluster.start(*cluster.processes)
+
+        def count_pools():
+            nodes = cluster.call(LIST_NODES, ListNodesRequest()).nodes
+            return sum("protect-volumes" in node.info.capabilities for node in nodes)
+
+        cluster.until(lambda: count_pools() == 2, "both nodes support pools")
+        yield cluster
+
+
+def test_a_release_is_undone_and_a_drain_keeps_the_last_write(pooled_cluster):
+    cluster = pooled_cluster
+
+    def release(version):
+        data = {"name": "data", "mountPath": "/mnt", "persistent": True, "protect": {"failover": "manual"}}
+        spec = {"command": ["sh", "-c", SERVER], "env": {"VERSION": version}, "volumes": [data]}
+        cluster.apply(manifest_of("db", securityContext={"runAsNonRoot": False}, **spec))
+
+    def wait_for_rows(*rows):
+        def has_rows():
+            paths = (path for agent in cluster.agents for path in agent.data_dir.glob("volumes/*/rows"))
+            with suppress(FileNotFoundError):  # A move deletes the old directory.
+                return any(path.read_text().split() == list(rows) for path in paths)
+
+        cluster.until(has_rows, f"rows {rows}")
+
+    with cloudless.connect(coordinators=cluster.api_addresses()) as connection:
+        release("1")
+        wait_for_rows("1")
+        connection.volumes.protect(NAME)
+        release("2")
+        wait_for_rows("1", "stopped", "2")
+        (snapshot,) = connection.volumes.snapshots(NAME)
+        node_id = connection.volumes.revert(NAME, snapshot.number).node_id
+        wait_for_rows("1", "2")
+        connection.nodes.drain(node_id)
+        assert connection.volumes.get(NAME).node_id != node_id
+        wait_for_rows("1", "2", "stopped", "2")
