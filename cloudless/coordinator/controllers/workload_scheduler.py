@@ -408,6 +408,8 @@ class WorkloadScheduler:
                 case Kind.TASK_DESIRED:
                     self._mark_records(transition.before, transition.after)
                     events.add(ClusterEvent.ROOM_MADE if transition.after is None else ClusterEvent.TASK_DECIDED)
+                    if isinstance(transition.before, TaskDesired) and transition.before.fence is not None:
+                        events.add(ClusterEvent.ROOM_MADE)  # A reservation for a failover may have ended.
                 case Kind.CLUSTER if machine.cluster is not None and machine.cluster.restored_from:
                     self._dirty.update(dict.fromkeys(machine.workloads))  # they may have waited for the recovery
                 case Kind.SCHEDULER:

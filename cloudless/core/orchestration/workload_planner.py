@@ -43,6 +43,7 @@ from cloudless.core.orchestration.unhealthy_reasons import REASONS_MAX, describe
 from cloudless.core.orchestration.volumes.image_volumes import plan_image_volume_records
 from cloudless.core.plan import Change, Plan
 from cloudless.core.scheduling import Diagnosis, FreeCapacity
+from cloudless.core.scheduling.pending_failovers import has_failed_over
 from cloudless.core.state.cluster_view import View, Workload, find_runtime_failure
 from cloudless.core.volumes.drive_fencing import find_wait_for_task
 from cloudless.core.volumes.recovery_state import describe_recovery_wait
@@ -117,7 +118,12 @@ def plan_workloads(
 
 
 def sort_by_priority(view: View, refs: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
-    """Return the workloads without duplicates, sorted by descending priority."""
+    """Return the workloads without duplicates, sorted by descending priority.
+
+    Within a priority, workloads that have failed over come first, so that they get the resources reserved for them.
+    """
+    if view.entries_of(keys.Kind.VOLUME_STANDBY):
+        refs = sorted(refs, key=lambda ref: not has_failed_over(view, *ref))
     return sorted(dict.fromkeys(refs), key=lambda ref: -priority_of(view, ref))
 
 

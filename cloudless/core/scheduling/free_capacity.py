@@ -4,6 +4,9 @@ A node's free resources are its capacity minus the requests of all its tasks tha
 holds its resources until its agent reports that it has terminated. Placements in the current plan are reserved
 immediately. This account exists only in the planner's memory and is never stored.
 
+The requests of a task that waits for an automatic failover are also subtracted on the node of its standby, if they fit
+there. This applies only to tasks on the nodes in `unreachable_s`.
+
 The account is built lazily, in one pass over the nodes and their tasks. After that, nodes are looked up through their
 classes and groups, which stay sorted as reservations are made. A planner that tracks changes between plans can refresh
 the account instead of rebuilding it. A refresh examines only the changed nodes and gives the same result (see
@@ -18,6 +21,7 @@ from functools import cached_property
 from cloudless.core.model import PortProtocol, Resources, SchedulerRecord
 from cloudless.core.scheduling.node_equivalence import NodeClass, referenced_label_keys
 from cloudless.core.scheduling.node_groups import NodeCapacity, NodeGroup, NodeGroups
+from cloudless.core.scheduling.pending_failovers import map_pending_failovers
 from cloudless.core.scheduling.placement_request import HostPort, PlacementRequest
 from cloudless.core.scheduling.settings import get_scheduler_settings
 from cloudless.core.scheduling.workload_affinity import AffinityRules, TaskCounts
@@ -53,6 +57,10 @@ class FreeCapacity:
         """The scheduler settings that determine how nodes are ranked."""
         return get_scheduler_settings(self._view)
 
+    @cached_property
+    def _pending_failovers(self) -> dict[str, dict[str, Task]]:
+        return map_pending_failovers(self._view, self._unreachable_s)
+
     @property
     def nodes(self) -> Mapping[str, NodeCapacity]:
         """The free capacity of each node, keyed by node ID. Nodes without a node info record are omitted."""
@@ -87,8 +95,9 @@ class FreeCapacity:
         `changed` lists the nodes whose records or tasks have changed since the last plan.
         """
         self._unreachable_s = unreachable_s
+        previous_failovers = self.__dict__.pop("_pending_failovers", {})
         if self._nodes is not None:
-            for node_id in sorted(self._reserved.union(changed)):
+            for node_id in sorted(self._reserved.union(changed, previous_failovers, self._pending_failovers)):
                 self._refresh_node(self._nodes, node_id)
         self._reserved.clear()
         self._counts.clear()
@@ -167,7 +176,11 @@ class FreeCapacity:
         node = self._view.nodes.get(node_id)
         if node is None or node.info is None:
             return None
-        return NodeCapacity(node, node.info, *self._free_on(node_id, node.info.capacity))
+        free, ports = self._free_on(node_id, node.info.capacity)
+        for _, task in sorted(self._pending_failovers.get(node_id, {}).items()):
+            if task.desired.spec.requests.fits_in(free):
+                free -= task.desired.spec.requests
+        return NodeCapacity(node, node.info, free, ports)
 
     def _refresh_node(self, nodes: dict[str, NodeCapacity], node_id: str) -> None:
         existing, updated = nodes.get(node_id), self._compute_node_capacity(node_id)
