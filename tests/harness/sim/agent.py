@@ -201,6 +201,8 @@ class AgentLife:
     """One life of an agent's process."""
 
     features = ABILITIES
+    reports_incarnation = False
+    """Whether coordinators can reject the delayed node information of an earlier agent process."""
 
     def __init__(self, host: Host, life: int, world: Surroundings, seed: str) -> None:
         self.host = host
@@ -272,6 +274,8 @@ class AgentLife:
         fences = self._install_fences(gate, runner)
         await runner.recover(tasks, incarnation=head.incarnation)
         info = replace(build_node_info(settings, (executor.name,), head.agent_id, self.features), boot_id=host.boot_id)
+        if self.reports_incarnation:
+            info = replace(info, incarnation=head.incarnation)
         parts = SessionDependencies(
             info=lambda: replace(info, volumes=self.volumes.volumes) if self.volumes is not None else info,
             limits=limits,

@@ -88,6 +88,7 @@ class StandbyAgent(AgentLife):
 
     features = ABILITIES | dict.fromkeys((PROTECT_VOLUMES, *map(field_feature_of, FIELD_RELEASES)), "")
     features[SERVICE_MAP] = "the service map would only slow down the run"
+    reports_incarnation = True
 
     def __init__(self, host: Host, life: int, world: Surroundings, seed: str, *, pool: Pool, runtime: Runtime) -> None:
         super().__init__(host, life, world, seed)

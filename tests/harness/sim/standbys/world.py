@@ -144,6 +144,8 @@ class StandbyWorld(World):
                 self.pools[event.node_id].directories[event.volume_id] = Directory(dict(self._copies[event.number]))
 
     def _track_record(self, before: object, after: object) -> None:
+        if isinstance(after, VolumeRecord | VolumeStandby) and "internal error" in repr(after):
+            self.loop.complaints.append(f"a job of the leader raised an unexpected exception: {after}")
         if isinstance(after, TaskDesired):
             self.tasks[after.id] = after
         elif isinstance(before, VolumeRecord) and isinstance(after, VolumeRecord) and before.id != after.id:
