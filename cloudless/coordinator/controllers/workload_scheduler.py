@@ -35,6 +35,7 @@ from cloudless.coordinator.workers.planner_thread import MakePlan, plan_inline
 from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.model import (
+    NodeInfo,
     Reachability,
     RolloutRecord,
     RunHistory,
@@ -439,6 +440,7 @@ class WorkloadScheduler:
                     parsed = keys.parse(transition.key)
                     if parsed is not None:
                         self._mark_node(parsed.parts[0])
+                        self._mark_reported_volumes(transition.before, transition.after)
                         events.add(ClusterEvent.NODE_CHANGED)
         if ClusterEvent.NODE_CHANGED in events:  # once per batch of transitions, because it scans every node
             self._track_unreachable()
@@ -489,6 +491,12 @@ class WorkloadScheduler:
         for ref, workload in self._replica.machine.workloads.items():
             if parsed is not None and registry_of(workload.record.spec.image) == parsed.parts[1]:
                 self._dirty[ref] = None
+
+    def _mark_reported_volumes(self, before: object, after: object) -> None:
+        """Plan again after a node's first report since a cluster restore, which may reveal a promoted standby."""
+        if isinstance(after, NodeInfo) and (not isinstance(before, NodeInfo) or before.stale):
+            for directory in (directory for directory in after.volumes if directory.pooled):
+                self._mark_volume(directory.namespace, directory.name)
 
     def _mark_volume(self, namespace: str, name: str) -> None:
         """Queue the workloads that depend on a changed volume for reconciliation.

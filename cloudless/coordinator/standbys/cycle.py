@@ -9,10 +9,11 @@ from loguru import logger
 
 from cloudless.coordinator.standbys.jobs import StandbyContext
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.core.standbys.fallbacks import plan_fallback_removal
 from cloudless.core.standbys.groups import VolumeGroup
 from cloudless.core.standbys.snapshot_cleanup import index_by_volume, select_abandoned, select_obsolete
 from cloudless.core.standbys.standby_records import plan_assignment, plan_received_snapshot
-from cloudless.errors import CloudlessError, Unavailable
+from cloudless.errors import CloudlessError, InsufficientDiskSpace, Unavailable
 
 COMMIT_ATTEMPTS_MAX = 5
 PRUNE_TIMEOUT_S = 5.0
@@ -29,6 +30,7 @@ class Cycle:
         self._id = context.build_snapshot_id()
         # The times precede the capture, so they never understate the lag.
         self._started_s, self._started_ms = context.clock.monotonic_s(), context.clock.wall_ms()
+        self._is_rejected = False
         self.target = target
         self.transfer_failed = False
 
@@ -51,8 +53,10 @@ class Cycle:
         try:
             for snapshot in snapshots:
                 await storage.transfer(self._source, self.target, snapshot, lambda copied_bytes: None)
-        except CloudlessError:
+        except CloudlessError as error:
             self.transfer_failed = True
+            if isinstance(error, InsufficientDiskSpace):
+                await self._context.commit(plan_fallback_removal(self._context.view, self._group, self.target.node_id))
             raise
 
     async def _record(self) -> None:
@@ -64,6 +68,7 @@ class Cycle:
             )
             if await context.commit(change):
                 return
+        self._is_rejected = True
         raise Unavailable(f"the new snapshot of {self._group.describe()} could not be recorded in etcd")
 
     async def _prune(self, *, has_failed: bool) -> None:
@@ -79,7 +84,9 @@ class Cycle:
         listed = await context.storage.list_snapshots(disk)
         snapshots = [snapshot for snapshot in listed if snapshot.volume_id in group.ids]
         if has_failed:
-            unneeded = select_abandoned(context.view, group, disk.node_id, snapshots, self._id)
+            unneeded = select_abandoned(
+                context.view, group, disk.node_id, snapshots, self._id, rejected=self._is_rejected
+            )
         else:
             unneeded = select_obsolete(context.view, disk.node_id, snapshots, self._id)
         if unneeded:

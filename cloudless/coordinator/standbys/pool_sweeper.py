@@ -15,6 +15,7 @@ from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
 from cloudless.core.model import RetiredStandby, VolumeStandby
 from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
 from cloudless.core.standbys.failover import check_primary
+from cloudless.core.standbys.fallbacks import is_fallback
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby, list_protected_groups
 from cloudless.core.standbys.kept_standbys import build_kept_directory, plan_kept_copy, plan_retired_update
 from cloudless.core.standbys.snapshot_cleanup import (
@@ -55,6 +56,7 @@ class PoolSweeper:
         shared_inputs = (
             [(group.ids, check_primary(view, group), group.records[0].switch) for group in groups],
             [(standby.source_id, standby.retired) for standby in standbys],
+            [is_fallback(view, standby, former) for standby in standbys for former in standby.retired],
             is_view_complete(view),
         )
         for node_id, sweep in self._sweeps.items():
@@ -93,14 +95,18 @@ class PoolSweeper:
             if check_primary(context.view, group):
                 await self._record_newest(disk, group, snapshots)
         kept = [
-            former for _, former in retired if must_keep(context.view, former) or not is_view_complete(context.view)
+            former
+            for standby, former in retired
+            if must_keep(context.view, standby, former)
+            or is_fallback(context.view, standby, former)
+            or not is_view_complete(context.view)
         ]
         if obsolete := select_obsolete(context.view, disk.node_id, snapshots, context.build_snapshot_id()):
             await context.storage.delete_snapshots(disk, index_by_volume(obsolete))
         for standby, former in retired:
             if former not in kept:
                 await context.commit(*plan_retired_update(context.view, former, None))
-            elif must_keep(context.view, former):
+            elif must_keep(context.view, standby, former):
                 await self._keep_as_copy(disk, standby, former, snapshots)
 
     async def _record_newest(self, disk: Disk, group: VolumeGroup, snapshots: Sequence[Snapshot]) -> None:

@@ -91,6 +91,7 @@ from cloudless.core.orchestration.volumes.image_volumes import (
     has_database,
     may_inherit_data,
 )
+from cloudless.core.orchestration.volumes.move_restarts import may_restart_in_place
 from cloudless.core.orchestration.volumes.replacement_blockers import find_volume_blocker
 from cloudless.core.orchestration.volumes.rollout_overlap import are_overlaps_guarded, must_release_database
 from cloudless.core.scheduling import (
@@ -613,7 +614,10 @@ class SlotReconciler(StopPlanner):
         )
         template, binding = self._template(start_request.slot.target), self._binding(start_request.slot)
         request = build_placement_request(self.workload.record, template, task_id, avoid + self._contested, binding)
-        if (owner := self._owners.get(start_request.slot.number)) is not None:
+        owner = self._owners.get(start_request.slot.number)
+        if may_restart_in_place(self.view, binding, owner, self.stamp.now_ms) and self._newest_in(start_request.slot):
+            request = replace(request, tolerates_cordon=not self._remaining_tasks(start_request.slot))
+        if owner is not None:
             return pin_to_owner(request, owner)
         previous = find_previous_node(self.view, self.workload.record, template, start_request.slot.number, binding)
         inherits_data = previous and may_inherit_data(

@@ -34,6 +34,7 @@ from cloudless.core.orchestration.slot_selection import is_blocked_by_replica, t
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, TaskInventory
 from cloudless.core.orchestration.task_start_requests import OutgoingTask, describe_loss
 from cloudless.core.orchestration.task_transactions import DecisionStamp, Template, stop_task
+from cloudless.core.orchestration.volumes.move_restarts import follows_protected_volume
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.scheduling import FreeCapacity
 from cloudless.core.state.cluster_view import Task, View, Workload
@@ -266,7 +267,8 @@ class StopPlanner:
         enough replicas stay available. A task that leaves because of a node condition stays, as its node may recover.
         """
         evicted = [occupant for occupant in evicted if not occupant.displaced]
-        to_stop = self._select_stoppable(kept, evicted, self.workload.record.spec.rollout)
+        unbound = [occupant for occupant in evicted if not follows_protected_volume(self.view, occupant.task)]
+        to_stop = self._select_stoppable(kept, unbound, self.workload.record.spec.rollout)
         self._stop_all(to_stop, "the task's node is being drained, and enough other replicas are available")
         if len(to_stop) < len(evicted):
             self.waiting.append(

@@ -69,6 +69,8 @@ def reachable(request: PlacementRequest, node_class: NodeClass) -> Obstacle | No
 
 def schedulable(request: PlacementRequest, node_class: NodeClass) -> Obstacle | None:
     """Reject nodes that are cordoned or being drained."""
+    if request.tolerates_cordon:
+        return None
     if node_class.draining:
         return _DRAINING
     return _CORDONED if node_class.cordoned else None

@@ -37,6 +37,7 @@ class PlacementRequest:
     - `volume_location`: if set, the only node on which the task can run.
     - `group_node`: if set, the node of the task's placement group, which is the only node on which it can run.
     - `tolerates_memory_pressure`: nodes that report memory pressure are eligible too.
+    - `tolerates_cordon`: cordoned and draining nodes are eligible too.
     """
 
     namespace: str
@@ -55,6 +56,7 @@ class PlacementRequest:
     volume_location: VolumeLocation | None = None
     group_node: str = ""
     tolerates_memory_pressure: bool = False
+    tolerates_cordon: bool = False
 
     @property
     def spread_key(self) -> tuple[str, str, int]:
@@ -74,6 +76,7 @@ class PlacementRequest:
             and (self.executor, self.host_ports, self.avoid) == (other.executor, other.host_ports, other.avoid)
             and (self.priority, self.volume_location) == (other.priority, other.volume_location)
             and (self.group_node, self.tolerates_memory_pressure) == (other.group_node, other.tolerates_memory_pressure)
+            and self.tolerates_cordon == other.tolerates_cordon
         )
 
     @property
@@ -96,6 +99,7 @@ class PlacementRequest:
             self.volume_location,
             self.group_node,
             self.tolerates_memory_pressure,
+            self.tolerates_cordon,
         )
 
 

@@ -1,6 +1,7 @@
 """Turn a retired standby into an ordinary copy of its volume, which a user can adopt or delete.
 
-This happens if a volume is released, restored, deleted or unprotected while its primary is unavailable.
+This happens if a volume is released, restored, deleted or unprotected while its primary is unavailable, or if the
+primary fails before its new standby is complete (`fallbacks`).
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ def plan_kept_copy(view: View, former: RetiredStandby, copy: HeldVolume, now_ms:
         ),
         severity=Severity.WARNING,
     )
-    changes = plan_retired_update(view, former, replace(former, keep=False))
+    changes = plan_retired_update(view, former, replace(former, keep=False, snapshot_id=""))
     return [replace(change, puts=(*change.puts, PutRecord(keys.event(event.id), event))) for change in changes]
 
 

@@ -11,7 +11,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Protocol
 
 from cloudless.core import keys
-from cloudless.core.model import RetiredStandby, VolumeRecord
+from cloudless.core.model import RetiredStandby, VolumeRecord, VolumeStandby
+from cloudless.core.standbys.fallbacks import is_fallback, is_primary_down
 from cloudless.core.standbys.groups import VolumeGroup, find_directory, is_moving, list_volume_records
 from cloudless.core.standbys.snapshot_ids import is_cycle_snapshot
 from cloudless.core.standbys.standby_records import is_only_data, list_standbys
@@ -36,7 +37,10 @@ def select_obsolete(
     records = {record.id: record for record in list_volume_records(view) if record.node_id}
     standbys = list_standbys(view)
     pending_ids = {standby.source_id for standby in standbys} | {
-        former.source_id for standby in standbys for former in standby.retired if must_keep(view, former)
+        former.source_id
+        for standby in standbys
+        for former in standby.retired
+        if must_keep(view, standby, former) or (former.node_id == node_id and is_fallback(view, standby, former))
     }
     protected_names = {(record.namespace, record.name) for record in records.values() if record.protection}
     is_complete = is_view_complete(view)
@@ -54,15 +58,16 @@ def select_obsolete(
 
 
 def select_abandoned(
-    view: View, group: VolumeGroup, node_id: str, snapshots: Sequence[ListedSnapshot], failed_id: str
+    view: View, group: VolumeGroup, node_id: str, snapshots: Sequence[ListedSnapshot], failed_id: str, *, rejected: bool
 ) -> list[ListedSnapshot]:
     """Return the snapshots of the failed cycles up to `failed_id`, which would otherwise fill the pools.
 
-    The standby's node keeps every snapshot that it has, or may still receive, for all volumes.
+    The standby's node keeps every snapshot that it has, or may still receive, for all volumes. If the cycle's snapshot
+    is complete but etcd has `rejected` its record, that snapshot replaces the other unrecorded snapshots.
     """
     kept_ids = {standby.snapshot_id for record in group.records if (standby := find_standby(view, record))}
     if node_id != group.node_id:
-        kept_ids |= {failed_id, *list_common_ids(snapshots, group.ids)}
+        kept_ids |= {failed_id} if rejected else {failed_id, *list_common_ids(snapshots, group.ids)}
     cycles = (snapshot for snapshot in snapshots if snapshot.volume_id in group.ids and is_cycle_snapshot(snapshot.id))
     return [snapshot for snapshot in cycles if snapshot.id <= failed_id and snapshot.id not in kept_ids]
 
@@ -80,8 +85,10 @@ def index_by_volume(snapshots: Iterable[ListedSnapshot]) -> Mapping[str, Sequenc
     return ids
 
 
-def must_keep(view: View, former: RetiredStandby) -> bool:
+def must_keep(view: View, standby: VolumeStandby, former: RetiredStandby) -> bool:
     """Return whether a retired standby must become a copy of its volume instead of being deleted."""
+    if is_fallback(view, standby, former) and is_primary_down(view, standby):
+        return True
     return former.keep and is_only_data(view, former.source_id)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 
 from cloudless.core.keys import Kind
 from cloudless.core.model import NodeInfo, Resources, VolumeStandby
@@ -74,6 +75,8 @@ def check_workloads(view: View, group: VolumeGroup, node_id: str, *, needs_room:
     """Return why an available node could not run the group's workloads, or "" if it could."""
     capacity = FreeCapacity(view)
     requests = build_dependent_requests(view, capacity, group.namespace, group.names)
+    # The scheduler starts a task on the node of its volume even under memory pressure.
+    requests = [replace(request, tolerates_memory_pressure=True) for request in requests]
     reason = _check_filters(capacity, node_id, requests)
     return reason or (_check_room(capacity, node_id, requests, group) if needs_room else "")
 

@@ -284,6 +284,8 @@ def find_stop_reason(view: View, task: Task) -> str:
                 return f"the task's volume {name} is being restored from a backup"
             elif switch := describe_switch_stop(stored.record):
                 return f"the task's {switch}"
+            elif stored.record.protection is not None and (newer := describe_newer_copy(view, stored.record)):
+                return newer  # The cluster state was restored from a backup that predates a failover or revert.
     return ""
 
 
