@@ -13,6 +13,7 @@ from cloudless.core.standbys.fallbacks import plan_fallback_removal
 from cloudless.core.standbys.groups import VolumeGroup
 from cloudless.core.standbys.snapshot_cleanup import index_by_volume, select_abandoned, select_obsolete
 from cloudless.core.standbys.standby_records import plan_assignment, plan_received_snapshot
+from cloudless.core.standbys.unrecorded_standbys import build_standby_label
 from cloudless.errors import CloudlessError, InsufficientDiskSpace, Unavailable
 
 COMMIT_ATTEMPTS_MAX = 5
@@ -48,7 +49,15 @@ class Cycle:
 
     async def _copy(self) -> None:
         storage = self._context.storage
-        snapshots = [Snapshot(volume_id=id, id=self._id, captured_at_ms=self._started_ms) for id in self._group.ids]
+        snapshots = [
+            Snapshot(
+                volume_id=record.id,
+                id=self._id,
+                captured_at_ms=self._started_ms,
+                label=build_standby_label(record, self.target.node_id),
+            )
+            for record in self._group.records
+        ]
         await storage.capture(self._source, snapshots)
         try:
             for snapshot in snapshots:

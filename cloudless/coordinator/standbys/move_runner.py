@@ -24,6 +24,8 @@ from cloudless.errors import Conflict
 DRAIN_RETRY_S = 2.0
 """The delay after the first failed move of a drain. It doubles after each further failure."""
 DRAIN_RETRY_MAX_S = 60.0
+INTERRUPTION_RETRIES_S = (10.0, 60.0, 300.0, 1_800.0)
+"""The delays after successive moves that stopped the tasks and then failed. The last delay repeats."""
 
 
 @dataclass(slots=True)
@@ -31,6 +33,7 @@ class _Drain:
     """The attempts to move one group off its node. `orders` maps each target node to the latest move there."""
 
     orders: dict[str, str] = field(default_factory=dict)
+    interrupting_orders: set[str] = field(default_factory=set)
     delay_s: float = 0.0
     retry_at_s: float = -math.inf
 
@@ -90,6 +93,9 @@ class MoveRunner:
                     drain.orders.clear()
                 drain.orders[move.node_id] = move.order
                 drain.delay_s = min(2 * drain.delay_s or DRAIN_RETRY_S, DRAIN_RETRY_MAX_S)
+            if move.final_snapshot_id:
+                drain.interrupting_orders.add(move.order)
+                drain.delay_s = max(INTERRUPTION_RETRIES_S[: len(drain.interrupting_orders)])
             drain.retry_at_s = clock.monotonic_s() + drain.delay_s
         if move or clock.monotonic_s() < drain.retry_at_s:
             return None

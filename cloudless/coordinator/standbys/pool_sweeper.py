@@ -14,6 +14,7 @@ from cloudless.coordinator.standbys.jobs import Job, StandbyContext, describe_fa
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
 from cloudless.core.model import RetiredStandby, VolumeStandby
 from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
+from cloudless.core.plan import Change
 from cloudless.core.standbys.failover import check_primary
 from cloudless.core.standbys.fallbacks import is_fallback
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby, list_protected_groups
@@ -25,8 +26,10 @@ from cloudless.core.standbys.snapshot_cleanup import (
     must_keep,
     select_obsolete,
 )
+from cloudless.core.standbys.snapshot_ids import build_snapshot_id, is_cycle_snapshot
 from cloudless.core.standbys.standby_choice import check_pool
 from cloudless.core.standbys.standby_records import list_standbys, plan_received_snapshot
+from cloudless.core.standbys.unrecorded_standbys import plan_standby_recovery
 from cloudless.errors import Unavailable
 
 SWEEP_PERIOD_S = 300.0
@@ -102,12 +105,27 @@ class PoolSweeper:
             or not is_view_complete(context.view)
         ]
         if obsolete := select_obsolete(context.view, disk.node_id, snapshots, context.build_snapshot_id()):
+            if recovery := self._plan_recovery(disk, [snapshot for snapshot in snapshots if snapshot in obsolete]):
+                await context.commit(recovery)  # The change triggers another sweep.
+                return
             await context.storage.delete_snapshots(disk, index_by_volume(obsolete))
         for standby, former in retired:
             if former not in kept:
                 await context.commit(*plan_retired_update(context.view, former, None))
             elif must_keep(context.view, standby, former):
                 await self._keep_as_copy(disk, standby, former, snapshots)
+
+    def _plan_recovery(self, disk: Disk, obsolete: Sequence[Snapshot]) -> Change | None:
+        """Prefer a volume's oldest snapshot, because a newer snapshot may be missing for the rest of its group."""
+        term_start_id = build_snapshot_id(self._context.term, 0)  # A cluster restore always starts a new term.
+        earlier = (snapshot for snapshot in obsolete if is_cycle_snapshot(snapshot.id) and snapshot.id < term_start_id)
+        for snapshot in sorted(earlier, key=lambda snapshot: snapshot.id):
+            found = RetiredStandby(
+                source_id=snapshot.volume_id, node_id=disk.node_id, agent_id=disk.agent_id, snapshot_id=snapshot.id
+            )
+            if change := plan_standby_recovery(self._context.view, found, snapshot.label):
+                return change
+        return None
 
     async def _record_newest(self, disk: Disk, group: VolumeGroup, snapshots: Sequence[Snapshot]) -> None:
         view = self._context.view

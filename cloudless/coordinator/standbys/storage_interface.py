@@ -23,7 +23,7 @@ class Disk:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Snapshot:
-    """A complete snapshot. The agent may delete an `undo` snapshot to free space. `label` describes it for users."""
+    """A complete snapshot. The agent may delete an `undo` snapshot to free space. `label` describes its purpose."""
 
     volume_id: str
     id: str

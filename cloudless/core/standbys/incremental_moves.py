@@ -14,9 +14,10 @@ from dataclasses import replace
 
 from cloudless.core.orchestration.volumes.move_requests import find_move_obstacle
 from cloudless.core.plan import Change
+from cloudless.core.standbys.fallbacks import plan_move_fallback
 from cloudless.core.standbys.groups import VolumeGroup, find_volume_group, list_group_tasks
 from cloudless.core.standbys.standby_choice import check_pool
-from cloudless.core.standbys.switch_records import write_group
+from cloudless.core.standbys.switch_records import merge_changes, write_group
 from cloudless.core.state.cluster_view import View, find_runtime_failure
 from cloudless.core.volumes.moves import (
     abort_move,
@@ -46,7 +47,7 @@ def plan_move_end(view: View, group: VolumeGroup) -> Change | None:
     if error:
         return abort_move(view, group.volumes, error)
     if arrived:
-        return switch_to_copies(view, group.volumes)
+        return merge_changes(switch_to_copies(view, group.volumes), plan_move_fallback(view, group))
     is_canceled = move.for_drain and not move.final_snapshot_id and not view.nodes[group.node_id].spec.draining
     return abort_move(view, group.volumes) if is_canceled else None
 

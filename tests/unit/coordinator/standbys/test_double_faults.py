@@ -9,10 +9,12 @@ from cloudless.coordinator.standbys.storage_interface import Snapshot
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume, NodeSpec, SidecarOf, SwitchKind, VolumeSwitch
 from cloudless.core.model.node_condition import MEMORY_PRESSURE, NodeCondition
+from cloudless.core.plan import Change
 from cloudless.core.standbys.failover import find_automatic_obstacle
 from cloudless.core.standbys.snapshot_ids import build_snapshot_id
 from cloudless.core.standbys.switch_records import start_switch
 from cloudless.core.volumes.lifecycle_operations import adopt
+from cloudless.core.volumes.volume_lookup import find_copies
 from cloudless.errors import InsufficientDiskSpace
 from cloudless.offline.member_rebuild import invalidate_outdated_records
 from tests.harness.virtual_time import eventually, virtually
@@ -159,3 +161,19 @@ async def test_snapshots_do_not_accumulate_while_etcd_rejects_writes(monkeypatch
         await CLOCK.sleep(40)
         assert (cluster.volume.id, cluster.standby.snapshot_id) in cluster.pools.snapshots["n3"]
         assert len(cluster.pools.snapshots["n3"]) == 2
+
+
+@pytest.mark.parametrize("is_primary_lost", [False, True])
+@virtually
+async def test_a_standby_that_a_restored_state_does_not_list_is_kept_if_it_is_the_only_data(is_primary_lost):
+    async with protected_cluster() as cluster:
+        await cluster.stop_leader()
+        cluster.pools.directories["n3"]["other"] = HeldVolume(id="other", namespace="shop", name=NAME, pooled=True)
+        await cluster.protect(None)
+        await cluster.commit(Change(deletes=(keys.volume_standby("default", NAME),)))
+        await cluster.set_online("n1", not is_primary_lost)
+        await cluster.restart_leader()
+        await CLOCK.sleep(10)
+        copies = [copy.node_id for copy in find_copies(cluster.view, "default", NAME)]
+        assert copies == (["n1", "n3"] if is_primary_lost else ["n1"])
+        assert not cluster.pools.snapshots["n3"]
