@@ -71,7 +71,7 @@ class VolumeConverter:
                 return
             await self._pool.ensure()
             if not await asyncio.to_thread(self._path_of(volume_id).exists):
-                await self._pool.make_room()
+                await self._pool.ensure_capacity()
                 await run_to_completion(self._volumes.link_to_pool(volume_id, partial(self._create_empty, volume_id)))
             elif final:
                 with self._exclude_tasks(volume), _lock_directory(self._path_of(volume_id)):
@@ -135,7 +135,7 @@ class VolumeConverter:
         try:
             await run_to_completion(asyncio.to_thread(_prepare_copy, source, staging))
             if not self._pool.is_native:  # on the same file system, the copy consists of reflinks
-                await self._pool.make_room(max(0, await measure(source) - await measure(staging)))
+                await self._pool.ensure_capacity(max(0, await measure(source) - await measure(staging)))
             unused_snapshot = staging.with_suffix(".snapshot")
             async with start_copy(
                 {source: staging}, unused_snapshot, self._pool.reserve_bytes, lambda *_: None

@@ -74,7 +74,7 @@ class VolumePool:
         """Mount the pool if necessary, and verify that it is the node's own pool and is writable."""
         await self._call(self._open)
 
-    async def make_room(self, size_bytes: int = 0) -> None:
+    async def ensure_capacity(self, size_bytes: int = 0) -> None:
         """Grow the pool so that `size_bytes` fit in addition to the tasks' headroom. Raises InsufficientDiskSpace."""
         if (await self.grow(size_bytes)).available_bytes < size_bytes:
             problem = f"has no space for {size(size_bytes)} of data" if size_bytes else "is almost full"

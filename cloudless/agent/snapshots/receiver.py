@@ -105,7 +105,7 @@ async def _read_data(
             break
         if copied_bytes >= next_check_bytes:
             next_check_bytes += SPACE_CHECK_BYTES
-            await store.pool.make_room(SPACE_CHECK_BYTES)
+            await store.pool.ensure_capacity(SPACE_CHECK_BYTES)
         data = chunk.data  # each access copies the bytes
         copied_bytes += len(data)
         on_copied(copied_bytes)

@@ -200,12 +200,12 @@ async def test_a_missing_damaged_or_foreign_pool_blocks_starts_and_is_never_repl
 async def test_the_pool_file_grows_without_holes_until_the_disk_is_full(node):
     await create(node)
     image = node.data_dir / "pool.img"
-    await node.pool.make_room(500 << 20)
+    await node.pool.ensure_capacity(500 << 20)
     run("fstrim", node.pool.path, check=False)
     size_bytes = image.stat().st_size
     assert image.stat().st_blocks * 512 >= size_bytes > 500 << 20
     with pytest.raises(InsufficientDiskSpace):
-        await node.pool.make_room(4 << 30)
+        await node.pool.ensure_capacity(4 << 30)
     assert image.stat().st_size == size_bytes
     assert not await node.pool.is_low_on_space()
     space = await node.pool.grow()
@@ -323,7 +323,7 @@ async def test_an_undelete_keeps_nested_subvolumes(node):
 @both_filesystems
 async def test_writes_in_the_page_cache_count_as_used_space(node):
     await create(node)
-    await node.pool.make_room(500 << 20)
+    await node.pool.ensure_capacity(500 << 20)
     before = await node.pool.grow()
     (node.data / "rows").write_bytes(bytes(32 << 20))
     assert (await node.pool.grow()).available_bytes < before.available_bytes - (16 << 20)
