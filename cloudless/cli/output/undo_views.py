@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cloudless.cli.options.global_options import Options
+from cloudless.cli.options.client_options import Options
 from cloudless.cli.output.formats import Column, Listing, show_done, show_plain
 from cloudless.cli.output.serialization import to_plain
 from cloudless.core.text.backup_labels import format_backup_time

@@ -80,7 +80,8 @@ class StandbyReconciler:
     def _update_supervisors(self, groups: Sequence[VolumeGroup]) -> None:
         previous = self._supervisors
         self._supervisors = {
-            group.ids: previous.pop(group.ids, None) or GroupSupervisor(self._context, self._lags) for group in groups
+            group.ids: previous.pop(group.ids) if group.ids in previous else GroupSupervisor(self._context, self._lags)
+            for group in groups
         }
         for supervisor in previous.values():
             supervisor.cancel()
