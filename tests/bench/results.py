@@ -34,13 +34,13 @@ def merge(stored: Result, fresh: Result) -> Result:
 
 
 def select_current(result: Result) -> Result:
-    """Return the result without the sections that are more than one minor version older than the newest one.
+    """Return the result without the sections that are more than two minor versions older than the newest one.
 
     A release measures the sections that it affects. The page states the version of each section.
     """
     versions = {key: _minor_version(section) for key, section in result["sections"].items()}
     major, minor = max(versions.values(), default=(0, 0))
-    oldest = (major, minor - 1)
+    oldest = (major, minor - 2)
     return {**result, "sections": {key: result["sections"][key] for key in versions if versions[key] >= oldest}}
 
 

@@ -142,8 +142,8 @@ def test_steps_replace_only_their_own_figures() -> None:
 
 def test_figures_of_an_older_version_are_omitted() -> None:
     old = build_result(Figure("old", "old", "s", (1.0,), at_most(0)), version="0.9.0")
-    page = page_of(merge(old, build_result(key="writes", version="0.11.0")))
-    assert "| Old |" in page_of(merge(old, build_result(key="writes", version="0.10.0")))
+    page = page_of(merge(old, build_result(key="writes", version="0.12.0")))
+    assert "| Old |" in page_of(merge(old, build_result(key="writes", version="0.11.0")))
     assert "| Old |" not in page
     assert "0.9.0" not in page
     assert "neither their results nor their goals: `reads`." in " ".join(page.split())
