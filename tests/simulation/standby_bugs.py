@@ -75,6 +75,11 @@ STANDBY_BUGS = (
         "none",
         Patch(f"{_LEADER}.move_runner:MoveRunner._start_copy", "list_group_tasks(context.view, group)", "False"),
         Patch(f"{_LEADER}.move_copy:MoveCopy._copy_final", "final=True", "final=False"),
+        Patch(
+            f"{_STANDBYS}.incremental_moves:plan_move_end",
+            "if arrived:",
+            "if arrived and not list_group_tasks(view, group):",
+        ),
         commands=("move", "drain"),
     ),
     _bug(
