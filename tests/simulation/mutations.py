@@ -305,10 +305,9 @@ MUTATIONS: tuple[Mutation, ...] = (
         "the journal is written after the start",
         (
             Patch(
-                "cloudless.agent.tasks.runner:TaskRunner._handle_event",
+                "cloudless.agent.tasks.runner:TaskRunner._apply_event",
                 "if after != before and not await self._save(after) and any(isinstance(a, Start) for a in actions):",
-                "asyncio.get_running_loop().call_later(0.1, lambda: self._spawn(self._save(after)))\n"
-                "            if False:",
+                "asyncio.get_running_loop().call_later(0.1, lambda: self._spawn(self._save(after)))\n        if False:",
             ),
         ),
         by=("JournalFirst",),

@@ -43,7 +43,7 @@ class SimVolumes(VolumeStore):
     async def record_created(self) -> None:
         return
 
-    async def import_volume(self, held: HeldVolume, place: Path) -> None:
+    async def import_volume(self, held: HeldVolume, place: Path, *, created: bool = True) -> None:
         if held.id in self.deleted_ids:
             raise Conflict(f"volume {held.name} is not to be copied here any more")
         await self._save_metadata(VolumeMetadata(held, created=True))
