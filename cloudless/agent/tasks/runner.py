@@ -135,6 +135,7 @@ class TaskRunner:
         self._reports = reports
         self._tasks: dict[str, LocalTask] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._queued_assignments: dict[str, Assigned] = {}
         self._orphans: dict[str, Instance] = {}
         self._listed: set[str] | None = None
         self._watched: set[tuple[str, int]] = set()
@@ -325,9 +326,15 @@ class TaskRunner:
         existing = self._tasks.get(desired.id)
         if existing is None:
             self._accept(desired)
-        elif existing.desired == desired and existing.listed and existing.state is not TaskState.ACCEPTED:
+        elif self._is_applied(existing, desired):
             return
-        self._post_event(desired.id, Assigned(desired))
+        event = self._queued_assignments[desired.id] = Assigned(desired)
+        self._post_event(desired.id, event)
+
+    def _is_applied(self, task: LocalTask, desired: TaskDesired) -> bool:
+        """Return whether an assignment changes nothing. An assignment that reverts a queued change is still needed."""
+        is_current = task.desired == desired and task.id not in self._queued_assignments
+        return is_current and task.listed and task.state is not TaskState.ACCEPTED
 
     def stop(self, task_id: str, reason: str) -> None:
         """Stop a task without a request from a coordinator. The task is not restarted."""
@@ -469,6 +476,8 @@ class TaskRunner:
             if (task := self._tasks.get(task_id)) is not None and self.fences.has_expired(task):
                 await self._apply_event(task_id, FenceExpired(task.attempt))
             await self._apply_event(task_id, event)
+            if self._queued_assignments.get(task_id) is event:
+                del self._queued_assignments[task_id]
 
     async def _apply_event(self, task_id: str, event: Event) -> None:
         before = self._tasks.get(task_id)

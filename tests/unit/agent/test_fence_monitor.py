@@ -205,3 +205,13 @@ async def test_after_a_reboot_a_protected_task_without_a_fence_waits_for_its_ass
         agent.assign(task)
         await CLOCK.sleep(3)
         assert agent.state is TaskState.RUNNING
+
+
+@virtually
+async def test_a_fence_that_is_removed_before_it_was_journaled_stays_removed(tmp_path):
+    unfenced = replace(DB, fence=None)
+    async with run_agent(tmp_path, unfenced) as agent:
+        agent.assign(DB)
+        agent.assign(unfenced)
+        await CLOCK.sleep(60)
+        assert (agent.state, agent.runner.tasks["db"].desired.fence) == (TaskState.RUNNING, None)
