@@ -27,8 +27,11 @@ from tests.harness.sim.standbys.world import StandbyWorld
 
 DURATION_MAX_S = 600.0
 RECOVERY_MAX_S = 120.0
-CALM_S = 4.0
-"""The minimum time from the last fault to the prediction, in which all coordinators receive heartbeats again."""
+CALM_S = 3.5
+"""The time from the recovery to the prediction.
+
+If a node fails just after the quorum has returned, the leader waits five minutes, which what-if does not report.
+"""
 FAILOVER_MAX_S = 32.0
 """The time in which a failover must complete. The default fence is at least 8 s longer than the simulated fences."""
 FENCE_MAX_S = 13.0
@@ -57,7 +60,7 @@ class StandbyScenario:
         await self._wait_for("Convergence", self._find_unrecovered, RECOVERY_MAX_S)
         recovery_s = self._world.loop.now_s - self._healed_s
         await self._complete(self._users.deploy_neighbors())
-        await self._sleep_until(self._healed_s + CALM_S)
+        await self._sleep_until(self._healed_s + recovery_s + CALM_S)
         await self._wait_for("Convergence", self._find_unrecovered, RECOVERY_MAX_S)
         await self._verify_prediction()
         return recovery_s
