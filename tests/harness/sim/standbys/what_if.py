@@ -30,6 +30,7 @@ class LossExperiment:
         self.report = predict_loss(
             world.truth, loss, dict.fromkeys(world.coordinator_ids, True), leader.clock.wall_ms()
         )
+        self._reliabilities = self._list_reliabilities()
         self.loses_leader = leader.id in self._names
 
     def cut_power(self) -> None:
@@ -58,11 +59,17 @@ class LossExperiment:
             if outcome is None:
                 agrees = current is not None and current.id == task.id
             elif outcome.outcome == MOVES:
-                agrees = current is not None and current.node_id == outcome.to_node_id
+                # An earlier fault can lower a node's score after the prediction, which changes the preferred node.
+                may_differ = not task.volume_ids and self._list_reliabilities() != self._reliabilities
+                agrees = current is not None and (current.node_id == outcome.to_node_id or may_differ)
             else:
                 agrees = current is None
             if not agrees:
                 yield f"the slot of {task.id} runs on {current and current.node_id}, but the prediction is {outcome}"
+
+    def _list_reliabilities(self) -> dict[str, float]:
+        remaining = (node for node in self._world.truth.nodes.values() if node.id not in self._names)
+        return {node.id: node.status.reliability for node in remaining if node.status}
 
     def _compare_volumes(self) -> Iterator[str]:
         outcomes = {outcome.name: outcome for outcome in self.report.volumes}
