@@ -65,7 +65,7 @@ class SnapshotNode:
         )
         self.store = SnapshotStore(loader.load().pool)
         self.service = AgentSnapshots(
-            node_id, lambda: node_id, self.store, loader.load(), self.volumes, self.runner, self.dialer
+            node_id, lambda: node_id, self.store, loader.load(), self.volumes, self.runner, self.dialer, "127.0.0.1"
         )
         authorizer = CoordinatorAuthorizer(lambda: enrolled)
         authorizer.has_snapshot_offer = self.service.sender.has_offer

@@ -83,6 +83,7 @@ from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.resource_usage import UsageMeter, measure_tasks
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.agent.volume_backups.crash_recovery import clean_up_capture
+from cloudless.core.discovery.addresses import split_address
 from cloudless.core.discovery.seeds import parse_seed
 from cloudless.core.model import NodeCondition
 from cloudless.core.model.node_condition import CONDITIONS_LEVEL, RUNTIME_FAILURES
@@ -354,8 +355,16 @@ class Components:
         from cloudless.agent.api.snapshots import SERVICE, AgentSnapshots
 
         node_id, dialer = self._settings.node_id, Dialer(self._credentials)
+        host, _ = split_address(self._settings.listen_address)
         service = AgentSnapshots(
-            node_id, lambda: self._agent_id, self._snapshots, self._pool.load(), self._volumes, self.runner, dialer
+            node_id,
+            lambda: self._agent_id,
+            self._snapshots,
+            self._pool.load(),
+            self._volumes,
+            self.runner,
+            dialer,
+            host,
         )
         self._authorizer.has_snapshot_offer = service.sender.has_offer
         return SERVICE, partial(getattr, service)

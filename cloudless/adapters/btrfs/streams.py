@@ -1,4 +1,4 @@
-"""Run `btrfs send` and `btrfs receive`. Both functions raise `StreamError` if the program fails.
+"""Run `btrfs send` and `btrfs receive`. The functions raise `StreamError` if the program fails.
 
 Each process has its own threads, so that slow transfers cannot exhaust the shared thread pool. If the agent is killed,
 the pipe closes and the process exits.
@@ -15,7 +15,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, suppress
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 from cloudless.adapters.btrfs.support import find_program
 from cloudless.adapters.host.malloc_tuning import reuse_large_buffers
@@ -26,6 +26,9 @@ PIPE_BYTES = 1 << 20
 STDERR_BYTES_MAX = 1_000
 _REMOUNT_NODEV = 'mount -n -o remount,bind,nodev "$(findmnt -fno TARGET -T "$0")" && exec "$@"'
 """Without `nodev`, a stream could create a device node and write to it. The option is set in a private namespace."""
+
+Input = bytes | Callable[[IO[bytes]], None]
+"""A part of a stream, or a blocking function that writes a part to the pipe."""
 
 
 class StreamError(Exception):
@@ -48,15 +51,28 @@ async def send(snapshot: Path, parent: Path | None, heartbeat_s: float) -> Async
         await process.require_success()
 
 
-async def receive(directory: Path, chunks: AsyncIterator[bytes]) -> None:
+async def send_to(
+    snapshot: Path, parent: Path | None, copy_batch: Callable[[IO[bytes]], int]
+) -> AsyncGenerator[int, None]:
+    """Pass the stream's pipe to `copy_batch` in a thread until it returns 0. Yield the sizes that it returns."""
+    async with aclosing(_Process("send", *(("-p", parent) if parent else ()), snapshot)) as process:
+        while size_bytes := await process.run_in_thread(copy_batch, process.pipe):
+            yield size_bytes
+        await process.require_success()
+
+
+async def receive(directory: Path, chunks: AsyncIterator[Input]) -> None:
     """Create the subvolume of a stream in `directory`, which is the root for all paths that the stream writes to."""
     is_nodev = (await asyncio.to_thread(os.statvfs, directory)).f_flag & os.ST_NODEV
     wrapper = () if is_nodev else ("unshare", "--mount", "sh", "-c", _REMOUNT_NODEV, str(directory))
     async with aclosing(_Process("receive", "--chroot", "-e", directory, wrapper=wrapper)) as process:
         with suppress(BrokenPipeError):  # the exit code and stderr report the failure
-            os.set_blocking(process.pipe.fileno(), False)
             async for chunk in chunks:
-                await _write(process.pipe.fileno(), memoryview(chunk))
+                os.set_blocking(process.pipe.fileno(), callable(chunk))
+                if callable(chunk):
+                    await process.run_in_thread(chunk, process.pipe)
+                else:
+                    await _write(process.pipe.fileno(), memoryview(chunk))
             process.pipe.close()
         await process.require_success()
 
@@ -90,7 +106,9 @@ class _Process:
             stderr=subprocess.PIPE,
             env={"LC_ALL": "C", "PATH": os.environ.get("PATH", os.defpath)},
         )
-        self.pipe: Any = self._process.stdin or self._process.stdout
+        pipe = self._process.stdin or self._process.stdout
+        assert pipe is not None
+        self.pipe = pipe
         with suppress(OSError):  # the default size is only slower
             fcntl.fcntl(self.pipe, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
         self._threads = ThreadPoolExecutor(2, f"btrfs-{command}")

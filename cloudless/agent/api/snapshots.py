@@ -17,6 +17,7 @@ from cloudless.agent.snapshots.capture import GroupCapture
 from cloudless.agent.snapshots.files import StoredSnapshot, build_name
 from cloudless.agent.snapshots.receiver import download_chunks, read_relayed_chunks, read_request, receive_snapshot
 from cloudless.agent.snapshots.sender import SnapshotSender
+from cloudless.agent.snapshots.socket_sender import SocketSender
 from cloudless.agent.snapshots.store import SnapshotStore
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.runner import TaskRunner
@@ -43,6 +44,7 @@ class AgentSnapshots:
         volumes: VolumeStore,
         runner: TaskRunner,
         dialer: Dialer,
+        listen_host: str,
     ) -> None:
         self._node_id = node_id
         self._get_agent_id = get_agent_id
@@ -52,7 +54,8 @@ class AgentSnapshots:
         self._runner = runner
         self._dialer = dialer
         self._groups = GroupCapture(store, pooled, volumes, runner)
-        self.sender = SnapshotSender(store, SystemClock())
+        clock = SystemClock()
+        self.sender = SnapshotSender(store, SocketSender(listen_host, dialer.credentials, clock), clock)
 
     def ConvertVolume(self, request: pb.ConvertVolumeRequest, context: Any) -> Progress:
         return self._run(request.agent_id, lambda: self._pooled.convert(request.volume_id, final=request.final))
@@ -87,7 +90,7 @@ class AgentSnapshots:
         self, request: pb.SendSnapshotRequest, context: Any
     ) -> AsyncGenerator[pb.SnapshotChunk, None]:
         with self._convert_os_errors():
-            async with aclosing(self.sender.send(request.token)) as chunks:
+            async with aclosing(self.sender.send(request.token, allow_socket=request.allow_socket)) as chunks:
                 async for chunk in chunks:
                     yield chunk
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from contextlib import aclosing, nullcontext
+from contextlib import aclosing, closing, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import grpc.aio
 
@@ -20,9 +21,11 @@ from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.grpc.error_status import find_detail, from_rpc_error
 from cloudless.adapters.grpc.snapshot_calls import SILENCE_TIMEOUT_S, read_message
 from cloudless.adapters.host.durable_files import sync_filesystem
+from cloudless.adapters.pki.bulk_socket import BATCH_BYTES, BulkSocket
 from cloudless.agent.snapshots.files import SUBVOLUME, StoredSnapshot, build_name
 from cloudless.agent.snapshots.store import SnapshotStore
 from cloudless.agent.snapshots.stream_errors import convert_stream_errors
+from cloudless.core.discovery.addresses import split_address
 from cloudless.core.identity.identity_uri import IdentityKind, server_name
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.errors import AgentUnreachable, TemporaryError
@@ -32,7 +35,8 @@ from cloudless.rpc.v1.agent_snapshot_pb2_grpc import AgentSnapshotServiceStub
 SPACE_CHECK_BYTES = 64 << 20
 WRITEBACK_INTERVAL_S = 0.5
 
-Chunks = AsyncGenerator[pb.SnapshotChunk, None]
+Chunks = AsyncGenerator[pb.SnapshotChunk | BulkSocket, None]
+"""A socket is yielded once for each batch of its data."""
 
 
 async def receive_snapshot(
@@ -59,13 +63,35 @@ async def download_chunks(dialer: Dialer, start: pb.ReceiveSnapshotRequest.Start
     try:
         async with dialer.open(start.source_address, server_name(IdentityKind.AGENT, node_id)) as channel:
             source = AgentSnapshotServiceStub(channel)  # type: ignore[no-untyped-call]
-            call = source.SendSnapshot(pb.SendSnapshotRequest(token=start.offer.token))
-            while True:
-                yield await read_message(call, node_id)
+            call = source.SendSnapshot(
+                pb.SendSnapshotRequest(token=start.offer.token, allow_socket=not start.offer.parent_id)
+            )
+            async with aclosing(_read_call(call, dialer, start)) as chunks:
+                async for chunk in chunks:
+                    yield chunk
     except (grpc.aio.AioRpcError, AgentUnreachable) as error:
         if isinstance(error, grpc.aio.AioRpcError) and find_detail(error) is not None:
             raise from_rpc_error(error) from error
         raise AgentUnreachable(f"{ReasonCode.SOURCE_UNREACHABLE} {node_id} at {start.source_address}") from error
+
+
+async def _read_call(call: Any, dialer: Dialer, start: pb.ReceiveSnapshotRequest.Start) -> Chunks:
+    """Yield the source's socket, if there is one, and then the remaining messages of the call."""
+    node_id = start.source_node_id
+    message = await read_message(call, node_id)
+    if message.socket_port and dialer.credentials:
+        with closing(BulkSocket(dialer.credentials(), node_id, start.offer.token)) as connection:
+            is_connected = False
+            with suppress(OSError):  # the source then sends the data in messages
+                host, _ = split_address(start.source_address)
+                await connection.connect(host, message.socket_port, SILENCE_TIMEOUT_S)
+                is_connected = True
+            message = await read_message(call, node_id)
+            while message.socket_accepted and is_connected and not connection.has_ended:
+                yield connection
+    while True:
+        yield message
+        message = await read_message(call, node_id)
 
 
 async def read_relayed_chunks(requests: AsyncIterator[pb.ReceiveSnapshotRequest]) -> Chunks:
@@ -82,7 +108,7 @@ async def read_request(requests: AsyncIterator[pb.ReceiveSnapshotRequest]) -> pb
         return None
 
 
-async def _receive_with_writeback(staging: Path, data: AsyncIterator[bytes]) -> None:
+async def _receive_with_writeback(staging: Path, data: AsyncIterator[streams.Input]) -> None:
     """Flush the data while more arrives. Otherwise, the disk is idle until the final sync."""
     receiving = asyncio.create_task(streams.receive(staging, data))
     try:
@@ -96,20 +122,24 @@ async def _receive_with_writeback(staging: Path, data: AsyncIterator[bytes]) -> 
 
 async def _read_data(
     store: SnapshotStore, chunks: Chunks, on_copied: Callable[[int], None]
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[streams.Input, None]:
     copied_bytes = next_check_bytes = 0
     async for chunk in chunks:
-        if chunk.HasField("total_bytes"):
+        if not isinstance(chunk, BulkSocket) and chunk.HasField("total_bytes"):
             if chunk.total_bytes == copied_bytes:
                 return
             break
         if copied_bytes >= next_check_bytes:
             next_check_bytes += SPACE_CHECK_BYTES
-            await store.pool.ensure_capacity(SPACE_CHECK_BYTES)
-        data = chunk.data  # each access copies the bytes
-        copied_bytes += len(data)
+            await store.pool.ensure_capacity(SPACE_CHECK_BYTES + BATCH_BYTES)
+        if isinstance(chunk, BulkSocket):
+            yield chunk.receive_batch
+            copied_bytes = chunk.received_bytes
+        else:
+            data = chunk.data  # each access copies the bytes
+            yield data
+            copied_bytes += len(data)
         on_copied(copied_bytes)
-        yield data
     raise TemporaryError(
         "the snapshot transfer ended before all data was received", hint="existing copies are unchanged"
     )

@@ -10,10 +10,14 @@ import secrets
 from collections.abc import AsyncGenerator, Collection
 from contextlib import AsyncExitStack, aclosing
 from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
 
 from cloudless.adapters.btrfs import streams
 from cloudless.adapters.grpc.snapshot_calls import HEARTBEAT_INTERVAL_S
+from cloudless.adapters.pki.bulk_socket import BulkSocket
 from cloudless.agent.snapshots.files import StoredSnapshot, build_name
+from cloudless.agent.snapshots.socket_sender import SocketSender
 from cloudless.agent.snapshots.store import SnapshotStore
 from cloudless.agent.snapshots.stream_errors import convert_stream_errors
 from cloudless.errors import Denied
@@ -31,11 +35,15 @@ class _Offer:
     target_node_id: str
     expires_at_s: float
     is_sending: bool = False
+    sent_bytes: int = 0
+    next_space_check_s: float = 0.0
+    is_complete: bool = False
 
 
 class SnapshotSender:
-    def __init__(self, store: SnapshotStore, clock: Clock) -> None:
+    def __init__(self, store: SnapshotStore, sockets: SocketSender, clock: Clock) -> None:
         self._store = store
+        self._sockets = sockets
         self._clock = clock
         self._offers: dict[str, _Offer] = {}
 
@@ -53,26 +61,43 @@ class SnapshotSender:
         self._expire_offers()
         return any(offer.target_node_id == node_id for offer in self._offers.values())
 
-    async def send(self, token: str) -> AsyncGenerator[pb.SnapshotChunk, None]:
+    async def send(self, token: str, *, allow_socket: bool = False) -> AsyncGenerator[pb.SnapshotChunk, None]:
         offer = self._accept_offer(token)
         async with AsyncExitStack() as stack:
             stack.callback(self._offers.pop, token)
             stack.enter_context(convert_stream_errors(incremental=bool(offer.parent_id)))
-            total_bytes, next_check_s = 0, 0.0
-            async for data in await self._open_stream(offer, stack):
-                if self._clock.monotonic_s() >= next_check_s:
-                    next_check_s = self._clock.monotonic_s() + SPACE_CHECK_INTERVAL_S
-                    await self._require_space(offer.snapshot)
-                total_bytes += len(data)
-                yield pb.SnapshotChunk(data=data or None)
-            yield pb.SnapshotChunk(total_bytes=total_bytes)
+            path, parent = await self._use_snapshots(offer, stack)
+            if allow_socket:
+                copy = partial(self._copy_to_socket, offer, path, parent)
+                async with aclosing(self._sockets.send(copy, offer.target_node_id, token)) as messages:
+                    async for message in messages:
+                        yield message
+            if not offer.is_complete:
+                async with aclosing(streams.send(path, parent, HEARTBEAT_INTERVAL_S)) as chunks:
+                    async for data in chunks:
+                        await self._record_progress(offer, len(data))
+                        yield pb.SnapshotChunk(data=data) if data else pb.SnapshotChunk()
+            yield pb.SnapshotChunk(total_bytes=offer.sent_bytes)
 
-    async def _open_stream(self, offer: _Offer, stack: AsyncExitStack) -> AsyncGenerator[bytes, None]:
+    async def _copy_to_socket(self, offer: _Offer, path: Path, parent: Path | None, connection: BulkSocket) -> None:
+        async with aclosing(streams.send_to(path, parent, connection.send_batch)) as sizes:
+            async for size_bytes in sizes:
+                await self._record_progress(offer, size_bytes)
+        offer.is_complete = True
+
+    async def _record_progress(self, offer: _Offer, size_bytes: int) -> None:
+        """Count the bytes, and periodically check the free space."""
+        offer.sent_bytes += size_bytes
+        if self._clock.monotonic_s() >= offer.next_space_check_s:
+            offer.next_space_check_s = self._clock.monotonic_s() + SPACE_CHECK_INTERVAL_S
+            await self._require_space(offer.snapshot)
+
+    async def _use_snapshots(self, offer: _Offer, stack: AsyncExitStack) -> tuple[Path, Path | None]:
         path, parent = await stack.enter_async_context(self._store.use(offer.snapshot.name)), None
         if offer.parent_id:
             parent_name = build_name(offer.snapshot.volume_id, offer.parent_id)
             parent = await stack.enter_async_context(self._store.use(parent_name))
-        return await stack.enter_async_context(aclosing(streams.send(path, parent, HEARTBEAT_INTERVAL_S)))
+        return path, parent
 
     async def _require_space(self, snapshot: StoredSnapshot) -> None:
         """End a transfer that retains the overwritten data of a running volume in a pool that is almost full."""

@@ -284,15 +284,19 @@ class SendSnapshotRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     TOKEN_FIELD_NUMBER: _builtins.int
+    ALLOW_SOCKET_FIELD_NUMBER: _builtins.int
     token: _builtins.str
+    allow_socket: _builtins.bool
+    """The caller can receive the data through a separate TLS connection."""
     def __init__(
         self,
         *,
         token: _builtins.str = ...,
+        allow_socket: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_socket", b"allow_socket", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -306,20 +310,28 @@ class SnapshotChunk(_message.Message):
 
     DATA_FIELD_NUMBER: _builtins.int
     TOTAL_BYTES_FIELD_NUMBER: _builtins.int
+    SOCKET_PORT_FIELD_NUMBER: _builtins.int
+    SOCKET_ACCEPTED_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
     total_bytes: _builtins.int
     """The size of the stream. Sent last, and only if `btrfs send` has succeeded."""
+    socket_port: _builtins.int
+    """The port for the separate connection. Sent first, and only if the request sets `allow_socket`."""
+    socket_accepted: _builtins.bool
+    """Follows `socket_port` if the caller has connected. The connection then carries all data and heartbeats."""
     def __init__(
         self,
         *,
         data: _builtins.bytes = ...,
         total_bytes: _builtins.int = ...,
+        socket_port: _builtins.int = ...,
+        socket_accepted: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "data", b"data", "total_bytes", b"total_bytes"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "data", b"data", "socket_accepted", b"socket_accepted", "socket_port", b"socket_port", "total_bytes", b"total_bytes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "data", b"data", "total_bytes", b"total_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "data", b"data", "socket_accepted", b"socket_accepted", "socket_port", b"socket_port", "total_bytes", b"total_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["data", "total_bytes"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["data", "total_bytes", "socket_port", "socket_accepted"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 

@@ -34,6 +34,7 @@ from tests.snapshot_node import SnapshotLeader, SnapshotNode
 PGBENCH_SCALE = 40
 INTERVAL_S = 10
 STEADY_TPS = 50
+STEADY_INTERVALS, PEAK_INTERVALS = 3, 2
 RATIO_MAX = 1.5
 SOURCE, TARGET = Disk("a", "a"), Disk("b", "b")
 VOLUME_ID = "v1"
@@ -87,13 +88,14 @@ class _Run:
         scale = self._bench.size(PGBENCH_SCALE)
         async with Postgres(self._expose_volume() / "db").serve(scale) as protected:
             await self._storage.capture(SOURCE, [self._latest])
-            for _ in range(self._bench.rounds):
-                await self._measure_full_copy()
-            await self._measure_cycles(protected, "cycle", f"--rate={STEADY_TPS}")
+            for number in range(self._bench.rounds):
+                await self._measure_copies(number)
+            await self._storage.transfer(SOURCE, TARGET, self._latest, lambda _: None)  # the base for the increments
+            await self._measure_cycles(protected, "cycle", STEADY_INTERVALS, f"--rate={STEADY_TPS}")
             async with Postgres(self._root / "unprotected").serve(scale) as unprotected:
                 for _ in range(min(2, self._bench.rounds)):
-                    self._record("unprotected", await unprotected.measure_tps(3 * self._interval_s))
-                    self._record("protected", await self._measure_cycles(protected, "peak_cycle"))
+                    self._record("unprotected", await unprotected.measure_tps(PEAK_INTERVALS * self._interval_s))
+                    self._record("protected", await self._measure_cycles(protected, "peak_cycle", PEAK_INTERVALS))
 
     def _expose_volume(self) -> Path:
         """Allow the database's user to reach the volume, which a task would get as a bind mount."""
@@ -103,24 +105,27 @@ class _Run:
                 directory.chmod(0o711)
         return volume
 
-    async def _measure_full_copy(self) -> None:
+    async def _measure_copies(self, round_number: int) -> None:
+        """Copy the snapshot to an empty pool with both methods. Their order alternates between rounds."""
         snapshot = self._root / SOURCE.node_id / SNAPSHOTS / build_name(VOLUME_ID, self._latest.id) / SUBVOLUME
         pool = self._root / TARGET.node_id / POOL
-        await self._storage.delete_snapshots(TARGET, {VOLUME_ID: [self._latest.id]})
-        await _prepare_copy(snapshot, pool)
-        with self._time("plain"):
-            await _run_script('btrfs -q send "$1" | btrfs -q receive "$2"; sync -f "$2"', snapshot, pool)
-        await _run_script('btrfs subvolume delete "$1"', pool / SUBVOLUME)
-        await _prepare_copy(snapshot, pool)
-        with self._time("full"):
-            await self._transfer("full_size")
+        for method in ("full", "plain") if round_number % 2 else ("plain", "full"):
+            await self._storage.delete_snapshots(TARGET, {VOLUME_ID: [self._latest.id]})
+            await _prepare_copy(snapshot, pool)
+            if method == "full":
+                with self._time(method):
+                    await self._transfer("full_size")
+            else:
+                with self._time(method):
+                    await _run_script('btrfs -q send "$1" | btrfs -q receive "$2"; sync -f "$2"', snapshot, pool)
+                await _run_script('btrfs subvolume delete "$1"', pool / SUBVOLUME)
 
-    async def _measure_cycles(self, database: Postgres, name: str, *options: str) -> float:
-        """Run pgbench for three intervals, with a cycle in the middle of each. Return the transactions per second."""
+    async def _measure_cycles(self, database: Postgres, name: str, intervals: int, *options: str) -> float:
+        """Run pgbench with a cycle in the middle of each interval. Return the transactions per second."""
         started_s = time.monotonic()
         async with asyncio.TaskGroup() as tasks:
-            load = tasks.create_task(database.measure_tps(3 * self._interval_s, *options))
-            for number in range(3):
+            load = tasks.create_task(database.measure_tps(intervals * self._interval_s, *options))
+            for number in range(intervals):
                 await asyncio.sleep(started_s + (number + 0.5) * self._interval_s - time.monotonic())
                 await self._run_cycle(name if number else "warm-up")  # the first increment covers half an interval
         return load.result()

@@ -11,6 +11,7 @@ import pytest
 
 from cloudless import errors
 from cloudless.adapters.btrfs import streams, subvolumes
+from cloudless.adapters.pki import bulk_socket
 from cloudless.agent.pool import pool_space
 from cloudless.agent.snapshots.receiver import download_chunks
 from cloudless.agent.snapshots.space_guard import SpaceGuard
@@ -70,6 +71,7 @@ def route(request, pair, monkeypatch):
         start.source_address = pair.target.address
         return download_chunks(dialer, start)
 
+    monkeypatch.setattr(pair.source.service.sender._sockets, "_credentials", None)  # send all data through gRPC
     if request.param == "relayed":
         monkeypatch.setattr("cloudless.agent.api.snapshots.download_chunks", download_from_wrong_address)
     return request.param
@@ -91,6 +93,65 @@ async def test_a_full_copy_is_followed_by_increments_and_can_be_cloned(pair, rou
         await pair.storage.delete_snapshots(pair.target.disk, {"v1": ["s1", "s2"]})
     assert (pair.target.data_dir / "volumes/v2/log-reflink").read_bytes() == b"commit" * 5000
     assert list_entries(pair.target) == []
+
+
+async def test_a_full_copy_uses_a_socket_and_an_increment_does_not(pair, monkeypatch):
+    monkeypatch.setattr(bulk_socket, "CONNECT_TIMEOUT_S", 30)
+    monkeypatch.setattr(bulk_socket, "BATCH_BYTES", len(TABLE) // 4)
+    for snapshot_id, unused in (("s1", "send"), ("s2", "send_to")):
+        with monkeypatch.context() as patch:
+            patch.delattr(streams, unused)
+            await pair.replicate(snapshot_id)
+        assert pair.read_standby(snapshot_id) == TABLE
+
+
+@pytest.mark.parametrize("fault", ["firewall", "token", "certificate"])
+async def test_a_failed_socket_connection_falls_back_to_grpc_and_is_not_repeated(pair, monkeypatch, fault):
+    connect, attempts = bulk_socket.BulkSocket.connect, []
+
+    async def connect_with_fault(connection, *arguments):
+        attempts.append(arguments)
+        if fault == "firewall":
+            raise TimeoutError
+        if fault == "token":
+            connection._token = b"x" * len(connection._token)
+        else:
+            connection._credentials, _ = pair.leader.issue_identity("c")
+        await connect(connection, *arguments)
+
+    monkeypatch.setattr(bulk_socket, "CONNECT_TIMEOUT_S", 0 if fault == "firewall" else 30)
+    monkeypatch.setattr(bulk_socket.BulkSocket, "connect", connect_with_fault)
+    monkeypatch.delattr(streams, "send_to")
+    for _ in range(2):
+        await pair.replicate("s1")
+        assert pair.read_standby("s1") == TABLE
+        await pair.storage.delete_snapshots(pair.target.disk, {"v1": ["s1"]})
+    assert len(attempts) == 1
+
+
+@pytest.mark.parametrize("is_canceled", [False, True])
+async def test_an_interrupted_socket_transfer_cleans_up(pair, monkeypatch, is_canceled):
+    send_to, reset = streams.send_to, asyncio.Event()
+
+    async def send_first_batch(*arguments):
+        async with aclosing(send_to(*arguments)) as sizes:
+            yield await anext(sizes)
+            await reset.wait()
+            raise ConnectionResetError
+
+    monkeypatch.setattr(bulk_socket, "CONNECT_TIMEOUT_S", 30)
+    monkeypatch.setattr(bulk_socket, "BATCH_BYTES", len(TABLE) // 4)
+    monkeypatch.setattr(bulk_socket, "BATCH_S", 30)
+    monkeypatch.setattr(streams, "send_to", send_first_batch)
+    transfer = asyncio.create_task(pair.replicate("s1"))
+    await until(lambda: any(pair.target.store.pool.snapshots_dir.glob(".staging-*/data")))
+    if is_canceled:
+        transfer.cancel()
+    else:
+        reset.set()
+    with pytest.raises(asyncio.CancelledError if is_canceled else errors.TemporaryError):
+        await transfer
+    await until(lambda: not list_entries(pair.target) and not pair.source.service.sender.has_offer("b"))
 
 
 async def test_a_native_pool_receives_increments_without_changing_the_mounts_of_the_host(pair):
