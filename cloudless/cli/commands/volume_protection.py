@@ -41,7 +41,7 @@ _if_revision_option = click.option(
 @click.option(
     "--stop-grace", "stop_grace_s", type=Duration(), help="Time that an isolated task has to exit. Default: 5s."
 )
-@click.option("--dry-run", is_flag=True, help="Show the guarantees and the price without changing anything.")
+@click.option("--dry-run", is_flag=True, help="Show the downtime and the worst-case loss without changing anything.")
 @wait_options
 @_if_revision_option
 @request_id_option

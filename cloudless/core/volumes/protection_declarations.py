@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 
-from cloudless.core.model import FailoverMode, Volume, VolumeProtection, WorkloadSpec
+from cloudless.core.model import FailoverMode, Volume, VolumeProtection, WorkloadRecord, WorkloadSpec
 from cloudless.core.state.cluster_view import View
+from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.names import build_volume_name, parse_name
 from cloudless.core.volumes.standby_state import combine_protections
 
@@ -34,6 +36,25 @@ def apply_declarations(
     if declared is None or existing is None:
         return declared or existing
     return existing if (existing.failover, declared.failover) == (FailoverMode.AUTO, FailoverMode.MANUAL) else declared
+
+
+def find_protection_warnings(view: View, before: WorkloadRecord, spec: WorkloadSpec) -> Iterator[str]:
+    """Warn if a new spec removes protection or automatic failover, because only a command can do that."""
+    previous = {mount.name: mount.protect for mount in before.spec.volumes}
+    for mount in spec.volumes:
+        if mount.protect == previous.get(mount.name):
+            continue
+        for record in (volume.record for volume in list_stored_volumes(view, before.namespace)):
+            if record.protection is None or not refers_to(before.name, mount, record.name):
+                continue
+            name = qualified(record.namespace, record.name)
+            if mount.protect is None:
+                yield f"volume {name} stays protected until you run `cloudless volume unprotect {name}`"
+            elif (record.protection.failover, mount.protect.failover) == (FailoverMode.AUTO, FailoverMode.MANUAL):
+                yield (
+                    f"volume {name} keeps its automatic failover until you run "
+                    f"`cloudless volume protect {name} --failover manual`"
+                )
 
 
 def refers_to(workload: str, mount: Volume, volume_name: str) -> bool:

@@ -15,6 +15,7 @@ from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.image_volumes import build_image_volume_name, find_image_volume_id
 from cloudless.core.volumes.multi_writer_warnings import find_writer_warnings
 from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name, parse_name
+from cloudless.core.volumes.protection_declarations import find_protection_warnings
 from cloudless.core.volumes.task_binding import find_binding
 
 
@@ -35,7 +36,12 @@ def find_spec_warnings(
         if replaces_tasks(changed_fields)
         else ()
     )
-    return (*image_warnings, *_find_separate_volumes(view, before, spec), *warnings)
+    return (
+        *image_warnings,
+        *_find_separate_volumes(view, before, spec),
+        *warnings,
+        *find_protection_warnings(view, before, spec),
+    )
 
 
 def find_replacement_warnings(view: View, before: WorkloadRecord, spec: WorkloadSpec) -> tuple[str, ...]:

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from cloudless.coordinator.api.storage.data_loss_warnings import find_spec_warnings
 from cloudless.coordinator.api.storage.volume_protection import ProtectionHandlers
 from cloudless.coordinator.api.storage.volumes import VolumeHandlers
 from cloudless.coordinator.controllers.volume_protection import ProtectionController
@@ -193,3 +194,22 @@ async def test_a_manifest_adds_protection_but_only_commands_weaken_it():
             assert (cluster.group.protection, cluster.cluster.wanted()) == (AUTO, tasks)
         await api.call("ProtectVolume", failover="FAILOVER_MODE_MANUAL")
         assert cluster.group.protection == replace(MANUAL, interval_s=300, max_lag_s=600)
+
+
+@virtually
+async def test_a_manifest_that_would_weaken_the_protection_causes_a_warning():
+    async with serving(volumes=(DECLARED,)) as (cluster, api):
+        await api.wait_for_event("VolumeStandbyReady")
+        (workload,) = cluster.view.workloads.values()
+
+        def list_warnings(protect):
+            spec = workload.record.spec
+            changed = replace(spec, volumes=(replace(spec.volumes[0], protect=protect),))
+            return list(find_spec_warnings(cluster.view, workload.record, changed, ()))
+
+        assert list_warnings(replace(AUTO, interval_s=5)) == []
+        assert list_warnings(None) == [
+            "volume web.data.0 stays protected until you run `cloudless volume unprotect web.data.0`"
+        ]
+        (warning,) = list_warnings(MANUAL)
+        assert "`cloudless volume protect web.data.0 --failover manual`" in warning
