@@ -104,9 +104,15 @@ def describe_damage(report: LossReport) -> str:
     effects = [] if report.quorum.survives else ["the quorum is lost"]
     if report.unavailable_workloads:
         effects.append(f"no task of {_abbreviate(report.unavailable_workloads)} can run")
-    if lost := [f"{volume.namespace}/{volume.name}" for volume in report.volumes if volume.outcome == LOST]:
+    if waiting := _list_volumes(report, MANUAL_FAILOVER):
+        effects.append(f"you must run `cloudless volume failover` for {_abbreviate(waiting)}")
+    if lost := _list_volumes(report, LOST):
         effects.append(f"all data in {_abbreviate(lost)} is lost")
     return "; ".join(effects)
+
+
+def _list_volumes(report: LossReport, outcome: str) -> list[str]:
+    return [f"{volume.namespace}/{volume.name}" for volume in report.volumes if volume.outcome == outcome]
 
 
 def _abbreviate(names: Sequence[str]) -> str:

@@ -15,7 +15,7 @@ from tests.restic_binary import needs_restic
 pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.slow, needs_restic]
 
 AGENTS, VOLUME = ("agent-1", "agent-2", "agent-3"), "db.data.0"
-UNPROTECTED = "without a copy outside their node"
+UNPROTECTED = "without a backup outside their node"
 
 
 @pytest.fixture

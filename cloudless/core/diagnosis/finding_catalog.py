@@ -178,10 +178,12 @@ _STATE = (
         "This is harmless and expected, because an upgrade never changes existing workloads."),
     FindingTemplate("tasks-unwell", _W, "workload {subject} is waiting, degraded, failing or cannot be scheduled",
         "run `cloudless workload explain NAME` to see the reason and the latest output of the tasks"),
-    FindingTemplate("volumes-unprotected", _W, "volumes without a copy outside their node: {count} of {total}",
+    FindingTemplate("volumes-unprotected", _W, "volumes without a backup outside their node: {count} of {total}",
         "run `cloudless backup enable --all`, or `cloudless backup run VOLUME` if backups are already enabled. A "
         "cluster with one node first needs `cloudless backup target add NAME URL`",
-        "If the node's disk fails, the data is lost. A directory that a move or a restore left behind is outdated, and "
+        "Without a standby, a disk failure destroys the data. "
+        "A standby does not protect against deletions or mistakes. "
+        "A directory that a move or a restore left behind is outdated, and "
         "does not count as a copy."),
     FindingTemplate("single-point-of-failure", _N, "nodes that are a single point of failure: {count} of {total}",
         "run `cloudless cluster what-if --lose NODE` to see the causes",

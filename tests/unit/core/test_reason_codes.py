@@ -15,6 +15,8 @@ RELEASED_MESSAGES = {
     ),
     ReasonCode.OUTDATED_VALUES: ("--new-values", "`cloudless workload restart web -n default --new-values`"),
     ReasonCode.NAMESPACE_FORBIDDEN: ("cannot access namespace", "user ann is restricted and cannot access namespace a"),
+    ReasonCode.INCREMENT_FAILED: ("the incremental transfer failed", "the incremental transfer failed: no parent"),
+    ReasonCode.SOURCE_UNREACHABLE: ("no direct connection to node", "no direct connection to node h1 at 10.0.0.1:8090"),
 }
 
 

@@ -200,6 +200,7 @@ def test_a_missing_file_does_not_become_a_directory_that_hides_its_volume(conver
 def test_a_volume_or_a_mount_can_be_protected(convert):
     named = convert(web("'data:/data'", rest="volumes: {data: {x-cloudless: {protect: {failover: auto}}}}"))
     assert mounts(named)["/data"]["protect"] == {"failover": "auto"}
+    assert named.conversion.placement_reasons["web"].endswith("standby with automatic failover")
     anonymous = convert(web("{type: volume, target: /data, x-cloudless: {protect: {}}}"))
     assert mounts(anonymous)["/data"]["protect"] == {"failover": "manual"}
 

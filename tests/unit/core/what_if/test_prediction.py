@@ -8,6 +8,7 @@ from cloudless.core import keys
 from cloudless.core.diagnosis import Severity
 from cloudless.core.diagnosis.facts import ClusterFacts
 from cloudless.core.diagnosis.loss_rules import check_single_points_of_failure
+from cloudless.core.loss_report import describe_damage
 from cloudless.core.membership.member_status import MemberView
 from cloudless.core.model import (
     ArtifactHolder,
@@ -103,6 +104,7 @@ def test_an_ineligible_standby_needs_a_manual_failover(protection, reason):
     assert tasks_in(report) == [("db", "stranded", "")]
     assert volumes_in(report) == [("manual-failover", "h2", protection.get("lag_s", 4))]
     assert reason in report.volumes[0].reason
+    assert describe_damage(report).endswith("; you must run `cloudless volume failover` for default/data")
 
 
 def test_a_full_standby_node_strands_the_task():

@@ -28,10 +28,12 @@ def _list_reasons(draft: ManifestDraft, groups: Sequence[ServiceGroup], facts: D
             yield f"mounts {_abbreviate(sources)} from the node"
         if names := list_gateway_names(draft):
             yield f"connects to the node as {names[0]}"
-    mounts = (mount for mount in draft.spec.get("volumes", ()) if mount.get("persistent"))
+    mounts = [mount for mount in draft.spec.get("volumes", ()) if mount.get("persistent")]
     volumes = [mount.get("claim") or f"{draft.name}.{mount['name']}" for mount in mounts]
     if volumes := volumes or list(select_volumes(draft.name, draft.spec, facts.volume_nodes)):
         yield f"stays with volume {_abbreviate(volumes)}"
+    if modes := {str(mount["protect"]["failover"]).lower() for mount in mounts if "protect" in mount}:
+        yield f"is protected by an asynchronous standby with {'automatic' if 'auto' in modes else 'manual'} failover"
     for group in groups:
         if placement.get("group") == group.name:
             others = [service for service in group.services if service != draft.service.key]
