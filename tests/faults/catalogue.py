@@ -528,6 +528,12 @@ _ROWS: tuple[tuple[str, tuple[tuple[int, str, str], ...]], ...] = (
                 "A webhook and an SMTP server each receive exactly one notification, and exactly one all-clear after "
                 "the host has restarted.",
             ),
+            (
+                83,
+                "The leader's host, which has a volume with automatic failover, loses power",
+                "The task writes to the standby within 45 s, and at most 15 s of writes are lost. When the host "
+                "returns, its data is kept as a copy, and the old task does not start.",
+            ),
         ),
     ),
 )
