@@ -65,7 +65,7 @@ def get(name: str) -> None:
     from cloudless.cli.output.formats import show_fields, show_list, show_plain
     from cloudless.cli.output.object_views import VOLUMES
     from cloudless.cli.output.serialization import to_plain
-    from cloudless.cli.output.standby_views import describe_protection
+    from cloudless.cli.output.standby_views import describe_copy, describe_protection
     from cloudless.client.operations.volumes.volume_lookup import get_volume
 
     options = current()
@@ -75,7 +75,8 @@ def get(name: str) -> None:
     if options.output in ("json", "yaml"):
         return show_plain(options, to_plain(response))
     show_list(options, VOLUMES, [*([response.volume] if response.HasField("volume") else []), *response.copies])
-    if options.output != "name" and (details := list(describe_protection(response.volume))):
+    details = [*describe_protection(response.volume), *map(describe_copy, response.copies)]
+    if options.output != "name" and details:
         click.echo()
         show_fields(options, details)
 

@@ -88,5 +88,9 @@ def describe_protection(volume: PersistentVolume) -> Iterator[tuple[str, str]]:
         yield "Failed over", f"{route} at {_format_time(failover.completed_at_ms)}\n{loss}"
 
 
+def describe_copy(copy: PersistentVolume) -> tuple[str, str]:
+    return "Copy", f"{copy.id} on node {copy.node_id}, created at {_format_time(copy.created_at_ms)}"
+
+
 def _format_time(at_ms: int) -> str:
     return f"{datetime.fromtimestamp(at_ms / 1000, UTC):%Y-%m-%d %H:%M:%S} UTC ({format_age(at_ms, now_ms())} ago)"

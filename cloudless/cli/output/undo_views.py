@@ -40,5 +40,6 @@ def show_revert(
     if options.output in ("json", "yaml"):
         return show_plain(options, to_plain(response) | {"volumes": [to_plain(volume) for volume in volumes]})
     outcome = f"{action} to its state before {response.snapshot.label}; the replaced data is kept as a copy"
+    outcome += " (see `cloudless volume get`)"
     for volume in volumes:
         show_done(options, "volume", qualified(volume.namespace, volume.name), outcome)

@@ -63,8 +63,8 @@ class GroupSupervisor:
             order = build_directory_id(*group.ids, view.revision)
             return start_failover(view, group, VolumeSwitch(order=order, ordered_at_ms=facts.now_ms, automatic=True))
         if check_disk(view, group.node_id, group.agent_id):
-            return plan_standby_update(view, group, failover_wait=wait)
-        status = plan_standby_update(view, group, failover_wait=wait, error=outage)
+            return plan_standby_update(view, group, failover_wait=wait, failover_pending=self.due_in_s < math.inf)
+        status = plan_standby_update(view, group, failover_wait=wait, failover_pending=False, error=outage)
         return status or self._plan_checkpoint(group, protection)
 
     def cancel(self) -> None:
@@ -85,7 +85,8 @@ class GroupSupervisor:
         else:
             self._conversion_at_s = None
         status: dict[str, Any] = {} if error is None else {"error": error}
-        return self._plan_checkpoint(group, protection) or plan_standby_update(view, group, failover_wait="", **status)
+        status |= {"failover_wait": "", "failover_pending": False}
+        return self._plan_checkpoint(group, protection) or plan_standby_update(view, group, **status)
 
     def _plan_checkpoint(self, group: VolumeGroup, protection: VolumeProtection) -> Change | None:
         view, lags = self._context.view, self._lags

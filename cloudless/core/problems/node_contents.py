@@ -51,8 +51,8 @@ class NodeContents:
     def _describe_other_copies(self) -> Iterator[str]:
         if self.replicated:
             yield (
-                f"There are standbys of {join_names(self.replicated)}, which you can promote with `cloudless volume "
-                "failover VOLUME`."
+                f"There are standbys of {join_names(self.replicated)}. Before you replace the host, wait for their "
+                "automatic failover or run `cloudless volume failover VOLUME`."
             )
         if self.backed_up:
             yield (

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from datetime import UTC, datetime
 
 from cloudless.core.cluster_problem import WARNING, ClusterProblem
 from cloudless.core.model import VolumeFailover
@@ -12,9 +13,8 @@ from cloudless.core.problems.catalog import build_problem, join_names
 from cloudless.core.standbys.groups import list_volume_records
 from cloudless.core.standbys.standby_status import StandbyState, StandbyStatus, list_standby_statuses
 from cloudless.core.state.cluster_view import View
-from cloudless.core.text.durations import format_age
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volumes.standby_state import suggest_failover
+from cloudless.core.volumes.standby_state import describe_pending_failover, suggest_failover
 
 _CAUSES = frozenset({"node-offline", SHUTTING_DOWN, DISK_PRESSURE, POOL_FULL, POOL_BROKEN})
 """The kinds of node problems that can stop replication."""
@@ -71,6 +71,8 @@ def _suggest_fix(view: View, status: StandbyStatus) -> str:
                 f"`cloudless volume unprotect {argument}`."
             )
         case StandbyState.PRIMARY_DOWN:
+            if pending := describe_pending_failover(view, group.namespace, group.names[0]):
+                return f"{pending} You do not need to do anything."
             failover = suggest_failover(view, group.namespace, group.names[0])
             return f"Repair node {group.node_id} to keep all data." + (f" Otherwise, {failover}." if failover else "")
     return f"Wait, and run `cloudless volume get {argument}` to see the progress."
@@ -79,12 +81,13 @@ def _suggest_fix(view: View, status: StandbyStatus) -> str:
 def _report_failovers(namespace: str, names: Sequence[str], failovers: Sequence[VolumeFailover]) -> ClusterProblem:
     volumes, argument = [f"{namespace}/{name}" for name in names], qualified(namespace, names[0])
     latest = failovers[-1]
+    captured_at = datetime.fromtimestamp(latest.captured_at_ms / 1000, UTC)
     count = f" {len(failovers)} times, most recently" if len(failovers) > 1 else ""
     return build_problem(
         "volume-failed-over",
         volumes[0],
         f"{_format_volumes(volumes)} failed over{count} from node {latest.from_node_id} to node {latest.to_node_id}, "
-        f"with data that was {format_age(latest.captured_at_ms, latest.completed_at_ms)} old",
+        f"and lost any writes after {captured_at:%Y-%m-%d %H:%M:%S} UTC",
         f"Check the application for missing writes. They exist only in the copy on node {latest.from_node_id} (see "
         f"`cloudless volume get {argument}`). Then run `cloudless volume acknowledge {argument}`.",
         since_ms=latest.completed_at_ms,

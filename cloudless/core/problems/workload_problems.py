@@ -30,7 +30,7 @@ from cloudless.core.volume_backups.restore_advice import suggest_restore
 from cloudless.core.volumes.image_volumes import IMAGE_MOUNT, build_image_volume_name
 from cloudless.core.volumes.names import build_volume_name
 from cloudless.core.volumes.restore_state import describe_restore_wait
-from cloudless.core.volumes.standby_state import suggest_failover
+from cloudless.core.volumes.standby_state import describe_pending_failover, suggest_failover
 from cloudless.core.volumes.volume_lookup import find_volume
 
 Blockers = Mapping[str, Sequence[ClusterProblem]]
@@ -118,7 +118,7 @@ class WorkloadAnalysis:
         return self._report(
             "workload-waiting",
             message,
-            fix or _refer_to(causes),
+            describe_pending_failover(self._view, self._record.namespace, names[0]) or fix or _refer_to(causes),
             min((cause.since_ms for cause in causes), default=0),
             causes=causes,
             nodes=[volume.node_id for volume in unavailable],

@@ -147,7 +147,7 @@ def _get_failed_group(view: View, namespace: str, name: str) -> VolumeGroup:
         raise Conflict(
             f"volume {name} does not need a failover, because its node {group.node_id} is online",
             hint=f"run `cloudless volume move {full_name} --to {standby.node_id if standby else 'NODE'}`, which loses "
-            "no data",
+            "no data. If the node has only just failed, try again in a few seconds",
         )
     return group
 

@@ -59,6 +59,18 @@ def suggest_failover(view: View, namespace: str, name: str) -> str:
     return f"run `cloudless volume failover {qualified(namespace, name)}` to use the standby on node {node.id}"
 
 
+def describe_pending_failover(view: View, namespace: str, name: str) -> str:
+    """Return the advice for a volume that will fail over without a user, or "" for any other volume."""
+    stored = find_volume(view, namespace, name)
+    standby = find_standby(view, stored.record) if stored is not None else None
+    if standby is None or not standby.failover_pending:
+        return ""
+    return (
+        f"Volume {qualified(namespace, name)} will fail over to node {standby.node_id} automatically, unless its node "
+        "returns first."
+    )
+
+
 def require_no_switch(record: VolumeRecord, action: str) -> None:
     """Raise Conflict if the volume has an active switch. `action` is a participle, such as "deleted"."""
     if (switch := find_switch(record)) is not None:

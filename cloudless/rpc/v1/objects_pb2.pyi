@@ -1991,6 +1991,7 @@ class VolumeStandby(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     AGE_MS_FIELD_NUMBER: _builtins.int
     FAILOVER_WAIT_FIELD_NUMBER: _builtins.int
+    FAILOVER_PENDING_FIELD_NUMBER: _builtins.int
     RETIRED_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
@@ -2007,6 +2008,8 @@ class VolumeStandby(_message.Message):
     """The age of the snapshot when this field was written, measured with monotonic clocks."""
     failover_wait: _builtins.str
     """The reason why an automatic failover has not happened although the primary is unavailable."""
+    failover_pending: _builtins.bool
+    """Whether that wait ends without a user."""
     @_builtins.property
     def retired(self) -> _containers.RepeatedCompositeFieldContainer[Global___RetiredStandby]: ...
     def __init__(
@@ -2022,11 +2025,12 @@ class VolumeStandby(_message.Message):
         error: _builtins.str = ...,
         age_ms: _builtins.int = ...,
         failover_wait: _builtins.str = ...,
+        failover_pending: _builtins.bool = ...,
         retired: _abc.Iterable[Global___RetiredStandby] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_ms", b"age_ms", "agent_id", b"agent_id", "captured_at_ms", b"captured_at_ms", "error", b"error", "failover_wait", b"failover_wait", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "retired", b"retired", "snapshot_id", b"snapshot_id", "source_id", b"source_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_ms", b"age_ms", "agent_id", b"agent_id", "captured_at_ms", b"captured_at_ms", "error", b"error", "failover_pending", b"failover_pending", "failover_wait", b"failover_wait", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "retired", b"retired", "snapshot_id", b"snapshot_id", "source_id", b"source_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -82,6 +82,8 @@ class VolumeStandby(Evolving):
     error: str = ""
     age_ms: int = 0
     failover_wait: str = ""
+    failover_pending: bool = False
+    """Whether the wait in `failover_wait` ends without a user."""
     retired: tuple[RetiredStandby, ...] = ()
 
 

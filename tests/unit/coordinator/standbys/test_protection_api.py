@@ -213,3 +213,16 @@ async def test_a_manifest_that_would_weaken_the_protection_causes_a_warning():
         ]
         (warning,) = list_warnings(MANUAL)
         assert "`cloudless volume protect web.data.0 --failover manual`" in warning
+
+
+@virtually
+async def test_the_problems_announce_an_automatic_failover_only_while_it_is_possible():
+    async with serving(AUTO) as (cluster, api):
+        await cluster.set_online("n1", False)
+        await api.wait_for_event("VolumePrimaryDown")
+        await CLOCK.sleep(2)
+        for kind in ("workload-waiting", "volume-primary-down"):
+            assert "will fail over to node n3 automatically" in api.list_problems("")[kind].fix
+        await cluster.set_online("n3", False)
+        await CLOCK.sleep(2)
+        assert api.list_problems("")["volume-primary-down"].fix == "Repair node n1 to keep all data."
