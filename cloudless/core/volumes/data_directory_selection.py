@@ -69,7 +69,7 @@ def build_ambiguity_error(
     command = f"cloudless volume {operation} {full_name} {flags}".rstrip()
     lines = [
         f"{describe_data(candidate, now_ms)}: `{command}{_format_selection_flags(candidate, candidates)}`"
-        for candidate in candidates
+        for candidate in sorted(candidates, key=lambda data: data.state not in (COPY, DELETED))  # live data last
     ]
     deleted_hint = "run `cloudless volume list --deleted` to see the deleted volumes and their sizes"
     if all(data.state == DELETED for data in candidates):

@@ -94,7 +94,7 @@ def test_a_volume_with_an_old_copy_is_deleted_only_by_who_says_which():
     volume = stage.volume()
     stage.hold(volume.node_id, held(volume.id), held("old"))
     scale(stage, 0)
-    with pytest.raises(Conflict, match=f"the volume itself on {volume.node_id}.*--id {volume.id}`\n.*--id old`"):
+    with pytest.raises(Conflict, match=f"--id old`\nthe volume itself on {volume.node_id}.*--id {volume.id}`"):
         delete(stage.cluster.machine, *PLACE, 1)
     assert not stage.cluster.commit([delete(stage.cluster.machine, *PLACE, 1, volume_id="old").change])
     assert [one.id for one in list_volumes(stage.cluster.machine)] == [volume.id]
