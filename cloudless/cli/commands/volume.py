@@ -272,6 +272,10 @@ def adopt(name: str, node_id: str, volume_id: str, yes: bool, if_revision: int, 
         click.echo(
             f"note: the volume's previous data remains on node {current_data.node_id} as an unused copy", err=True
         )
+        if related := ", ".join(other for other in current_data.standby.group if other != name):
+            click.echo(
+                f"warning: the related volumes {related} are unchanged; adopt their matching copies too", err=True
+            )
     show_done(options, "volume", qualified(namespace, name), f"adopted on {adopted.node_id}")
 
 
@@ -389,7 +393,7 @@ def delete(
             with attempt():
                 response = delete_volume(client, selected, purge=purge, request_id=request_id, if_revision=if_revision)
                 is_lost = selected.state == "LOST"
-                status = "deleted" if is_lost else describe_deletion(selected.namespace, selected.name, response)
+                status = "deleted" if is_lost else describe_deletion(selected, response)
                 show_done(options, "volume", qualified(selected.namespace, selected.name), status)
 
 

@@ -26,7 +26,9 @@ def snapshots(name: str) -> None:
     options = current()
     with options.client() as client:
         listed = list_undo_snapshots(client, *options.target(name), read=options.read())
-    show_list(options, UNDO_SNAPSHOTS, listed, f"Volume {name} has no snapshots. The next release creates a snapshot.")
+    show_list(
+        options, UNDO_SNAPSHOTS, listed, f"Volume {name} has no snapshots. A release that replaces tasks creates one."
+    )
 
 
 @click.command(cls=Command)

@@ -45,6 +45,8 @@ def build_deletion_prompt(client: Client, volumes: Sequence[PersistentVolume], *
     ]
     permanent = [volume.name for volume, detail in with_data if not detail.undoable]
     subject = "this volume" if len(volumes) == 1 else f"these {len(volumes)} volumes"
+    if all(volume.state == "COPY" for volume in volumes):
+        subject = "this copy" if len(volumes) == 1 else f"these {len(volumes)} copies"
     if purge:
         question = f"Permanently delete {subject}?"
     elif not with_data:

@@ -84,7 +84,7 @@ def describe_protection(volume: PersistentVolume) -> Iterator[tuple[str, str]]:
         yield "Last operation", f"{kind} ({phase})" + (f": {switch.message}" if switch.message else "")
     for failover in volume.failovers:
         route = f"from node {failover.from_node_id} to node {failover.to_node_id}"
-        loss = f"writes after {_format_time(failover.captured_at_ms)} exist only in copy {failover.displaced_id}"
+        loss = f"writes after {_format_time(failover.captured_at_ms)} were left in copy {failover.displaced_id}"
         yield "Failed over", f"{route} at {_format_time(failover.completed_at_ms)}\n{loss}"
 
 

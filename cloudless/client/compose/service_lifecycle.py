@@ -117,7 +117,7 @@ def delete_volume(client: Client, volume: PersistentVolume, *, purge: bool = Fal
     explains how to undo the deletion.
     """
     request = DeleteVolumeRequest(namespace=volume.namespace, name=volume.name, id=volume.id, purge=purge)
-    return describe_deletion(volume.namespace, volume.name, client.call(DELETE_VOLUME, request))
+    return describe_deletion(volume, client.call(DELETE_VOLUME, request))
 
 
 def wait_until_removed(client: Client, workloads: Sequence[AnyWorkload], timeout_s: float) -> None:

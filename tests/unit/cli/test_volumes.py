@@ -66,7 +66,7 @@ def test_of_a_volume_and_its_copy_the_one_is_deleted_that_was_named(coordinator)
 
     def delete(request):
         asked.append((request.node_id, request.id))
-        return volume_pb2.DeleteVolumeResponse(node_ids=[request.node_id])
+        return volume_pb2.DeleteVolumeResponse(node_ids=[request.node_id], undoable=True)
 
     copy = volume_pb2.PersistentVolume(namespace="default", name="db.data.0", id="v0", node_id="agent-3", state="COPY")
     coordinator.answer(rpc_catalog.GET_VOLUME, volume_pb2.GetVolumeResponse(volume=DATA, copies=[copy]))
@@ -76,7 +76,10 @@ def test_of_a_volume_and_its_copy_the_one_is_deleted_that_was_named(coordinator)
     assert (refused.exit_code, asked) == (5, [])
     for node in ("agent-1", "agent-3"):
         assert f"`cloudless volume delete db.data.0 --node {node}`" in refused.stderr
-    run(coordinator, *order, "--node", "agent-3")
+    assert run(coordinator, *order, "--node", "agent-3").stdout == (
+        "volume/db.data.0 copy v0 on node agent-3 deleted; to recover it within 24 hours, run "
+        "`cloudless volume undelete db.data.0 --id v0 --as NAME`\n"
+    )
     assert asked == [("agent-3", "v0")]
 
 
@@ -210,6 +213,9 @@ def test_adopt_asks_at_a_terminal_before_a_copy_replaces_the_current_data(coordi
         0,
         "note: the volume's previous data remains on node agent-1 as an unused copy\n",
     )
+    current.standby.group.extend(["db.data.0", "db.log.0"])
+    coordinator.answer(rpc_catalog.GET_VOLUME, volume_pb2.GetVolumeResponse(volume=current, copies=[copy]))
+    assert "related volumes db.log.0 are unchanged" in run(coordinator, "volume", "adopt", "db.data.0", "-y").stderr
 
 
 @pytest.mark.parametrize(("terminal", "options", "code"), [(True, (), 130), (True, ("-y",), 0), (False, (), 0)])
