@@ -13,3 +13,8 @@ from tests.harness.sim.run import run_seed
 def test_a_protected_volume_keeps_its_guarantees_under_faults(seed: int) -> None:
     result = run_seed(draw_standbys(seed))
     assert not result.failed, "\n".join(explain(result))
+
+
+def test_a_failed_move_does_not_prolong_the_backoff_of_a_failed_conversion() -> None:
+    result = run_seed(draw_standbys(1360))
+    assert not result.failed, "\n".join(explain(result))

@@ -41,7 +41,8 @@ class GroupSupervisor:
         self._lags = lags
         self._replicator = Replicator(context)
         self._failover_at_s = -math.inf
-        self._conversion_at_s: float | None = None
+        self._failed_conversion_order = ""
+        self._conversion_at_s = 0.0
         self._conversion_delay_s = CONVERSION_RETRY_S
         self.due_in_s = math.inf
 
@@ -82,8 +83,6 @@ class GroupSupervisor:
             if not (obstacle := self._find_conversion_wait(unconverted)):
                 return start_conversion(view, unconverted, now_ms)
             error = f"{unconverted.describe()} cannot be moved into the pool: {obstacle}"
-        else:
-            self._conversion_at_s = None
         status: dict[str, Any] = {} if error is None else {"error": error}
         status |= {"failover_wait": "", "failover_pending": False}
         return self._plan_checkpoint(group, protection) or plan_standby_update(view, group, **status)
@@ -98,7 +97,8 @@ class GroupSupervisor:
     def _find_conversion_wait(self, group: VolumeGroup) -> str:
         now_s = self._context.clock.monotonic_s()
         if failed := find_failed_switch(group, SwitchKind.CONVERT):
-            if self._conversion_at_s is None:
+            if failed.order != self._failed_conversion_order:
+                self._failed_conversion_order = failed.order
                 delay_s = self._conversion_delay_s
                 self._conversion_at_s = now_s + delay_s
                 self._conversion_delay_s = min(CONVERSION_BACKOFF_FACTOR * delay_s, CONVERSION_RETRY_MAX_S)
