@@ -18,3 +18,9 @@ def test_a_protected_volume_keeps_its_guarantees_under_faults(seed: int) -> None
 def test_a_failed_move_does_not_prolong_the_backoff_of_a_failed_conversion() -> None:
     result = run_seed(draw_standbys(1360))
     assert not result.failed, "\n".join(explain(result))
+
+
+@pytest.mark.parametrize("seed", [1841, 2233])
+def test_nodes_that_fail_together_are_replaced_as_predicted(seed: int) -> None:
+    result = run_seed(draw_standbys(seed))
+    assert not result.failed, "\n".join(explain(result))

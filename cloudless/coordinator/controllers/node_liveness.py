@@ -26,6 +26,8 @@ class LivenessController:
     PERIOD_MIN_S = 0.2
     PERIOD_FRACTION = 0.05
     """Polling period as a fraction of the node timeout. Checking thousands of nodes takes milliseconds."""
+    BATCH_FRACTION = 0.4
+    """The fraction of the node timeout for which a failed node waits for other nodes that are about to time out."""
     FROZEN_AFTER_S = 1.0
     # An agent that has lost its last coordinator reconnects within its maximum backoff (2 s) plus its connect timeout
     # (1.5 s).
@@ -59,7 +61,14 @@ class LivenessController:
             valid_ages = {node: age_s for node, age_s in ages if age_s < max(timeout_s, listening_s)}
             overdue_s = self._track_new_nodes(now_s, started_s)
             plan = plan_liveness(
-                self._replica.machine, valid_ages, self._clock.wall_ms(), term, timeout_s, listening_s, overdue_s
+                self._replica.machine,
+                valid_ages,
+                self._clock.wall_ms(),
+                term,
+                timeout_s,
+                listening_s,
+                overdue_s,
+                self.BATCH_FRACTION * timeout_s,
             )
             if plan.changes:
                 for change in plan.changes:

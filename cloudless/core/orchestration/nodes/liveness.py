@@ -10,6 +10,10 @@
 
 If an agent has announced a restart, its timeout is extended to `RESTART_GRACE_S`, because its tasks keep running.
 
+Nodes that fail together time out up to one heartbeat period apart. The first node therefore waits briefly for other
+nodes that are about to time out. Otherwise, its replacement tasks could be placed on a node that is also down, or take
+the capacity that the failover of a protected volume needs.
+
 A new leader initially has no heartbeats. It gives every node a full timeout, counted from when it started listening,
 before it marks the node as unreachable. It never marks a node as reachable without a heartbeat. A leader change
 therefore does not cause any status to flap. Only changed statuses are written.
@@ -45,15 +49,19 @@ def plan_liveness(
     timeout_s: float,
     listening_s: float = 0.0,
     awaited_s: Mapping[str, float] | None = None,
+    batch_window_s: float = 0.0,
 ) -> LivenessPlan:
     """Plan updates to the reachability status of nodes. Nodes without an info record are skipped.
 
     `silent_s` maps each node that has sent a heartbeat to the seconds since its last heartbeat. For a node that joined
     recently and whose first heartbeat has not arrived yet, `awaited_s` is used instead. All other nodes use
-    `listening_s`, the time for which this leader has been listening for heartbeats.
+    `listening_s`, the time for which this leader has been listening for heartbeats. Timeouts that are less than
+    `batch_window_s` apart take effect together.
     """
     changes: list[Change] = []
     deadlines: list[float] = []
+    timed_out_keys: set[str] = set()
+    overdue_s = 0.0
     for node_id in sorted(view.nodes):
         node = view.nodes[node_id]
         if node.info is None:
@@ -73,6 +81,11 @@ def plan_liveness(
             previous = node.status or NodeStatus(reachability=reachability)
             status = replace(previous, reachability=reachability, since_ms=now_ms, reason=reason, term=term)
             changes.append(_change_status(node, status))
+            if reachability is Reachability.UNREACHABLE:
+                timed_out_keys.add(keys.node_status(node_id))
+                overdue_s = max(overdue_s, silence_s - limit_s)
+    if deadlines and overdue_s + min(deadlines) < batch_window_s:
+        changes = [change for change in changes if change.puts[0].key not in timed_out_keys]
     return LivenessPlan(tuple(changes), min(deadlines, default=None))
 
 
