@@ -38,7 +38,7 @@ class Cycle:
     async def run(self) -> None:
         context = self._context
         context.target_node_ids.add(self.target.node_id)
-        await context.commit(plan_assignment(context.view, self._group, self.target.node_id, self.target.agent_id))
+        await self._assign()
         try:
             await self._copy()
             await self._record()
@@ -46,6 +46,15 @@ class Cycle:
             await self._prune(has_failed=True)
             raise
         await self._prune(has_failed=False)
+
+    async def _assign(self) -> None:
+        """Record the target of a first copy. Coordinators can measure the lag only from updates of that record."""
+        context = self._context
+        for _ in range(COMMIT_ATTEMPTS_MAX):
+            change = plan_assignment(context.view, self._group, self.target.node_id, self.target.agent_id)
+            if change is None or await context.commit(change):
+                return
+        raise Unavailable(f"the standby of {self._group.describe()} could not be recorded in etcd")
 
     async def _copy(self) -> None:
         storage = self._context.storage

@@ -14,6 +14,7 @@ from cloudless.coordinator.metrics_collector import collect_standby_metrics
 from cloudless.coordinator.problems.monitor import ProblemMonitor
 from cloudless.core import keys
 from cloudless.core.problems.standby_problems import find_standby_problems
+from cloudless.core.volumes.standby_state import find_standby
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import volume_protection_pb2 as pb
 from cloudless.rpc.v1.volume_pb2 import GetVolumeRequest
@@ -226,3 +227,10 @@ async def test_the_problems_announce_an_automatic_failover_only_while_it_is_poss
         await cluster.set_online("n3", False)
         await CLOCK.sleep(2)
         assert api.list_problems("")["volume-primary-down"].fix == "Repair node n1 to keep all data."
+
+
+@virtually
+async def test_the_first_copy_is_not_reported_as_older_than_it_is():
+    async with serving(AUTO) as (cluster, _):
+        await CLOCK.sleep(2)
+        assert find_standby(cluster.view, cluster.volume).age_ms < 2_000
