@@ -15,6 +15,7 @@ import select
 import signal
 import subprocess
 import sys
+import termios
 import threading
 import time
 from collections.abc import Sequence
@@ -41,6 +42,7 @@ The kernel may reject this size for a user that has many pipes.
 """
 SEND_TIMEOUT_S = 10.0
 """The time within which a responsive watchdog reads the data that does not fit into a smaller pipe."""
+READ_POLL_S = 0.005
 
 
 class _WatchdogProcess:
@@ -173,6 +175,21 @@ class FenceWatchdog(_WatchdogProcess):
         with self._lock:
             if self._process is None or self._process.poll() is not None:
                 self._start()
-            if not self._send({"deadlines": [asdict(deadline) for deadline in deadlines]}):
+            if (
+                not self._send({"deadlines": [asdict(deadline) for deadline in deadlines]})
+                or not self._wait_until_read()
+            ):
                 raise OSError("the process does not respond")
             self._kill_previous_watchdogs()
+
+    def _wait_until_read(self) -> bool:
+        """Wait until the pipe is empty. Until then, the watchdog could apply an expired deadline to a new attempt."""
+        assert self._process is not None
+        assert self._process.stdin is not None
+        deadline_s = time.monotonic() + SEND_TIMEOUT_S
+        while any(fcntl.ioctl(self._process.stdin, termios.FIONREAD, bytes(4))):
+            if self._process.poll() is not None or time.monotonic() >= deadline_s:
+                self._process.kill()  # the next call starts a new watchdog
+                return False
+            time.sleep(READ_POLL_S)
+        return True

@@ -28,7 +28,7 @@ import socket
 import sys
 import threading
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Any
 
@@ -115,7 +115,7 @@ class Watchdog:
         self.checked_at_s = now_s()
         known = {*self.tasks, *self.expired}
         if self.container_tasks:
-            self.containers.start_check(set(self.container_tasks), dict(self.expired))
+            self.containers.start_check(set(self.container_tasks), lambda: self.expired)
         running = {task_id for task_id in known if task_id in self.containers.running or self.shims.find(task_id)}
         running |= {task_id for task_id in known - running if any(map(read_members, self.cgroups.find(task_id)))}
         self.expired = {id: at_s for id, at_s in self.expired.items() if id in running or id in self.tasks}
@@ -261,23 +261,23 @@ class Containers:
         self.signaled: set[str] = set()
         self.thread = threading.Thread()
 
-    def start_check(self, known: set[str], expired: dict[str, float]) -> None:
+    def start_check(self, known: set[str], get_expired: Callable[[], dict[str, float]]) -> None:
         """Start a background thread that finds the running containers of the `known` tasks and stops the containers of
-        the `expired` tasks.
+        the expired tasks. The deadlines are read after Docker has responded, because a task may have resumed by then.
         """
         if not self.thread.is_alive():
-            self.thread = threading.Thread(target=self._check, args=(known, expired), daemon=True)
+            self.thread = threading.Thread(target=self._check, args=(known, get_expired), daemon=True)
             self.thread.start()
 
-    def _check(self, known: set[str], expired: dict[str, float]) -> None:
+    def _check(self, known: set[str], get_expired: Callable[[], dict[str, float]]) -> None:
         filters = {"label": [f"cloudless.agent_id={self.agent_id}"], "status": ["running", "paused", "restarting"]}
         try:
             rows = json.loads(self._request("GET", f"/containers/json?filters={quote(json.dumps(filters))}"))
             tasks = {row["Id"]: row["Labels"]["cloudless.task"] for row in rows}
             self.running = known & set(tasks.values())
             for container, task_id in tasks.items():
-                if task_id in expired:
-                    self._stop(container, expired[task_id])
+                if (kill_at_s := get_expired().get(task_id)) is not None:
+                    self._stop(container, kill_at_s)
         except (OSError, ValueError, LookupError):
             self.running = known
 

@@ -5,6 +5,9 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import signal
+import threading
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -12,6 +15,8 @@ import pytest
 from cloudless.adapters.watchdog import client, program
 from cloudless.adapters.watchdog.program import Watchdog
 from cloudless.core.tasks.disconnect_timeout import TaskLimit
+from cloudless.core.tasks.fence_lease import FenceDeadline
+from tests.waiting import stands_still, wait_until
 
 LIMITED = {"executor": "process", "stop_after_s": 10.0, "grace_s": 2.0}
 FREE = {"executor": "process", "stop_after_s": 60.0, "grace_s": 2.0}
@@ -76,3 +81,42 @@ def test_one_whose_pipe_may_not_be_larger_is_fed_all_the_same(monkeypatch: pytes
         if fed._process is not None:
             fed._process.kill()
             fed._process.wait()
+
+
+async def test_deadlines_count_as_sent_only_after_the_watchdog_has_read_them(monkeypatch, tmp_path):
+    deadline = FenceDeadline("db", 1, "process", 0.0, 0.0)
+    sender = client.FenceWatchdog(tmp_path, "/nowhere.sock", "a1")
+    try:
+        await sender.send_deadlines([deadline])
+        sender._process.send_signal(signal.SIGSTOP)
+        wait_until(lambda: stands_still(sender._process.pid))
+        monkeypatch.setattr(client, "SEND_TIMEOUT_S", 0.05)
+        with pytest.raises(OSError, match="does not respond"):
+            await sender.send_deadlines([replace(deadline, attempt=2)])
+        assert sender._process.wait(30) == -signal.SIGKILL
+    finally:
+        sender._process.kill()
+        sender._process.wait()
+        sender.close()
+
+
+@pytest.mark.parametrize(("kill_at_s", "killed"), [(2000.0, []), (900.0, ["/containers/c/kill?signal=SIGKILL"])])
+def test_a_late_response_of_docker_is_checked_against_the_current_deadline(watchdog, monkeypatch, kill_at_s, killed):
+    requests, renewed = [], threading.Event()
+
+    def set_deadline(at_s):
+        watchdog.replace_deadlines([{"task_id": "db", "executor": "docker", "stop_at_s": at_s, "kill_at_s": at_s}])
+        watchdog.mark_expired(1000.0)
+
+    def respond(method, path):
+        renewed.wait(30)
+        requests.append(path)
+        return b'[{"Id": "c", "Labels": {"cloudless.task": "db"}}]'
+
+    monkeypatch.setattr(watchdog.containers, "_request", respond)
+    set_deadline(900.0)
+    watchdog.stop_expired()
+    set_deadline(kill_at_s)
+    renewed.set()
+    watchdog.containers.thread.join(30)
+    assert requests[1:] == killed
