@@ -24,3 +24,8 @@ def test_a_failed_move_does_not_prolong_the_backoff_of_a_failed_conversion() -> 
 def test_nodes_that_fail_together_are_replaced_as_predicted(seed: int) -> None:
     result = run_seed(draw_standbys(seed))
     assert not result.failed, "\n".join(explain(result))
+
+
+def test_what_if_applies_the_same_lag_bound_as_the_leader():
+    result = run_seed(draw_standbys(1907))
+    assert not result.failed, "\n".join(explain(result))

@@ -11,10 +11,9 @@ from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.core import keys
 from cloudless.core.model import VolumeProtection, VolumeStandby
+from cloudless.core.standbys.lag_bound import bound_lag_s, checkpoint_period_s
 from cloudless.core.state import Applied
 from cloudless.ports import Clock
-
-CHECKPOINT_MARGIN_S = 2.0
 
 
 class LagTracker:
@@ -28,7 +27,7 @@ class LagTracker:
     def measure_lag_s(self, standby: VolumeStandby, protection: VolumeProtection, primary_id: str) -> float:
         """Return the largest lag that the standby can have had at the primary's last contact."""
         contact_s = self._measure_contact_s(standby, protection, primary_id)
-        return standby.age_ms / 1000 + max(_checkpoint_s(protection), contact_s)
+        return bound_lag_s(standby, protection, contact_s)
 
     def measure_age_s(self, standby: VolumeStandby, protection: VolumeProtection) -> float:
         """Return the age of the standby's snapshot, without any time during which all coordinators were down."""
@@ -37,7 +36,7 @@ class LagTracker:
     def is_checkpoint_due(self, standby: VolumeStandby, protection: VolumeProtection, primary_id: str) -> bool:
         """Return whether the age must be rewritten. Beyond the lag limit, the period grows with the age."""
         age_s = standby.age_ms / 1000
-        period_s = age_s if age_s > protection.max_lag_s else _checkpoint_s(protection)
+        period_s = age_s if age_s > protection.max_lag_s else checkpoint_period_s(protection)
         return self._measure_contact_s(standby, protection, primary_id) > period_s
 
     def _measure_contact_s(self, standby: VolumeStandby, protection: VolumeProtection, primary_id: str) -> float:
@@ -47,7 +46,7 @@ class LagTracker:
 
     def _measure_record_age_s(self, standby: VolumeStandby, protection: VolumeProtection) -> float:
         key = keys.volume_standby(standby.namespace, standby.name)
-        return self._clock.monotonic_s() - self._received_s.get(key, self._started_s - _checkpoint_s(protection))
+        return self._clock.monotonic_s() - self._received_s.get(key, self._started_s - checkpoint_period_s(protection))
 
     def _apply(self, applied: Applied) -> None:
         for transition in applied.transitions if keys.Kind.VOLUME_STANDBY in applied.kinds else ():
@@ -57,8 +56,3 @@ class LagTracker:
                         self._received_s[transition.key] = self._clock.monotonic_s()
                 case VolumeStandby(), None:
                     self._received_s.pop(transition.key, None)
-
-
-def _checkpoint_s(protection: VolumeProtection) -> float:
-    """Return the checkpoint period. With the default settings, a healthy standby needs no checkpoints."""
-    return min(protection.interval_s + CHECKPOINT_MARGIN_S, protection.max_lag_s / 4)

@@ -8,6 +8,7 @@ from collections.abc import Collection
 from cloudless.core.model import VolumeSwitch
 from cloudless.core.standbys.failover import find_automatic_obstacle, find_failover_obstacle, start_failover
 from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, find_volume_group, list_protected_groups
+from cloudless.core.standbys.lag_bound import bound_lag_s
 from cloudless.core.standbys.switch_records import complete_switch
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.volume_fencing import NodeOutage, find_fence_wait
@@ -30,7 +31,8 @@ def explain_no_failover(view: View, group: VolumeGroup) -> str:
     standby = find_complete_standby(view, group)
     if (obstacle := find_failover_obstacle(view, group)) or standby is None:
         return obstacle
-    lag_s = max(standby.age_ms / 1000, measure_loss_s(view, group.node_id, standby.captured_at_ms))
+    recorded_lag_s = bound_lag_s(standby, group.protection) if group.protection else 0.0
+    lag_s = max(recorded_lag_s, measure_loss_s(view, group.node_id, standby.captured_at_ms))
     wait = find_fence_wait(view, group.records, NodeOutage(unreachable_s=math.inf), automatic=True)
     return find_automatic_obstacle(view, group, lag_s) or wait.message
 
