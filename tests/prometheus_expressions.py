@@ -21,7 +21,10 @@ EMPTY = {
     'cloudless_coordinator_member_healthy{role="learner"}': "nobody joins",
     "cloudless_coordinator_route_certificate_expiry_timestamp_seconds": "there is no route",
     'cloudless_coordinator_problems{severity!="warning", '
-    'kind!~"(workload|tasks|node|coordinator|no|etcd)-.*|backup-(failing|damaged|overdue)"}': "no node has a condition",
+    'kind!~"(workload|tasks|node|coordinator|no|etcd|volume-standby)-.*|'
+    'backup-(failing|damaged|overdue)"}': "no node has a condition",
+    "cloudless_coordinator_volume_standby_lag_seconds": "no volume is protected",
+    "cloudless_coordinator_volume_standby_ready": "no volume is protected",
 }
 HOLDS_AT_FIRST = {
     "CloudlessBackupOld": "the first backup is due ten minutes after a cluster began",

@@ -15,7 +15,7 @@ def test_the_page_is_what_the_results_give() -> None:
 
 
 def test_every_fault_has_a_row_of_its_own() -> None:
-    assert [fault.number for fault in FAULTS] == list(range(1, 83))
+    assert [fault.number for fault in FAULTS] == list(range(1, len(FAULTS) + 1))
     page = (ROOT / docs.PAGE).read_text()
     for fault in FAULTS:
         assert f"| {fault.number} | {fault.what} | {fault.promise} |" in page

@@ -163,8 +163,13 @@ def put_in_place(cluster: LocalCluster) -> dict[str, Any]:
     return config
 
 
-MAY_BE_ABSENT = ("workload_replicas_unwell", "route_certificate_expiry_timestamp_seconds")
-"""There is one for each workload in trouble, and for each host with a certificate."""
+MAY_BE_ABSENT = (
+    "workload_replicas_unwell",
+    "route_certificate_expiry_timestamp_seconds",
+    "volume_standby_ready",
+    "volume_standby_lag_seconds",
+)
+"""These metrics have one series per unhealthy workload, certificate or protected volume."""
 
 
 def missing_of(served: str, prefix: str, declared: tuple[MetricDefinition, ...]) -> list[str]:
