@@ -4,7 +4,7 @@ The files contain no cluster data, so they need no authentication. They are load
 which makes path traversal impossible. The Content Security Policy restricts the page to its own origin, forbids
 evaluating strings as code, and forbids framing.
 
-The files are in an adapter because both the coordinator and the CLI need them, and neither may import the other.
+In a checkout, `cloudless/console_files` is a symlink to `console/src`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path
 from cloudless.adapters.http.messages import HttpRequest, HttpResponse
 
 BASE = "/console/"
-DIRECTORY = Path(__file__).parent / "console"
+DIRECTORY = Path(__file__).parents[2] / "console_files"
 FILES_MAX = 200
 FILE_BYTES_MAX = 256 * 1024
 TYPES = {

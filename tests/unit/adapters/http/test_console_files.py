@@ -186,4 +186,4 @@ def luminance(colour: str) -> float:
 
 
 def test_the_page_is_part_of_the_package() -> None:
-    assert "cloudless.adapters.http = console/*, console/**/*" in (ROOT / "setup.cfg").read_text(encoding="utf-8")
+    assert "console_files/**/*" in (ROOT / "setup.cfg").read_text(encoding="utf-8")

@@ -25,7 +25,7 @@ def test_the_wheel_of_this_very_cloudless_has_all_its_files(tmp_path):
         "cloudless/etcd/binary_lookup.py",
         f"{info}/RECORD",
     } <= names
-    assert any(name.startswith("cloudless/adapters/http/console/") for name in names)
+    assert any(name.startswith("cloudless/console_files/") for name in names)
     assert "cloudless/examples/hello.yaml" in names
     assert {name.partition("/")[0] for name in names} == {"cloudless", info}
     assert not any("__pycache__" in name for name in names)
