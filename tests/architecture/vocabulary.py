@@ -17,13 +17,15 @@ _CHECKED = (
     "*.md",
     "docs/**/*",
     "cloudless/**/*",
+    "console/*",
+    "console/src/**/*",
     "etcd/**/*",
     "protos/**/*",
     "examples/*",
     "compose/**/*",
     "scripts/*",
 )
-_SUFFIXES = {"", ".md", ".py", ".proto", ".js", ".html", ".yaml", ".yml", ".sh"}
+_SUFFIXES = {"", ".md", ".py", ".proto", ".js", ".html", ".css", ".yaml", ".yml", ".sh"}
 
 _RULES = tomllib.loads(Path(__file__).with_suffix(".toml").read_text(encoding="utf-8"))
 _TERMS = {re.compile(rf"\b(?:{pattern})\b"): advice for pattern, advice in _RULES["terms"].items()}

@@ -1,4 +1,4 @@
-"""Revert and drain a protected volume with real coordinators, agents and Btrfs."""
+"""Upgrade, revert and drain a protected volume with real coordinators, agents and Btrfs."""
 
 from contextlib import closing, suppress
 
@@ -8,7 +8,9 @@ import cloudless
 from cloudless.adapters.btrfs.support import check_pool_support
 from cloudless.client.transport.rpc_catalog import LIST_NODES
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
+from tests.architecture.tree import ROOT
 from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.earlier_release import unpack
 from tests.processes.capture.node import mounted_filesystem
 
 pytestmark = [pytest.mark.integration, pytest.mark.root]
@@ -22,7 +24,9 @@ sleep 1000000 & wait
 
 
 @pytest.fixture
-def pooled_cluster(tmp_path, binary):
+def pooled_cluster(tmp_path, tmp_path_factory, binary):
+    """A cluster of the first release that supports protected volumes."""
+    old_release = unpack(tmp_path_factory.mktemp("release"), "0.10.0")
     if reason := check_pool_support(tmp_path):
         pytest.skip(reason)
     with mounted_filesystem(tmp_path, "btrfs", 8192) as disk, closing(LocalCluster(tmp_path, binary.path)) as cluster:
@@ -33,6 +37,8 @@ def pooled_cluster(tmp_path, binary):
             agent = cluster.processes[name]
             agent.data_dir = disk / name
             agent.settings["DATA_DIR"] = str(agent.data_dir)
+        for process in cluster.processes.values():
+            process.tree = old_release
         cluster.start(*cluster.processes)
 
         def count_pools():
@@ -65,9 +71,22 @@ def test_a_release_is_undone_and_a_drain_keeps_the_last_write(pooled_cluster):
         connection.volumes.protect(NAME)
         release("2")
         wait_for_rows("1", "stopped", "2")
-        (snapshot,) = connection.volumes.snapshots(NAME)
+
+    for process in cluster.processes.values():
+        process.tree = ROOT
+    cluster.stop("coordinator-1")
+    cluster.start("coordinator-1")
+    cluster.wait_formed()
+    cluster.stop("agent-1", "agent-2")
+    cluster.restart_agents("agent-1", "agent-2")
+    cluster.wait_ready()
+
+    with cloudless.connect(coordinators=cluster.api_addresses()) as connection:
+        release("3")
+        wait_for_rows("1", "stopped", "2", "stopped", "3")
+        snapshot, _ = sorted(connection.volumes.snapshots(NAME), key=lambda snapshot: snapshot.number)
         node_id = connection.volumes.revert(NAME, snapshot.number).node_id
-        wait_for_rows("1", "2")
+        wait_for_rows("1", "3")
         connection.nodes.drain(node_id)
         assert connection.volumes.get(NAME).node_id != node_id
-        wait_for_rows("1", "2", "stopped", "2")
+        wait_for_rows("1", "3", "stopped", "3")

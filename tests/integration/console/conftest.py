@@ -1,0 +1,21 @@
+"""Fixtures for browser tests on a small cluster with TLS and Docker."""
+
+from contextlib import closing
+
+import pytest
+
+from tests.integration.console.team import Team
+from tests.integration.console_page import chromium
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with chromium() as browser:
+        yield browser
+
+
+@pytest.fixture
+def team(tmp_path_factory, binary, docker_daemon, browser):
+    with closing(Team(tmp_path_factory.mktemp("team"), binary, docker_daemon, browser)) as team:
+        team.start()
+        yield team
