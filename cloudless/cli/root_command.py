@@ -112,7 +112,7 @@ _COMMANDS = {
         "cloudless.cli.commands.notify:notify",
         "Send problems to email, chat or a webhook: add, list, test, delete.",
     ),
-    "console": ("cloudless.cli.commands.console:console", "Open the web console in a browser."),
+    "console": ("cloudless.cli.commands.console.command_group:console", "Open, publish or share the web console."),
     "token": ("cloudless.cli.commands.token:token", "Manage join tokens for coordinators, agents and users."),
     "credential": (
         "cloudless.cli.commands.credential:credential",

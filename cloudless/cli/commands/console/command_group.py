@@ -7,12 +7,20 @@ import ssl
 
 import click
 
+from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.global_options import Command, current
-from cloudless.cli.options.unsupported_options import text_only
+from cloudless.cli.options.unsupported_options import is_given, text_only
+
+_PACKAGE = "cloudless.cli.commands.console"
+_COMMANDS: dict[str, tuple[str, str]] = {}
 
 
-@click.command(cls=Command)
+class _ConsoleGroup(Command, LazyGroup):
+    """A group that is also a command. It accepts the global options after its name."""
+
+
+@click.group(cls=_ConsoleGroup, lazy=_COMMANDS, invoke_without_command=True, subcommand_metavar="[COMMAND [ARGS]...]")
 @click.option(
     "--listen",
     default="127.0.0.1:0",
@@ -29,13 +37,22 @@ from cloudless.cli.options.unsupported_options import text_only
     help="HTTP address of a coordinator. Use this option if the advertised addresses are not reachable from "
     "this machine.",
 )
-@text_only
 def console(listen: str, browser: bool, http_addresses: tuple[str, ...]) -> None:
     """Open the web console in a browser. The console uses your permissions.
 
-    This command serves the page and forwards its requests to any available coordinator, using your certificate. It
-    listens only on the loopback interface and accepts only requests that include the token from the printed URL.
+    Without a subcommand, this command serves the page and forwards its requests to any available coordinator, using
+    your certificate. It listens only on the loopback interface and accepts only requests that include the token from
+    the printed URL.
     """
+    subcommand = click.get_current_context().invoked_subcommand
+    if subcommand is None:
+        _serve(listen, browser, http_addresses)
+    elif any(is_given(name) for name in ("listen", "browser", "http_addresses")):
+        raise click.UsageError(f"--listen, --browser and --http cannot be used with `console {subcommand}`")
+
+
+@text_only
+def _serve(listen: str, browser: bool, http_addresses: tuple[str, ...]) -> None:
     from cloudless.cli.console.server import check_loopback, serve
 
     options = current()
