@@ -15,6 +15,7 @@ import pytest
 from tests.architecture.tree import ROOT, name_of
 
 _IGNORED_FOLDERS = {".git", ".venv", "__pycache__", "build", "dist", ".cloudless", ".hypothesis"}
+_IGNORED_FOLDERS |= {"node_modules", "console_vendor"}
 _IGNORED_ENDS = ("_cache", ".egg-info")
 
 # Written so that no line of this file matches itself.

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, field
-from typing import TypeAlias
+from typing import Protocol, TypeAlias
 
 JSON = "application/json"
 TEXT = "text/plain"
+WEBSOCKET_PROTOCOL = "cloudless.v1"
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,4 +61,31 @@ class StreamingResponse:
     headers: Mapping[str, str] = field(default_factory=dict)
 
 
-RequestHandler: TypeAlias = Callable[[HttpRequest], Awaitable[HttpResponse | StreamingResponse]]
+class WebSocket(Protocol):
+    """An open WebSocket that carries text messages."""
+
+    async def receive(self) -> str | None:
+        """Return the next message. Return None if the connection is closed or the message is not valid text."""
+
+    async def send(self, text: str) -> None:
+        """Send a message. Raises ConnectionError."""
+
+
+@dataclass(frozen=True, slots=True)
+class WebSocketResponse:
+    """Accepts a WebSocket handshake.
+
+    The socket is closed when `serve` returns. `close` is always called, even if the handshake fails.
+    """
+
+    serve: Callable[[WebSocket], Coroutine[None, None, None]]
+    close: Callable[[], Awaitable[None]]
+    headers: Mapping[str, str] = field(default_factory=dict)
+
+
+def is_websocket_handshake(request: HttpRequest) -> bool:
+    return request.verb == "GET" and request.headers.get("upgrade", "").strip().lower() == "websocket"
+
+
+AnyResponse: TypeAlias = HttpResponse | StreamingResponse | WebSocketResponse
+RequestHandler: TypeAlias = Callable[[HttpRequest], Awaitable[AnyResponse]]

@@ -20,7 +20,15 @@ from typing import Any
 from cloudless.adapters.http.aiohttp_loader import HttpProcessingError, web
 from cloudless.adapters.http.connection_acceptor import Acceptor
 from cloudless.adapters.http.decompression import decompress_body
-from cloudless.adapters.http.messages import HttpCaller, HttpRequest, HttpResponse, RequestHandler, StreamingResponse
+from cloudless.adapters.http.messages import (
+    WEBSOCKET_PROTOCOL,
+    HttpCaller,
+    HttpRequest,
+    HttpResponse,
+    RequestHandler,
+    StreamingResponse,
+    WebSocketResponse,
+)
 from cloudless.core.discovery.addresses import join_address, split_address
 from cloudless.errors import InvalidSpec, PortInUse, Problem, TooLarge
 
@@ -114,9 +122,27 @@ class HttpServer:
     def _wrap_fallback(self, handler: RequestHandler) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
         async def handle(request: web.Request) -> web.StreamResponse:
             response = await handler(_to_http_request(request))
+            if isinstance(response, WebSocketResponse):
+                return await self._upgrade(request, response)
             return _respond(response) if isinstance(response, HttpResponse) else await self._send(request, response)
 
         return handle
+
+    async def _upgrade(self, request: web.Request, accepted: WebSocketResponse) -> web.StreamResponse:
+        from cloudless.adapters.http.websocket import HEARTBEAT_S, MESSAGE_BYTES_MAX, TextSocket
+
+        response = web.WebSocketResponse(
+            protocols=(WEBSOCKET_PROTOCOL,), heartbeat=HEARTBEAT_S, max_msg_size=MESSAGE_BYTES_MAX, compress=False
+        )
+        response.headers.update(accepted.headers)
+        socket = TextSocket(response)
+        try:
+            await response.prepare(request)
+            await _run_until_stopped(self._stopping, accepted.serve(socket))
+        finally:
+            await accepted.close()
+        await socket.close()
+        return response
 
     async def _send(self, request: web.Request, stream: StreamingResponse) -> web.StreamResponse:
         response = web.StreamResponse(headers=dict(stream.headers))
