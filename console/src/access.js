@@ -37,6 +37,11 @@ export class Access {
     return namespace ? this.namespaces.includes(namespace) : false;
   }
 
+  // Return the tabs or actions that have no `operation`, or whose operation the user is permitted to call.
+  selectPermitted(entries, namespace = "") {
+    return entries.filter(({ operation }) => !operation || this.may(operation, namespace));
+  }
+
   // Whether the user is permitted to use the watch API. Users who are restricted to namespaces cannot use it. They can
   // read the cluster status, but only the workloads and tasks in their own namespaces.
   get watches() { return !this.namespaces.length; }

@@ -3,71 +3,81 @@
 
 import { ApiError } from "./api.js";
 import { fill, h, say } from "./dom.js";
+import { button } from "./ui/components.js";
+import { field, readFields } from "./ui/fields.js";
 
-const box = () => document.getElementById("dialog");
+const dialog = document.getElementById("dialog");
+let current = null;
 
-// Show a confirmation dialog and call `run` when the user confirms. Each field is {name, label, type, value, min, max,
-// match}. If `match` is set, the user must type exactly that text.
-export function ask({ title, text, fields = [], verb, danger = false, run }) {
-  const dialog = box();
-  const opener = document.activeElement;
-  const inputs = fields.map((field) => input(field));
+// The browser fires `close` asynchronously, so the dialog may already be open again with other content.
+dialog.addEventListener("close", () => {
+  if (dialog.open || !current) return;
+  const { opener, onClose } = current;
+  current = null;
+  fill(dialog);
+  (opener?.isConnected && !opener.disabled ? opener : document.getElementById("main")).focus({ preventScroll: true });
+  onClose?.();
+});
+addEventListener("hashchange", () => dialog.close());
+
+// Show a dialog, which replaces any open dialog, and return {close(), isOpen()}. `focus` is the element that receives
+// the focus. `onClose` is called when the dialog is closed or replaced.
+export function openDialog({ title, wide = false, focus, onClose }, ...content) {
+  const previous = current;
+  const entry = { opener: previous?.opener ?? document.activeElement, onClose };
+  current = entry;
+  previous?.onClose?.();
+  const heading = h("h2", { id: "dialog-title", tabindex: "-1" }, title);
+  fill(dialog, heading, ...content);
+  dialog.classList.toggle("wide", wide);
+  if (!dialog.open) dialog.showModal();
+  (focus ?? heading).focus();
+  const isOpen = () => current === entry && dialog.open;
+  return { isOpen, close: () => isOpen() && dialog.close() };
+}
+
+// Show a form and call `run(values)` when the user confirms. `text` contains paragraphs, and `content` any elements.
+// `fields` contains the arguments of `field()`. If a field has `match`, the user must type exactly that text.
+export function ask({ title, text = [], content, fields = [], verb, danger = false, wide, onClose, run }) {
+  const controls = fields.map(({ match, ...options }) => ({ match, ...field(options) }));
   const problem = h("p", { class: "problem", role: "alert", hidden: true });
-  const go = h("button", { type: "submit", class: danger ? "danger" : "primary" }, verb);
-  const cancel = h("button", { type: "button", on: { click: () => dialog.close() } }, "Cancel");
-  const fits = () => { go.disabled = fields.some((field, at) => field.match && inputs[at].value !== field.match); };
-  const form = h("form", { method: "dialog", on: { submit: (event) => { event.preventDefault(); submit(); }, input: fits } },
-    h("h2", { id: "dialog-title" }, title), [].concat(text ?? []).map((line) => h("p", {}, line)),
-    fields.map((field, at) => h("label", {}, h("span", {}, field.label), inputs[at])), problem,
-    h("div", { class: "buttons" }, cancel, go));
+  const confirm = h("button", { type: "submit", class: danger ? "danger" : "primary" }, verb);
+  const cancel = button("Cancel", () => handle.close());
+  const form = h("form", { method: "dialog", on: { submit, input: updateButton } },
+    [text].flat().map((line) => h("p", {}, line)), content, controls.map((control) => control.element), problem,
+    h("div", { class: "buttons" }, cancel, confirm));
+  let running = false;
+  let handle = openDialog({ title, wide, onClose, focus: controls[0]?.input ?? cancel }, form);
+  controls[0]?.input.select?.();
+  updateButton();
 
-  async function submit() {
-    const values = Object.fromEntries(fields.map((field, at) => [field.name, inputs[at].value]));
-    go.disabled = true;
-    say(go, `${verb} …`);
+  function updateButton() {
+    confirm.disabled = running || controls.some(({ match, read }) => match && read() !== match);
+    say(confirm, running ? `${verb} …` : verb);
+  }
+
+  async function submit(event) {
+    event.preventDefault();
+    if (confirm.disabled) return;
+    running = true;
+    updateButton();
     try {
-      await run(values);
-      if (form.isConnected) dialog.close();
+      await run(readFields(controls));
+      handle.close();
     } catch (error) {
       problem.hidden = false;
       say(problem, describe(error));
-      say(go, verb);
-      go.disabled = false;
+      running = false;
+      updateButton();
       // If the user closed the dialog before the response arrived, reopen the dialog to show the error.
-      if (!dialog.open || !form.isConnected) show(dialog, form, opener, cancel);
+      if (!handle.isOpen()) handle = openDialog({ title, wide, focus: cancel }, form);
     }
   }
-
-  fits();
-  show(dialog, form, opener, inputs[0] ?? cancel);
 }
 
 export function showInfo(title, ...content) {
-  const dialog = box();
-  const close = h("button", { type: "button", class: "primary", on: { click: () => dialog.close() } }, "Close");
-  const body = h("div", {}, h("h2", { id: "dialog-title" }, title), ...content, h("div", { class: "buttons" }, close));
-  show(dialog, body, document.activeElement, close);
-}
-
-function show(dialog, content, opener, first) {
-  fill(dialog, content);
-  dialog.onclose = () => {
-    // The browser fires `close` asynchronously, so the event may belong to the previous content.
-    if (dialog.open) return;
-    fill(dialog);
-    const back = opener?.isConnected && !opener.disabled ? opener : document.getElementById("main");
-    back.focus({ preventScroll: true });
-  };
-  if (!dialog.open) dialog.showModal();
-  first.focus();
-  first.select?.();
-}
-
-function input(field) {
-  return h("input", {
-    name: field.name, type: field.type ?? "text", value: field.value ?? "", min: field.min, max: field.max,
-    required: true, autocomplete: "off", spellcheck: "false",
-  });
+  const close = button("Close", () => dialog.close(), { kind: "primary" });
+  return openDialog({ title, focus: close }, ...content, h("div", { class: "buttons" }, close));
 }
 
 export function describe(error) {

@@ -21,7 +21,7 @@ export function h(tag, attributes = {}, ...children) {
 
 export function add(parent, children) {
   for (const child of children.flat(Infinity)) {
-    if (child === null || child === undefined || child === false) continue;
+    if (child === null || child === undefined || child === false || child === "") continue;
     parent.append(child instanceof Node ? child : document.createTextNode(String(child)));
   }
   return parent;

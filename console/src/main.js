@@ -9,21 +9,12 @@ import { Feed } from "./feed.js";
 import { clock, duration } from "./format.js";
 import { Refresh } from "./refresh.js";
 import { Router } from "./router.js";
+import { CLUSTER_TABS, ROUTES } from "./routes.js";
+import { showNavigation } from "./shell/navigation.js";
 import { Store } from "./store.js";
 import * as theme from "./theme.js";
-import { events } from "./views/events.js";
-import { member, members } from "./views/members.js";
-import { node, nodes } from "./views/nodes.js";
-import { rollouts } from "./views/rollouts.js";
-import { task, tasks } from "./views/tasks.js";
-import { topology } from "./views/topology.js";
-import { workload } from "./views/workload.js";
-import { workloads } from "./views/workloads.js";
 
-const TABS = [
-  ["", "Topology", "t"], ["members", "Coordinators", "c"], ["nodes", "Nodes", "n"], ["workloads", "Workloads", "w"],
-  ["tasks", "Tasks", "k"], ["rollouts", "Rollouts", "r"], ["events", "Events", "e"],
-];
+const SHORTCUTS = [{ id: "", title: "Projects", key: "p" }, ...CLUSTER_TABS];
 const AGAIN_MS = 1000;
 const $ = (id) => document.getElementById(id);
 
@@ -37,19 +28,7 @@ const feed = new Feed(store, refresh, access);
 const announce = (text) => say($("say"), text);
 const context = { store, access, announce };
 
-const router = new Router($("main"), [
-  ["/", (parts, values) => topology(context, values)],
-  ["/members", (parts, values) => members(context, values)],
-  ["/members/:id", (parts) => member(context, parts)],
-  ["/nodes", (parts, values) => nodes(context, values)],
-  ["/nodes/:id", (parts) => node(context, parts)],
-  ["/workloads", (parts, values) => workloads(context, values)],
-  ["/workloads/:namespace/:name", (parts) => workload(context, parts)],
-  ["/tasks", (parts, values) => tasks(context, values)],
-  ["/tasks/:id", (parts) => task(context, parts)],
-  ["/rollouts", (parts, values) => rollouts(context, values)],
-  ["/events", (parts, values) => events(context, values)],
-]);
+const router = new Router($("main"), ROUTES, context, (route) => showNavigation(access, route));
 
 function showLink() {
   const { phase, since, coordinator, cluster, leader, term, reason, staleness } = store.link;
@@ -81,10 +60,6 @@ function showLink() {
   }
 }
 
-function showTabs() {
-  fill($("tabs"), TABS.map(([path, title]) => h("a", { href: `#/${path}` }, title)));
-}
-
 function showWho() {
   const { name, role, namespaces } = store.me;
   const bound = namespaces.length ? ` in ${namespaces.join(", ")}` : "";
@@ -92,7 +67,7 @@ function showWho() {
 }
 
 function help() {
-  const keys = [["/", "focus the filter"], ["?", "show this help"], ["g, then a letter", TABS.map(([, title, key]) => `${key} ${title}`).join(", ")],
+  const keys = [["/", "focus the filter"], ["?", "show this help"], ["g, then a letter", SHORTCUTS.map(({ title, key }) => `${key} ${title}`).join(", ")],
     ["↑, ↓, Home, End", "move between rows"], ["Enter", "open the selected row"], ["Esc", "close the dialog or leave the filter"]];
   showInfo("Keyboard shortcuts", h("dl", { class: "facts" }, keys.map(([key, text]) => h("div", {}, h("dt", {}, h("kbd", {}, key)), h("dd", {}, text)))),
     h("p", { class: "dim" }, "The filter shows rows that contain all the words you enter. Use state:failed to search a single column, or -word to exclude rows."));
@@ -108,16 +83,17 @@ function key(event) {
   }
   if (Date.now() - prefix < 1500) {
     prefix = 0;
-    const tab = TABS.find(([, , letter]) => letter === event.key);
-    if (tab) { event.preventDefault(); location.hash = `#/${tab[0]}`; }
+    const tab = SHORTCUTS.find((shortcut) => shortcut.key === event.key);
+    if (tab) { event.preventDefault(); location.hash = `#/${tab.id}`; }
     return;
   }
   if (event.key === "g") prefix = Date.now();
   else if (event.key === "?") { event.preventDefault(); help(); }
   else if (event.key === "/") {
     event.preventDefault();
-    if (router.view?.table) router.view.table.focusFilter();
-    else document.querySelector("main .filter")?.focus();
+    const filter = document.querySelector("main .filter");
+    filter?.focus();
+    filter?.select();
   }
 }
 
@@ -147,7 +123,6 @@ async function waitForAccess() {
 }
 
 theme.init($("theme"));
-showTabs();
 $("help").addEventListener("click", help);
 document.querySelector(".skip").addEventListener("click", (event) => { event.preventDefault(); $("main").focus(); });
 document.addEventListener("keydown", key);

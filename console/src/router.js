@@ -1,47 +1,47 @@
 // Select the view from the URL fragment. A route is a pattern such as "/nodes/:id". The view is recreated when the path
 // changes, but not when only the query string changes. The query string stores the view's filter and sort order.
 
+import { LazyView } from "./ui/lazy.js";
+
 export class Router {
-  constructor(outlet, routes) {
-    this._outlet = outlet;
-    this._routes = routes.map(([pattern, build]) => ({ parts: pattern.split("/"), build }));
+  // `onRoute` is called with the route of each page that opens.
+  constructor(outlet, routes, context, onRoute) {
+    Object.assign(this, { _outlet: outlet, _routes: routes, _context: context, _onRoute: onRoute });
     this._view = null;
     this._path = null;
-    addEventListener("hashchange", () => this.show(true));
+    addEventListener("hashchange", () => this._view && this.show(true));
   }
 
-  show(moved = false) {
-    const { path, values } = read();
-    if (path === this._path) {
-      this._view?.take?.(values);
-      return;
+  async show(moved = false) {
+    const { path, segments, values } = read();
+    if (path === this._path) return this._view.take(values);
+    const route = this._routes.find((candidate) => match(candidate.path.split("/"), segments));
+    if (!route) {
+      history.replaceState(null, "", "#/");
+      return this.show(moved);
     }
+    const fromTab = Boolean(document.activeElement?.closest(".subtabs"));
+    this.stop();
+    const view = new LazyView(route.view, this._context, match(route.path.split("/"), segments), values);
+    this._view = view;
     this._path = path;
-    this._view?.end?.();
-    this._view = this._build(path, values);
-    this._outlet.replaceChildren(this._view.element);
-    document.title = `${this._view.title} – cloudless`;
-    for (const link of document.querySelectorAll("#tabs a")) {
-      const here = link.getAttribute("href") === `#/${path.split("/")[1]}`;
-      if (here) link.setAttribute("aria-current", "page");
-      else link.removeAttribute("aria-current");
-    }
+    this._outlet.replaceChildren(view.element);
+    this._onRoute(route);
     if (moved) {
       scrollTo(0, 0);
       this._outlet.focus({ preventScroll: true });
     }
+    await view.ready;
+    if (view !== this._view) return;
+    document.title = view.title ? `${view.title} – cloudless` : "cloudless";
+    if (fromTab && document.activeElement === this._outlet) document.querySelector(".subtabs [aria-current]")?.focus();
   }
 
-  get view() { return this._view; }
-
-  _build(path, values) {
-    const parts = path.split("/");
-    for (const route of this._routes) {
-      const found = match(route.parts, parts);
-      if (found) return route.build(found, values);
-    }
-    location.replace("#/");
-    return this._routes[0].build({}, {});
+  // Close the current view, and ignore navigation until `show` is called again.
+  stop() {
+    this._view?.end();
+    this._view = null;
+    this._path = null;
   }
 }
 
@@ -58,7 +58,7 @@ function match(pattern, parts) {
 function read() {
   const [path, search = ""] = (location.hash.slice(1) || "/").split("?");
   const parts = path.split("/").map((part) => { try { return decodeURIComponent(part); } catch { return part; } });
-  return { path: parts.join("/"), values: Object.fromEntries(new URLSearchParams(search)) };
+  return { path, segments: parts, values: Object.fromEntries(new URLSearchParams(search)) };
 }
 
 // Store a view's parameters in the URL without adding an entry to the browser history.

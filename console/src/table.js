@@ -95,8 +95,6 @@ export class Table {
     this._count.before(element);
   }
 
-  focusFilter() { this._filter.focus(); this._filter.select(); }
-
   _compute() {
     const startedAt = performance.now();
     const all = this._items();

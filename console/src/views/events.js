@@ -9,7 +9,7 @@ import { Table } from "../table.js";
 const OF_ONE_MAX = 12;
 const PLACES = { node: "nodes", workload: "workloads", task: "tasks", coordinator: "members", member: "members" };
 
-export function events({ store, access }, values) {
+export function events({ store, access }, parts, values) {
   const severity = (event) => word(event.severity, "SEVERITY_") || "info";
   const table = new Table({
     name: "Events", values, sort: "-time", items: () => store.events, idOf: (event) => event.id,
@@ -24,7 +24,6 @@ export function events({ store, access }, values) {
     ],
   });
   const page = new Page("Events", h("h1", {}, "Events"), table.element);
-  page.table = table;
   page.take = (next) => table.take(next);
   return page.also(store.on("events", () => table.update()), () => table.end());
 }

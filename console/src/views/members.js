@@ -9,7 +9,7 @@ import { to } from "../router.js";
 import { Table } from "../table.js";
 import { eventsOf } from "./events.js";
 
-export function members({ store }, values) {
+export function members({ store }, parts, values) {
   const table = new Table({
     name: "Coordinators", values, items: () => coordinatorsOf(store), idOf: (one) => one.name, empty: "No coordinators yet.",
     columns: [
@@ -30,7 +30,6 @@ export function members({ store }, values) {
       found.map((one) => [one.record.id, one.record.raftAddress ?? "", one.note ?? ""]), "Pending joins");
   });
   const page = new Page("Coordinators", h("h1", {}, "Coordinators"), table.element, joiners.element);
-  page.table = table;
   page.take = (next) => table.take(next);
   return page.also(
     store.on(["status", "members", "link"], () => table.update()), store.on("joiners", () => joiners.due()),

@@ -16,7 +16,7 @@ const USAGE_MS = 5000;
 const whyAway = (node) => (node.phase === "OFFLINE" ? node.status?.reason ?? "" : "");
 const zoneOf = (node) => [node.info?.region, node.info?.zone].filter(Boolean).join(" / ");
 
-export function nodes({ store }, values) {
+export function nodes({ store }, parts, values) {
   const table = new Table({
     name: "Nodes", values, items: () => [...store.nodes.values()], idOf: (node) => node.id,
     empty: "No nodes yet. To add a node, first create a join token: cloudless token create --role agent",
@@ -33,7 +33,6 @@ export function nodes({ store }, values) {
     ],
   });
   const page = new Page("Nodes", h("h1", {}, "Nodes"), table.element);
-  page.table = table;
   page.take = (next) => table.take(next);
   return page.also(store.on(["nodes", "listed"], () => table.update()), () => table.end());
 }

@@ -17,7 +17,7 @@ const CONCURRENCY = 4;
 const phase = (record) => word(record.phase, "ROLLOUT_PHASE_");
 const toneOf = (record) => phase(record);
 
-export function rollouts({ store }, values) {
+export function rollouts({ store }, parts, values) {
   const table = new Table({
     name: "Rollouts", values, sort: "-began", idOf: ([id]) => id, empty: "No rollouts yet.",
     items: () => [...store.rollouts],
@@ -33,7 +33,6 @@ export function rollouts({ store }, values) {
   });
   askForOpen(store);
   const page = new Page("Rollouts", h("h1", {}, "Rollouts"), table.element);
-  page.table = table;
   page.take = (next) => table.take(next);
   return page.also(store.on("rollouts", () => table.update()), store.on("listed", () => askForOpen(store)), () => table.end());
 }

@@ -28,7 +28,7 @@ export function taskTable(store, name, items, values = {}, without = [], sort = 
   });
 }
 
-export function tasks({ store }, values) {
+export function tasks({ store }, parts, values) {
   const endedToo = h("input", { type: "checkbox", id: "ended", on: { change: () => table.update() } });
   const items = () => {
     const all = [...store.tasks.values()];
@@ -37,7 +37,6 @@ export function tasks({ store }, values) {
   const table = taskTable(store, "Tasks", items, values);
   table.addTool(h("label", { class: "check" }, endedToo, "Show finished tasks"));
   const page = new Page("Tasks", h("h1", {}, "Tasks"), table.element);
-  page.table = table;
   page.take = (next) => table.take(next);
   return page.also(store.on(["tasks", "nodes"], () => table.update()), () => table.end());
 }

@@ -9,7 +9,7 @@ import { Table } from "../table.js";
 
 const summary = (workload) => workload.summary ?? {};
 
-export function workloads({ store }, values) {
+export function workloads({ store }, parts, values) {
   const table = new Table({
     name: "Workloads", values, items: () => [...store.workloads.values()], idOf: workloadId,
     empty: "No workloads yet. To create a workload, run: cloudless workload apply -f FILE",
@@ -27,7 +27,6 @@ export function workloads({ store }, values) {
     ],
   });
   const page = new Page("Workloads", h("h1", {}, "Workloads"), table.element);
-  page.table = table;
   page.take = (next) => table.take(next);
   return page.also(store.on(["workloads", "listed"], () => table.update()), () => table.end());
 }

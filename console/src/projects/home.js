@@ -1,0 +1,3 @@
+// The home page.
+
+export { topology as home } from "../views/topology.js";

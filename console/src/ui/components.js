@@ -1,0 +1,77 @@
+// Components that all pages share. Each function returns an element.
+
+import { ApiError } from "../api.js";
+import { h } from "../dom.js";
+import { age, moment, tone as toneOf } from "../format.js";
+
+// Return a section with a heading, and optionally a description and buttons beside the heading.
+export function panel({ title, description, actions = [] }, ...content) {
+  return h("section", { class: "panel" },
+    h("div", { class: "panel-header" },
+      h("div", {}, h("h2", {}, title), description ? h("p", { class: "dim" }, description) : null),
+      buttonRow(actions)),
+    ...content);
+}
+
+// `kind` is "primary", "danger" or "plain". `label` is the accessible name, if the text alone is ambiguous.
+export function button(text, onClick, { kind, label, disabled } = {}) {
+  return h("button", { type: "button", class: kind, "aria-label": label, disabled, on: { click: onClick } }, text);
+}
+
+export function linkButton(text, href, { kind = "", label } = {}) {
+  return h("a", { class: `button ${kind}`, href, "aria-label": label }, text);
+}
+
+export function buttonRow(...buttons) {
+  return h("div", { class: "button-row" }, buttons);
+}
+
+// `tone` is "good", "busy", "odd" (a warning), "bad" or "idle".
+export function badge(text, tone = toneOf(text)) {
+  return h("span", { class: `badge state ${tone}` }, text);
+}
+
+export function notice(tone, ...content) {
+  return h("div", { class: `notice ${tone}`, role: tone === "bad" ? "alert" : null }, h("div", {}, ...content));
+}
+
+export function emptyState(text, ...actions) {
+  return h("div", { class: "empty" }, h("p", {}, text), buttonRow(actions));
+}
+
+// Describe a failed read. Set `stale` if the page still shows the result of an earlier read.
+export function errorState(error, { stale = false } = {}) {
+  const reason = error.name === "TimeoutError" ? "the request timed out" : error.message;
+  return notice("bad",
+    h("p", {}, stale ? "The data below may be out of date: " : "The data could not be loaded: ", reason),
+    error instanceof ApiError && error.hint ? h("p", {}, error.hint) : null);
+}
+
+export function timeAgo(timeMs) {
+  if (!Number(timeMs)) return "";
+  const minutes = Math.floor((Date.now() - Number(timeMs)) / 60_000);
+  const text = minutes < 1 ? "just now" : `${minutes < 2 ? "1 min" : age(timeMs)} ago`;
+  return h("time", { title: moment(timeMs) }, text);
+}
+
+// Return a table whose rows become cards on narrow screens. A column is {title, cell(row), kind}, where the optional
+// `kind` is "number" or "controls". `keyOf(row)` identifies a row, and defaults to the text of the row's first cell.
+export function dataTable({ name, columns, rows, keyOf, empty = "There is nothing to show yet." }) {
+  if (!rows.length) return empty instanceof Node ? empty : emptyState(empty);
+  const headers = columns.map(({ title, kind }) =>
+    h("th", { scope: "col", class: kind }, h("span", { class: kind === "controls" ? "unseen" : null }, title)));
+  const buildRow = (row) => {
+    const cells = columns.map(({ title, kind, cell }) =>
+      h("td", { class: kind, "data-label": title }, h("div", {}, cell(row))));
+    return h("tr", { "data-key": keyOf?.(row) ?? cells[0].textContent }, cells);
+  };
+  return h("div", { class: "databox" }, h("table", { class: "data", "aria-label": name },
+    h("thead", {}, h("tr", {}, headers)), h("tbody", {}, rows.map(buildRow))));
+}
+
+// Return a row of links to sibling pages. A tab is {id, title}.
+export function tabBar(label, tabs, currentId, hrefOf) {
+  const links = tabs.map((tab) =>
+    h("a", { href: hrefOf(tab), "aria-current": tab.id === currentId ? "page" : null }, tab.title));
+  return h("nav", { class: "subtabs", "aria-label": label }, links);
+}
