@@ -159,6 +159,7 @@ EXPORT_VOLUME: Method[volume_restore_pb2.ExportVolumeRequest, volume_restore_pb2
 LIST_UNDO_SNAPSHOTS: Method[volume_undo_pb2.ListUndoSnapshotsRequest, volume_undo_pb2.ListUndoSnapshotsResponse] = Method("VolumeUndoService/ListUndoSnapshots", "volume_undo", attempt_s=25.0)
 REVERT_VOLUME: Method[volume_undo_pb2.RevertVolumeRequest, volume_undo_pb2.RevertVolumeResponse] = Method("VolumeUndoService/RevertVolume", "volume_undo", attempt_s=25.0)
 PREDICT_LOSS: Method[what_if_pb2.PredictLossRequest, what_if_pb2.PredictLossResponse] = Method("WhatIfService/PredictLoss", "what_if", attempt_s=20.0)
+PREDICT_DRAIN: Method[what_if_pb2.PredictDrainRequest, what_if_pb2.PredictDrainResponse] = Method("WhatIfService/PredictDrain", "what_if", attempt_s=20.0)
 APPLY_WORKLOAD: Method[workload_pb2.ApplyWorkloadRequest, workload_pb2.ApplyWorkloadResponse] = Method("WorkloadService/ApplyWorkload", "workload")
 LIST_WORKLOADS: Method[workload_pb2.ListWorkloadsRequest, workload_pb2.ListWorkloadsResponse] = Method("WorkloadService/ListWorkloads", "workload")
 GET_WORKLOAD: Method[workload_pb2.GetWorkloadRequest, workload_pb2.GetWorkloadResponse] = Method("WorkloadService/GetWorkload", "workload")

@@ -107,6 +107,7 @@ TABLE: tuple[Path, ...] = (
     Path("POST", "/volumes/{namespace}/{name}/acknowledge", "VolumeProtectionService/AcknowledgeFailover"),
     Path("GET", "/volumes/{namespace}/{name}/snapshots", "VolumeUndoService/ListUndoSnapshots"),
     Path("POST", "/volumes/{namespace}/{name}/revert", "VolumeUndoService/RevertVolume"),
+    Path("GET", "/nodes/{node_id}/drain-preview", "WhatIfService/PredictDrain"),
     Path("PUT", "/workloads", "WorkloadService/ApplyWorkload", raw="manifest"),
     Path("GET", "/workloads", "WorkloadService/ListWorkloads"),
     Path("GET", "/workloads/{namespace}/{name}", "WorkloadService/GetWorkload", revision="workload.revision"),

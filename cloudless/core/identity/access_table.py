@@ -177,6 +177,7 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.VolumeUndoService/ListUndoSnapshots": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.VolumeUndoService/RevertVolume": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.WhatIfService/PredictLoss": Rule(people=Role.VIEWER, reach=CallScope.CLUSTER),
+    "cloudless.rpc.v1.WhatIfService/PredictDrain": Rule(people=Role.VIEWER, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.WorkloadService/ApplyWorkload": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.WorkloadService/ListWorkloads": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.WorkloadService/GetWorkload": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),

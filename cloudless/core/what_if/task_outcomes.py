@@ -24,9 +24,9 @@ def list_task_outcomes(before: View, run: DryRun, lost_node_ids: Collection[str]
         replicas = {t.desired.slot: t for t in run.list_reachable_tasks(*ref) if t.active and not t.desired.run}
         for task in (task for task in tasks_of(before, *ref) if task.active):
             is_lost = task.desired.node_id in lost_node_ids
-            stop_reason = "" if is_lost else _find_stop_reason(run.view, task)
+            stop_reason = "" if is_lost else find_stop_reason(run.view, task)
             if is_lost and (reason := _explain_end(before, task.desired)):
-                yield _build_outcome(task.desired, ENDS, reason)
+                yield build_outcome(task.desired, ENDS, reason)
             elif is_lost or stop_reason:
                 replacement = None if task.desired.run else replicas.get(task.desired.slot)
                 yield _describe_replacement(run.view, plan, task, replacement, stop_reason)
@@ -37,11 +37,11 @@ def list_outcomes_without_quorum(view: View, lost_node_ids: Collection[str]) -> 
         if task.node_id not in lost_node_ids:
             if task.fence is not None or task.spec.stop_after_s:
                 cause = "a volume with automatic failover" if task.fence is not None else "`stopAfter`"
-                yield _build_outcome(task, STOPS, f"a task with {cause} stops without a quorum")
+                yield build_outcome(task, STOPS, f"a task with {cause} stops without a quorum")
         elif reason := _explain_end(view, task):
-            yield _build_outcome(task, ENDS, reason)
+            yield build_outcome(task, ENDS, reason)
         else:
-            yield _build_outcome(task, STRANDED, "no task is replaced without a quorum")
+            yield build_outcome(task, STRANDED, "no task is replaced without a quorum")
 
 
 def list_unavailable_workloads(before: View, run: DryRun, outcomes: Sequence[TaskOutcome]) -> Iterator[str]:
@@ -55,7 +55,7 @@ def list_unavailable_workloads(before: View, run: DryRun, outcomes: Sequence[Tas
             yield "/".join(ref)
 
 
-def _find_stop_reason(after: View, task: Task) -> str:
+def find_stop_reason(after: View, task: Task) -> str:
     """Return why a task on a remaining node was stopped. A rollout stops outdated tasks regardless of the loss."""
     predicted, workload = after.tasks.get(task.id), after.workloads.get((task.desired.namespace, task.desired.workload))
     if predicted is None or predicted.wanted or workload is None:
@@ -76,12 +76,12 @@ def _describe_replacement(
     after: View, plan: WorkloadPlan, task: Task, replacement: Task | None, stop_reason: str
 ) -> TaskOutcome:
     if replacement is None:
-        return _build_outcome(task.desired, STRANDED, stop_reason, _explain_wait(after, plan, task.desired))
+        return build_outcome(task.desired, STRANDED, stop_reason, _explain_wait(after, plan, task.desired))
     for pin in list_pins(replacement.desired.spec):
         if not list_sources(after, task.desired.namespace, pin.digest, requester=""):
-            return _build_outcome(task.desired, STRANDED, f"no remaining node stores {pin.kind.value} {pin.name}")
+            return build_outcome(task.desired, STRANDED, f"no remaining node stores {pin.kind.value} {pin.name}")
     node_id = replacement.desired.node_id
-    return _build_outcome(task.desired, MOVES, stop_reason, *_list_warnings(after, task, node_id), to_node_id=node_id)
+    return build_outcome(task.desired, MOVES, stop_reason, *_list_warnings(after, task, node_id), to_node_id=node_id)
 
 
 def _explain_wait(after: View, plan: WorkloadPlan, task: TaskDesired) -> str:
@@ -104,7 +104,7 @@ def _list_warnings(after: View, task: Task, node_id: str) -> Iterator[str]:
             yield f"the task may not start, because node {node_id} {condition.message}"
 
 
-def _build_outcome(task: TaskDesired, outcome: str, *reasons: str, to_node_id: str = "") -> TaskOutcome:
+def build_outcome(task: TaskDesired, outcome: str, *reasons: str, to_node_id: str = "") -> TaskOutcome:
     return TaskOutcome(
         namespace=task.namespace,
         workload=task.workload,

@@ -205,6 +205,9 @@ class ListBackupTargetsResponse(_message.Message):
 
     HEADER_FIELD_NUMBER: _builtins.int
     TARGETS_FIELD_NUMBER: _builtins.int
+    RECOVERY_KEY_PENDING_FIELD_NUMBER: _builtins.int
+    recovery_key_pending: _builtins.bool
+    """Whether an admin still has to fetch the recovery key with RevealRecoveryKey. Since 0.11."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -214,10 +217,11 @@ class ListBackupTargetsResponse(_message.Message):
         *,
         header: _common_pb2.ResponseHeader | None = ...,
         targets: _abc.Iterable[Global___BackupTargetInfo] | None = ...,
+        recovery_key_pending: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "targets", b"targets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "recovery_key_pending", b"recovery_key_pending", "targets", b"targets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -39,6 +39,11 @@ class WhatIfServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictLossRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictLossResponse.FromString,
                 _registered_method=True)
+        self.PredictDrain = channel.unary_unary(
+                '/cloudless.rpc.v1.WhatIfService/PredictDrain',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictDrainRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictDrainResponse.FromString,
+                _registered_method=True)
 
 
 class WhatIfServiceServicer:
@@ -51,6 +56,13 @@ class WhatIfServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def PredictDrain(self, request, context):
+        """Predict what happens if a node is drained now, without changing anything. Since 0.11.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_WhatIfServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -58,6 +70,11 @@ def add_WhatIfServiceServicer_to_server(servicer, server):
                     servicer.PredictLoss,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictLossRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictLossResponse.SerializeToString,
+            ),
+            'PredictDrain': grpc.unary_unary_rpc_method_handler(
+                    servicer.PredictDrain,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictDrainRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictDrainResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -87,6 +104,33 @@ class WhatIfService:
             '/cloudless.rpc.v1.WhatIfService/PredictLoss',
             cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictLossRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictLossResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PredictDrain(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.WhatIfService/PredictDrain',
+            cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictDrainRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_what__if__pb2.PredictDrainResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -26,9 +27,10 @@ from cloudless.core.notifications.destinations import (
 from cloudless.core.notifications.messages import build_test_message, describe_origin
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
-from cloudless.errors import Conflict, Unavailable
+from cloudless.errors import Conflict, NoSpace, Unavailable
 from cloudless.observability.secret_filter import register_secret
 from cloudless.rpc.v1 import notification_pb2 as pb
+from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE, WriteOptions
 
 
 class NotificationHandlers:
@@ -81,11 +83,21 @@ class NotificationHandlers:
             )
         url, origin = decrypt_destination_url(self._issuer, destination), describe_origin(view, self._access.own_id)
         message = None if destination.heartbeat else build_test_message(destination.name, origin)
+        if request.read.consistency != CONSISTENCY_STALE:  # A test with a stale read must work without a quorum.
+            await self._record_test(destination.name, context)
         try:
             await deliver(url, message, min(TIMEOUT_S, deadline_s(context)))
         except Unavailable as error:
             return pb.TestDestinationResponse(header=self._access.header(), error=error.message)
         return pb.TestDestinationResponse(header=self._access.header())
+
+    async def _record_test(self, name: str, context: Any) -> None:
+        def decide(view: View) -> WriteDecision:
+            event = self._access.event("DestinationTested", f"destination/{name}", "test requested")
+            return WriteDecision(Change(puts=(event,), reason=f"test destination {name}"), {})
+
+        with suppress(NoSpace):
+            await self._access.write(WriteOptions(), name.encode(), decide, context)
 
     async def DeleteDestination(
         self, request: pb.DeleteDestinationRequest, context: Any

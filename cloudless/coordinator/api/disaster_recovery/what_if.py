@@ -1,12 +1,15 @@
-"""Handle PredictLoss. Any coordinator can serve it, because it only reads the state and the member list."""
+"""Handle PredictLoss and PredictDrain. Any coordinator can serve them, because they change nothing."""
 
 from __future__ import annotations
 
+from dataclasses import asdict
 from typing import Any
 
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.nodes import find_node
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.core.state import View
+from cloudless.core.what_if.drain import DrainReport, predict_drain
 from cloudless.core.what_if.loss import resolve_loss
 from cloudless.core.what_if.prediction import predict_loss
 from cloudless.errors import TooLarge, Unavailable
@@ -45,3 +48,19 @@ class WhatIfHandler:
                 hint="analyze one node with `--lose NODE`, or try again when the coordinator is less busy",
             ) from error
         return pb.PredictLossResponse(header=self._access.header(), reports=reports)
+
+    async def PredictDrain(self, request: pb.PredictDrainRequest, context: Any) -> pb.PredictDrainResponse:
+        view = await self._access.read_view(request.read, context)
+
+        def predict(state: View) -> DrainReport:
+            node = find_node(state, request.node_id)
+            return predict_drain(state, node.id, self._access.clock.wall_ms(), has_deadline=request.has_deadline)
+
+        cost = PLANS_PER_REPORT * (len(view.tasks) + len(view.nodes))
+        try:
+            report = await self._planner.make(view, cost, current_actor(), predict)
+        except TooLarge as error:
+            raise TooLarge(
+                "the preview of the drain exceeded its time limit", hint="try again when the coordinator is less busy"
+            ) from error
+        return pb.PredictDrainResponse(header=self._access.header(), **asdict(report))

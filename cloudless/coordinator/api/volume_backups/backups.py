@@ -47,7 +47,8 @@ class VolumeBackupHandlers:
                 status, reason = repository.backup, f"back up volume {volume}"
             change = with_recovery_key(view, self._issuer, plan_repository_write(view, repository, reason))
             result = {"repository_id": repository.id, "target": repository.target, "request_number": status.requested}
-            return WriteDecision(change, result)
+            event = self._access.event("VolumeBackupRequested", f"volume/{namespace}/{volume}", reason)
+            return WriteDecision(with_puts(change, event), result)
 
         written = await self._access.write(request.options, serialize_request(request), decide, context)
         return pb.RunVolumeBackupResponse(

@@ -110,7 +110,9 @@ class TargetHandlers:
             )
             for position, target in enumerate(catalog.list_targets(view))
         ]
-        return pb.ListBackupTargetsResponse(header=self._access.header(), targets=targets)
+        return pb.ListBackupTargetsResponse(
+            header=self._access.header(), targets=targets, recovery_key_pending=is_key_pending(view)
+        )
 
     async def DeleteBackupTarget(
         self, request: pb.DeleteBackupTargetRequest, context: Any
