@@ -15,6 +15,7 @@ from yarl import URL
 
 from cloudless.adapters.http.aiohttp_loader import aiohttp
 from cloudless.adapters.http.messages import HttpResponse, StreamingResponse
+from cloudless.adapters.http.websocket import HEARTBEAT_S, TextSocket
 
 CONNECT_MAX_S = 1.0
 RESPONSE_BYTES_MAX = 64 << 20
@@ -63,7 +64,7 @@ class HttpClient:
 
         `target` is the path and the query, already percent-encoded. Raises NoResponseError.
         """
-        url = URL(f"{'https' if self._tls else 'http'}://{address}{target}", encoded=True)
+        url = self._build_url(address, target)
         try:
             response = await self._session.request(
                 verb,
@@ -87,6 +88,24 @@ class HttpClient:
         finally:
             response.release()  # closes the connection if it has unread data
         return HttpResponse(response.status, content, response.content_type, _forwarded_headers(response))
+
+    async def open_websocket(self, address: str, target: str) -> TextSocket | HttpResponse:
+        """Open a WebSocket, or return the status with which the server has rejected it. Raises NoResponseError."""
+        try:
+            socket = await self._session.ws_connect(
+                self._build_url(address, target),
+                heartbeat=HEARTBEAT_S,
+                ssl=self._tls or True,
+                server_hostname=self._server_name if self._tls else None,
+            )
+        except aiohttp.WSServerHandshakeError as error:
+            return HttpResponse(max(error.status, 400), f"{address} has rejected the WebSocket handshake\n")
+        except (aiohttp.ClientError, OSError, TimeoutError) as error:
+            raise _to_no_response_error(address, error) from error
+        return TextSocket(socket)
+
+    def _build_url(self, address: str, target: str) -> URL:
+        return URL(f"{'https' if self._tls else 'http'}://{address}{target}", encoded=True)
 
 
 async def _read_body(response: aiohttp.ClientResponse) -> bytes:

@@ -30,6 +30,7 @@ class TextSocket:
             async with asyncio.timeout(SEND_TIMEOUT_S):
                 await self._socket.send_str(text)
         except TimeoutError as error:
+            await self.close()
             raise ConnectionError("the peer has stopped reading from the WebSocket") from error
 
     async def close(self) -> None:

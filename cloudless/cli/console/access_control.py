@@ -16,11 +16,12 @@ from __future__ import annotations
 import json
 import secrets
 
-from cloudless.adapters.http.messages import HttpRequest, HttpResponse
+from cloudless.adapters.http.messages import HttpRequest, HttpResponse, is_websocket_handshake
 from cloudless.core.discovery.addresses import join_address
 
 PROBLEM_JSON = "application/problem+json"
 SCHEME = "bearer "
+TOKEN_PROTOCOL_PREFIX = "cloudless.token."
 ALLOWED_FETCH_SITES = ("", "same-origin", "none")
 """Allowed values of the Sec-Fetch-Site header: absent, sent by the console page, or initiated by the user."""
 
@@ -58,9 +59,7 @@ class RequestAuthorizer:
             return rejection
         if request.headers.get("sec-fetch-site", "").lower() not in ALLOWED_FETCH_SITES:
             return build_problem(403, "denied", "the console does not accept requests from other web pages")
-        authorization = request.headers.get("authorization", "")
-        token = authorization[len(SCHEME) :] if authorization.lower().startswith(SCHEME) else ""
-        if not secrets.compare_digest(token.encode(), self._token.encode()):
+        if not secrets.compare_digest(_read_token(request).encode(errors="replace"), self._token.encode()):
             return build_problem(
                 401,
                 "no-token",
@@ -68,6 +67,16 @@ class RequestAuthorizer:
                 "open the address that `cloudless console` printed",
             )
         return None
+
+
+def _read_token(request: HttpRequest) -> str:
+    """Return the access token. A page cannot add headers to a WebSocket handshake, so it uses a subprotocol there."""
+    if is_websocket_handshake(request):
+        for protocol in map(str.strip, request.headers.get("sec-websocket-protocol", "").split(",")):
+            if protocol.startswith(TOKEN_PROTOCOL_PREFIX):
+                return protocol.removeprefix(TOKEN_PROTOCOL_PREFIX)
+    authorization = request.headers.get("authorization", "")
+    return authorization[len(SCHEME) :] if authorization.lower().startswith(SCHEME) else ""
 
 
 def build_problem(status: int, code: str, detail: str, hint: str = "", *, retryable: bool = False) -> HttpResponse:

@@ -16,7 +16,14 @@ from typing import Any, TypeVar
 
 from cloudless.adapters.http.client import HttpClient, NoResponseError
 from cloudless.adapters.http.console_assets import Assets
-from cloudless.adapters.http.messages import HttpRequest, HttpResponse, StreamingResponse
+from cloudless.adapters.http.messages import (
+    AnyResponse,
+    HttpRequest,
+    HttpResponse,
+    WebSocket,
+    WebSocketResponse,
+    is_websocket_handshake,
+)
 from cloudless.cli.console.access_control import RequestAuthorizer, build_problem
 from cloudless.cli.console.coordinator_pool import CoordinatorPool
 from cloudless.errors import CloudlessError, TooLarge
@@ -55,7 +62,7 @@ class Proxy:
         """Return whether the console has an open stream or has sent a request recently."""
         return self._streams > 0 or asyncio.get_running_loop().time() - self._last_request_s < IDLE_TIMEOUT_S
 
-    async def handle_request(self, request: HttpRequest) -> HttpResponse | StreamingResponse:
+    async def handle_request(self, request: HttpRequest) -> AnyResponse:
         """Handle an HTTP request by serving a static file or forwarding the request to a coordinator."""
         if not request.path.startswith(API_PATH_PREFIXES):
             return self._authorizer.check_page_request(request) or self._find_file(request)
@@ -77,7 +84,7 @@ class Proxy:
             asset if request.verb in READ_METHODS else build_problem(405, "wrong-verb", "console files are read-only")
         )
 
-    async def _forward(self, request: HttpRequest, body: bytes) -> HttpResponse | StreamingResponse:
+    async def _forward(self, request: HttpRequest, body: bytes) -> AnyResponse:
         retryable = request.verb in READ_METHODS or "idempotency-key" in request.headers
         reason = "the console has not discovered the HTTP address of any coordinator yet"
         for attempt in range(ROUNDS_MAX):
@@ -106,7 +113,7 @@ class Proxy:
                     and not last
                 ):
                     continue
-                if isinstance(response, StreamingResponse) or response.status < 500:
+                if not isinstance(response, HttpResponse) or response.status < 500:
                     self._coordinators.prefer(address)
                 return response
         return build_problem(
@@ -117,10 +124,12 @@ class Proxy:
             retryable=True,
         )
 
-    async def _send(self, address: str, request: HttpRequest, body: bytes) -> HttpResponse | StreamingResponse:
+    async def _send(self, address: str, request: HttpRequest, body: bytes) -> AnyResponse:
         headers = {name: request.headers[name] for name in FORWARDED_HEADERS if name in request.headers}
         target = request.path + (f"?{request.query}" if request.query else "")
         failed = self._coordinators.failure_event(address)
+        if is_websocket_handshake(request):
+            return await self._open_websocket(address, target, failed)
         response = await _run_unless_failed(failed, self._calls.request(address, request.verb, target, headers, body))
         if response is None:
             raise NoResponseError(f"{address} is no longer responding", sent=True)
@@ -134,6 +143,33 @@ class Proxy:
             await close()
 
         return replace(response, chunks=_stream_until_failed(failed, response.chunks), close=end)
+
+    async def _open_websocket(self, address: str, target: str, failed: asyncio.Event) -> AnyResponse:
+        """Connect the browser to a coordinator. Only the handshake fails over, so a command never runs twice."""
+        upstream = await _run_unless_failed(failed, self._calls.open_websocket(address, target))
+        if upstream is None:
+            raise NoResponseError(f"{address} is no longer responding", sent=True)
+        if isinstance(upstream, HttpResponse):
+            return upstream
+        # The socket has its own heartbeat. One slow health check must not terminate the user's shell.
+        return WebSocketResponse(lambda browser: _relay_messages(browser, upstream), upstream.close)
+
+
+async def _relay_messages(browser: WebSocket, upstream: WebSocket) -> None:
+    """Forward messages in both directions until one of the sockets is closed and has no unread messages."""
+
+    async def forward(source: WebSocket, destination: WebSocket) -> None:
+        while (text := await source.receive()) is not None:
+            with suppress(ConnectionError):  # The other direction detects the closed socket.
+                await destination.send(text)
+
+    tasks = (asyncio.create_task(forward(browser, upstream)), asyncio.create_task(forward(upstream, browser)))
+    try:
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
 
 
 async def _run_unless_failed(failed: asyncio.Event, work: Coroutine[Any, Any, T]) -> T | None:

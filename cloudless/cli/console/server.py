@@ -20,7 +20,7 @@ import click
 from loguru import logger
 
 from cloudless.adapters.http.client import HttpClient, NoResponseError
-from cloudless.adapters.http.messages import HttpRequest, HttpResponse, StreamingResponse
+from cloudless.adapters.http.messages import AnyResponse, HttpRequest, HttpResponse
 from cloudless.adapters.http.server import HttpServer
 from cloudless.cli.console.access_control import RequestAuthorizer
 from cloudless.cli.console.coordinator_pool import CoordinatorPool
@@ -81,7 +81,7 @@ async def serve(listen: str, find_addresses: FindAddresses, find_tls: FindTls, *
         host, _ = split_address(listen)
         proxy: Proxy | None = None
 
-        async def handle_request(request: HttpRequest) -> HttpResponse | StreamingResponse:
+        async def handle_request(request: HttpRequest) -> AnyResponse:
             assert proxy is not None
             return await proxy.handle_request(request)
 

@@ -22,7 +22,17 @@ from loguru import logger
 
 from cloudless.adapters.grpc.server import Observe, RpcAuthorizer
 from cloudless.adapters.http.console_assets import Assets
-from cloudless.adapters.http.messages import JSON, HttpCaller, HttpRequest, HttpResponse, StreamingResponse
+from cloudless.adapters.http.messages import (
+    JSON,
+    AnyResponse,
+    HttpCaller,
+    HttpRequest,
+    HttpResponse,
+    StreamingResponse,
+    WebSocket,
+    WebSocketResponse,
+    is_websocket_handshake,
+)
 from cloudless.coordinator.httpapi.allowed_origins import OriginPolicy
 from cloudless.coordinator.httpapi.problem_details import describe_error, to_problem
 from cloudless.coordinator.httpapi.request_decoding import build_request, read_timeout
@@ -57,6 +67,8 @@ CALL_MAX_S = 600.0
 GRACE_S = 0.5
 """Extra time after the deadline, so that a handler can time out on its own with a more specific error."""
 DOCUMENT_PATH = "/openapi.json"
+EXEC_PATH = "/v1/exec"
+EXEC_METHOD = "cloudless.rpc.v1.TaskService/ExecTask"
 PAGE_VERBS = ("GET", "HEAD")
 
 Resolve = Callable[[str, str], Callable[..., Any]]
@@ -117,7 +129,7 @@ class HttpApi:
         self._calls: Counter[bool] = Counter()  # keyed by whether the caller is anonymous
         self._streams: Counter[str] = Counter()
 
-    async def handle(self, http_request: HttpRequest) -> HttpResponse | StreamingResponse:
+    async def handle(self, http_request: HttpRequest) -> AnyResponse:
         """Dispatch an HTTP request to its handler, and add CORS headers to the response. Errors are returned as problem
         documents instead of being raised.
         """
@@ -129,7 +141,7 @@ class HttpApi:
         extra = self._origins.headers(http_request)
         return replace(response, headers={**response.headers, **extra}) if extra else response
 
-    async def _dispatch(self, http_request: HttpRequest) -> HttpResponse | StreamingResponse:
+    async def _dispatch(self, http_request: HttpRequest) -> AnyResponse:
         segments = tuple(unquote(part) for part in http_request.path.split("/")[1:])
         route, verbs = self._router.find(http_request.verb, segments)
         file = self._console.find(http_request)
@@ -142,6 +154,8 @@ class HttpApi:
             return file
         if http_request.path == DOCUMENT_PATH and http_request.verb in PAGE_VERBS:
             return await self._show_document(http_request)
+        if http_request.path == EXEC_PATH:
+            return self._accept_exec_socket(http_request)
         if route is None:
             return self._reject_unrouted(http_request, verbs)
         variables = {
@@ -257,13 +271,44 @@ class HttpApi:
 
     # --- streams ---
 
-    async def _stream(self, route: Route, variables: Mapping[str, str], http_request: HttpRequest) -> StreamingResponse:
-        address = http_request.caller.address
+    def _accept_exec_socket(self, http_request: HttpRequest) -> WebSocketResponse:
+        from cloudless.coordinator.httpapi.exec_socket import ExecCall, ExecSocket
+
+        bind(method=EXEC_METHOD, request_id=None)
+        address, context = http_request.caller.address, CallContext(http_request.caller, None)
+        self._authorizer.enter(EXEC_METHOD, context)
+        self._check_stream_limits(address)
+        handler = self._resolve("tasks", "ExecTask")
+        # Checked last: browsers hide why a handshake has failed, so the console repeats it as a plain request.
+        if not is_websocket_handshake(http_request):
+            raise InvalidSpec([Problem("Upgrade", f"{EXEC_PATH} accepts only WebSocket connections")])
+        call = ExecCall(
+            lambda requests: handler(requests, context),
+            lambda request: self._authorizer.check(EXEC_METHOD, request, context),
+            lambda error: describe_error(self._translate(EXEC_METHOD, error), self._own_id, self._find_revision()),
+        )
+        outcome = "cancelled"
+
+        async def serve(socket: WebSocket) -> None:
+            nonlocal outcome
+            outcome = await ExecSocket(socket, call).run()
+
+        async def close() -> None:
+            self._end_stream(address, EXEC_METHOD, outcome)
+
+        self._streams[address] += 1
+        return WebSocketResponse(serve, close)
+
+    def _check_stream_limits(self, address: str) -> None:
         if self._streams.total() >= STREAMS_MAX or self._streams[address] >= STREAMS_PER_ADDRESS_MAX:
             raise RateLimited(
                 "this coordinator already has too many open HTTP streams",
                 hint="close a stream, or use another coordinator",
             )
+
+    async def _stream(self, route: Route, variables: Mapping[str, str], http_request: HttpRequest) -> StreamingResponse:
+        address = http_request.caller.address
+        self._check_stream_limits(address)
         self._streams[address] += 1
         events: ServerSentEvents | None = None
         try:

@@ -25,6 +25,7 @@ from cloudless.rpc.v1.exec_pb2 import ExecTaskRequest, ExecTaskResponse
 
 WINDOW = 32
 AUTHORIZE_PERIOD_S = 1.0
+DELIVERY_TIMEOUT_S = 30.0
 ACK = {"ack": 1}
 
 
@@ -49,36 +50,42 @@ class ExecSocket:
         self._call = call
         self._requests: asyncio.Queue[ExecTaskRequest] = asyncio.Queue(WINDOW)
         self._send_window = asyncio.BoundedSemaphore(WINDOW)
+        self._has_exited = False
 
     async def run(self) -> str:
         """Relay messages until the command exits or the socket closes. Return the outcome for the RPC metrics."""
         try:
-            return await self._relay()
-        except ConnectionError:
-            return "cancelled"
+            with suppress(ConnectionError):
+                await self._relay()
+            return "ok" if self._has_exited else "cancelled"
         except Exception as error:
             problem = self._call.describe_error(error)
             with suppress(ConnectionError):
                 await self._socket.send(json.dumps({"error": problem}))
             return problem["code"]
 
-    async def _relay(self) -> str:
+    async def _relay(self) -> None:
         tasks = [asyncio.create_task(loop()) for loop in (self._send_responses, self._read_socket, self._watch_access)]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-            return next(task for task in tasks if task.done()).result()
+            next(task for task in tasks if task.done()).result()
         finally:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _send_responses(self) -> str:
+    async def _send_responses(self) -> None:
         async with aclosing(self._call.handler(self._take_requests())) as responses:
             async for response in responses:
                 await self._send_window.acquire()
                 self._call.authorize(None)
+                self._has_exited = response.HasField("exit_code")
                 await self._socket.send(json.dumps(json_format.MessageToDict(response)))
-        return "ok"
+        # An acknowledgement that reaches a closed socket resets the connection, which would discard the last output.
+        with suppress(TimeoutError):
+            async with asyncio.timeout(DELIVERY_TIMEOUT_S):
+                for _ in range(WINDOW):
+                    await self._send_window.acquire()
 
     async def _take_requests(self) -> AsyncIterator[ExecTaskRequest]:
         while True:
@@ -88,7 +95,7 @@ class ExecSocket:
             self._call.authorize(request)
             yield request
 
-    async def _read_socket(self) -> str:
+    async def _read_socket(self) -> None:
         while (text := await self._socket.receive()) is not None:
             request = _parse_request(text)
             try:
@@ -100,9 +107,8 @@ class ExecSocket:
                 raise InvalidSpec([Problem("ack", "there is no response to acknowledge")]) from error
             except asyncio.QueueFull as error:
                 raise InvalidSpec([Problem("message", f"at most {WINDOW} requests may be unacknowledged")]) from error
-        return "cancelled"
 
-    async def _watch_access(self) -> str:
+    async def _watch_access(self) -> None:
         while True:
             await asyncio.sleep(AUTHORIZE_PERIOD_S)
             self._call.authorize(None)
