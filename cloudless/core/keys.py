@@ -82,6 +82,7 @@ class Kind(Enum):
     ARTIFACT = "artifact"
     CLAIMS = "claims"
     NETWORK = "network"
+    PUBLISHED_CONSOLE = "published-console"
     SERVICE_ADDRESS = "service-address"
     PROJECT = "project"
     RELEASE = "release"
@@ -119,6 +120,7 @@ AUTOPILOT_STATUS = PREFIX + "autopilot/status"
 SCHEDULER = PREFIX + "scheduler/spec"
 CLAIMS = PREFIX + "network/claims"
 NETWORK = PREFIX + "network/spec"
+PUBLISHED_CONSOLE = PREFIX + "network/console"
 SERVICE_ADDRESSES = PREFIX + "network/addresses/"
 JOINS = PREFIX + "joins/"
 REPLACEMENTS = PREFIX + "replacements/"
@@ -394,6 +396,8 @@ def parse(key: str) -> Key | None:
             return Key(Kind.CLAIMS, ())
         case ["network", "spec"]:
             return Key(Kind.NETWORK, ())
+        case ["network", "console"]:
+            return Key(Kind.PUBLISHED_CONSOLE, ())
         case ["network", "addresses", namespace, name]:
             return Key(Kind.SERVICE_ADDRESS, (namespace, name))
         case ["notifications", "destinations", name]:

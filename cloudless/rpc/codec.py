@@ -60,6 +60,7 @@ from cloudless.core.model import (
     NotificationDestination,
     NotificationStatus,
     OwnCertificate,
+    PublishedConsole,
     Record,
     RecoveryKeyRecord,
     RegistryLogin,
@@ -386,6 +387,7 @@ _VARIANTS: dict[str, tuple[type[Any], Any]] = {
     "scheduler": (SchedulerRecord, pb.SchedulerRecord),
     "claims": (ClaimsMark, pb.ClaimsMark),
     "network": (NetworkRecord, pb.NetworkRecord),
+    "published_console": (PublishedConsole, pb.PublishedConsole),
     "service_address": (ServiceAddress, pb.ServiceAddress),
     "join": (JoinRecord, pb.JoinRecord),
     "replacement": (ReplacementRecord, pb.ReplacementRecord),
@@ -462,6 +464,7 @@ _VARIANT_BY_KIND: dict[Kind, str] = {
     Kind.RELEASE: "release",
     Kind.CLAIMS: "claims",
     Kind.NETWORK: "network",
+    Kind.PUBLISHED_CONSOLE: "published_console",
     Kind.SERVICE_ADDRESS: "service_address",
 }
 

@@ -47,6 +47,7 @@ KEY_OF: dict[type[Any], Callable[[Any], Key]] = {
     model.SchedulerRecord: lambda r: Key(Kind.SCHEDULER, ()),
     model.ClaimsMark: lambda r: Key(Kind.CLAIMS, ()),
     model.NetworkRecord: lambda r: Key(Kind.NETWORK, ()),
+    model.PublishedConsole: lambda r: Key(Kind.PUBLISHED_CONSOLE, ()),
     model.ServiceAddress: lambda r: Key(Kind.SERVICE_ADDRESS, (r.namespace, r.name)),
     model.JoinRecord: lambda r: Key(Kind.JOIN, (r.id,)),
     model.RevisionRecord: lambda r: Key(Kind.REVISION, (r.namespace, r.workload, str(r.generation))),

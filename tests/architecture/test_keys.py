@@ -26,6 +26,7 @@ SINGLE = (
     Kind.SCHEDULER,
     Kind.KEY_ROTATION,
     Kind.NETWORK,
+    Kind.PUBLISHED_CONSOLE,
     Kind.CLAIMS,
     Kind.RECOVERY_KEY,
 )

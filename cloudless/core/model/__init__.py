@@ -56,6 +56,7 @@ from cloudless.core.model.placement import (
 )
 from cloudless.core.model.port import Port, PortProtocol
 from cloudless.core.model.probe import Probe, ProbeKind
+from cloudless.core.model.published_console import ConsoleNode, PublishedConsole
 from cloudless.core.model.release import (
     ComposeProjectRecord,
     ReleaseKind,
@@ -186,6 +187,7 @@ Record = (
     | ArtifactRecord
     | ClaimsMark
     | NetworkRecord
+    | PublishedConsole
     | ServiceAddress
     | ComposeProjectRecord
     | ReleaseRecord
@@ -227,6 +229,7 @@ __all__ = [
     "ComposeProjectRecord",
     "ConfigFile",
     "ConfigRecord",
+    "ConsoleNode",
     "ContainerSettings",
     "CoordinatorRecord",
     "Desired",
@@ -271,6 +274,7 @@ __all__ = [
     "PrefetchStatus",
     "Probe",
     "ProbeKind",
+    "PublishedConsole",
     "Reachability",
     "Reconcile",
     "Record",

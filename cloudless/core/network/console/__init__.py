@@ -1,0 +1,1 @@
+"""Decision logic for publishing the web console at a host name."""
