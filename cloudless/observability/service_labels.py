@@ -14,6 +14,7 @@ COORDINATOR_SERVICES = (
     "ClusterService",
     "ComposeService",
     "ConfigService",
+    "EditService",
     "EventService",
     "IdentityService",
     "MaintenanceService",

@@ -375,6 +375,7 @@ def _to_change(service: str, result: ApplyResult | PlannedWorkload, placement: S
         action=result.action,
         nodes=placement.nodes,
         placement_reason=placement.reason,
+        overwritten_edits=tuple(edit.field for edit in getattr(result, "overwritten_edits", ())),
     )
 
 

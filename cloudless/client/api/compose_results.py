@@ -64,6 +64,8 @@ class ComposeChange:
         nodes: The nodes that run the service. In a plan, these are the expected nodes, and the tuple is empty if no
             node fits or the node cannot be predicted.
         placement_reason: What determines the nodes of the service. The text may change between releases.
+        overwritten_edits: In a plan, the fields that were edited in the web console and that the deployment would
+            overwrite, such as `image` or `env.LOG_LEVEL`.
     """
 
     service: str
@@ -72,6 +74,7 @@ class ComposeChange:
     action: str
     nodes: tuple[str, ...] = ()
     placement_reason: str = ""
+    overwritten_edits: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

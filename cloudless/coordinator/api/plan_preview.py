@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from cloudless.coordinator.api.storage.data_loss_warnings import find_spec_warnings
 from cloudless.coordinator.identity.caller import may_see
+from cloudless.core.compose_labels import EDITS_ANNOTATION
 from cloudless.core.external_access.change_warnings import diff_defaults, list_interruption_warnings
 from cloudless.core.manifest import WorkloadManifest, diff_fields, diff_values
 from cloudless.core.model import TaskDesired, WorkloadRecord
@@ -60,11 +61,21 @@ def plan_manifests(view: View, changes: Sequence[ManifestChange], now_ms: int) -
             stops=[_to_planned(task, item.change.record) for task in preview.stops],
             unplaced=to_diagnoses(preview.plan.unplaced),
             waiting=preview.plan.waiting,
+            overwritten_edits=list_overwritten_edits(item.existing.record if item.existing else None, item.change.record),
             kept_defaults=_to_fields(item.kept_defaults),
             warnings=(*writers.get((item.manifest.namespace, item.manifest.name), ()), *_find_warnings(view, item)),
         )
         for item, preview in zip(changes, previews, strict=True)
     ]
+
+
+def list_overwritten_edits(before: WorkloadRecord | None, after: WorkloadRecord | None) -> list[pb.ConsoleEdit]:
+    if before is None or after is None or EDITS_ANNOTATION not in before.annotations:
+        return []
+    from cloudless.core.compose.console_edits import find_overwritten_edits
+
+    edits = find_overwritten_edits(before, after)
+    return [pb.ConsoleEdit(field=field, edited_by=user) for field, user in edits.items()]
 
 
 def _changes_template(item: ManifestChange) -> bool:

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from cloudless.adapters.yaml_documents import dump_yaml
 from cloudless.coordinator.api.network.reservation_lock import ExposureLock
 from cloudless.coordinator.api.network.workload_addresses import ExposureBuilder
-from cloudless.coordinator.api.plan_preview import ManifestChange, plan_manifests, to_diagnoses
+from cloudless.coordinator.api.plan_preview import ManifestChange, list_overwritten_edits, plan_manifests, to_diagnoses
 from cloudless.coordinator.api.state_access import (
     StateAccess,
     WriteDecision,
@@ -233,6 +233,8 @@ class WorkloadHandlers:
             )
             result.warnings.extend(() if dry_run and result.action != "unchanged" else describe_outdated(view, *ref))
             result.warnings.extend(list_interruption_warnings(before, after) if after else ())
+            if edited := ", ".join(edit.field for edit in list_overwritten_edits(before, after)):
+                result.warnings.append(f"this deployment overwrites the console edits of {edited}")
             if (exposure := exposures.find(after)) is not None:
                 result.exposure.CopyFrom(exposure)
 
@@ -247,6 +249,10 @@ class WorkloadHandlers:
 
             updates = add_startup(view, manifests, updates, request.compose, self._access.clock.wall_ms())
             authorize_updates(view, updates)
+        if request.record_edits:
+            from cloudless.core.compose.console_edits import record_edits
+
+            updates = record_edits(view, updates, current_actor())
         pairs = pair_records(view, updates)
         events = [self._build_applied_event(before, after) for before, after in pairs]
         change, release = build_transaction(view, updates, guard, events, "apply"), dict[str, Any]()

@@ -25,6 +25,8 @@ ATTRIBUTE_SOURCES: dict[str, str] = {
     "cloudless.rpc.v1.ClusterService/UpdateMember": "COORDINATOR_ID",
     "cloudless.rpc.v1.ClusterService/ListNamespaces": "FIELD_OR_ALL",
     "cloudless.rpc.v1.ComposeService/PlanCompose": "FIELD_OR_ALL",
+    "cloudless.rpc.v1.EditService/EditWorkload": "FIELD_OR_DEFAULT",
+    "cloudless.rpc.v1.EditService/PlanRollout": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.NameService/ListEndpoints": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.NameService/WatchEndpoints": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.NetworkService/ListRoutes": "FIELD_OR_ALL",

@@ -36,6 +36,7 @@ class SetSecretRequest(_message.Message):
     VALUE_FIELD_NUMBER: _builtins.int
     NO_ROLLOUT_FIELD_NUMBER: _builtins.int
     FROM_COMPOSE_FIELD_NUMBER: _builtins.int
+    IF_ABSENT_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """Default: "default"."""
     name: _builtins.str
@@ -46,6 +47,8 @@ class SetSecretRequest(_message.Message):
     """Store the new version without rolling it out. To roll it out later, call UpdateRollout with `new_values`."""
     from_compose: _builtins.bool
     """The value comes from the files of a Compose project, so a project rollback may restore the value that it replaces."""
+    if_absent: _builtins.bool
+    """Reject the request if the secret already exists. Coordinators before 0.11 do not support this field."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     def __init__(
@@ -57,10 +60,11 @@ class SetSecretRequest(_message.Message):
         value: _builtins.bytes = ...,
         no_rollout: _builtins.bool = ...,
         from_compose: _builtins.bool = ...,
+        if_absent: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_compose", b"from_compose", "name", b"name", "namespace", b"namespace", "no_rollout", b"no_rollout", "options", b"options", "value", b"value"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_compose", b"from_compose", "if_absent", b"if_absent", "name", b"name", "namespace", b"namespace", "no_rollout", b"no_rollout", "options", b"options", "value", b"value"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -221,6 +221,7 @@ class ApplyWorkloadRequest(_message.Message):
     DRY_RUN_FIELD_NUMBER: _builtins.int
     NEW_DEFAULTS_FIELD_NUMBER: _builtins.int
     COMPOSE_FIELD_NUMBER: _builtins.int
+    RECORD_EDITS_FIELD_NUMBER: _builtins.int
     manifest: _builtins.str
     """One or more YAML or JSON documents, up to 1 MiB in total."""
     dry_run: _builtins.bool
@@ -229,6 +230,8 @@ class ApplyWorkloadRequest(_message.Message):
     """Use the current defaults for fields that the manifest omits, instead of the defaults that the workload was created
     with.
     """
+    record_edits: _builtins.bool
+    """Record the changes to Compose services as console edits. See `PlannedWorkload.overwritten_edits`."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
@@ -243,10 +246,11 @@ class ApplyWorkloadRequest(_message.Message):
         dry_run: _builtins.bool = ...,
         new_defaults: _builtins.bool = ...,
         compose: Global___ComposeStartup | None = ...,
+        record_edits: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose", "dry_run", b"dry_run", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose", "dry_run", b"dry_run", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options", "record_edits", b"record_edits"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -934,6 +938,7 @@ class PlannedWorkload(_message.Message):
     KEPT_DEFAULTS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     CHANGES_TEMPLATE_FIELD_NUMBER: _builtins.int
+    OVERWRITTEN_EDITS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     action: _builtins.str
@@ -964,6 +969,10 @@ class PlannedWorkload(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """See ApplyResult.warnings."""
 
+    @_builtins.property
+    def overwritten_edits(self) -> _containers.RepeatedCompositeFieldContainer[Global___ConsoleEdit]:
+        """The console edits of a Compose service that the manifest would overwrite. Since 0.11."""
+
     def __init__(
         self,
         *,
@@ -978,14 +987,41 @@ class PlannedWorkload(_message.Message):
         kept_defaults: _abc.Iterable[Global___PlannedField] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         changes_template: _builtins.bool = ...,
+        overwritten_edits: _abc.Iterable[Global___ConsoleEdit] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "changes_template", b"changes_template", "fields", b"fields", "kept_defaults", b"kept_defaults", "name", b"name", "namespace", b"namespace", "starts", b"starts", "stops", b"stops", "unplaced", b"unplaced", "waiting", b"waiting", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "changes_template", b"changes_template", "fields", b"fields", "kept_defaults", b"kept_defaults", "name", b"name", "namespace", b"namespace", "overwritten_edits", b"overwritten_edits", "starts", b"starts", "stops", b"stops", "unplaced", b"unplaced", "waiting", b"waiting", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PlannedWorkload: _TypeAlias = PlannedWorkload  # noqa: Y015
+
+@_typing.final
+class ConsoleEdit(_message.Message):
+    """A field of a Compose service that was changed in the console instead of in the Compose file."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FIELD_FIELD_NUMBER: _builtins.int
+    EDITED_BY_FIELD_NUMBER: _builtins.int
+    field: _builtins.str
+    """The manifest path, such as `image` or `env.LOG_LEVEL`."""
+    edited_by: _builtins.str
+    """The user who last edited the field."""
+    def __init__(
+        self,
+        *,
+        field: _builtins.str = ...,
+        edited_by: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["edited_by", b"edited_by", "field", b"field"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ConsoleEdit: _TypeAlias = ConsoleEdit  # noqa: Y015
 
 @_typing.final
 class PlanWorkloadResponse(_message.Message):

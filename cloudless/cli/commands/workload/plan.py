@@ -94,6 +94,9 @@ def _format_plan(planned: PlannedWorkload) -> Iterator[str]:
             f"  field `{field.path}` is not set in the manifest and keeps the old default {_truncate(field.before)}; "
             f"use --new-defaults to change it to {_truncate(field.after)}"
         )
+    for edit in planned.overwritten_edits:
+        author = f" by {edit.edited_by}" if edit.edited_by else ""
+        yield f"  warning: {edit.field} was edited in the console{author}, and this edit would be overwritten"
     for warning in planned.warnings:
         yield f"  warning: {warning}"
     yield from _format_tasks_by_node("start", planned.starts)

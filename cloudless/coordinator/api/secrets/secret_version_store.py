@@ -121,6 +121,8 @@ class VersionedValues:
             require_readable(view, namespace, name, self._kind)
             existing = self._find(view, ref)
             check_revision(existing.mod_revision if existing else 0, options, f"{self._kind_name} {name}")
+            if existing is not None and isinstance(request, SetSecretRequest) and request.if_absent:
+                raise Conflict(f"cannot create secret {name}, because it already exists in namespace {namespace}")
             unchanged = existing is not None and self._has_value(existing, value)
             for workload in find_outdated(view, namespace, name, 0 if unchanged else NEXT_VERSION.number, self._kind):
                 self._require_allowed(view, workload, name)

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from cloudless.core.compose.names import SERVICE_ANNOTATION, STOPPED_ANNOTATION
-from cloudless.core.compose_labels import PENDING_START_ANNOTATION
+from cloudless.core.compose_labels import EDITS_ANNOTATION, PENDING_START_ANNOTATION
 from cloudless.core.manifest import diff_fields
 from cloudless.core.model import SpreadTopology, StartCondition, WorkloadMode, WorkloadRecord
 from cloudless.core.state.cluster_view import View
@@ -69,5 +69,6 @@ def with_pending_start(record: WorkloadRecord, dependencies: Iterable[str]) -> W
 def diff_services(before: WorkloadRecord, after: WorkloadRecord) -> tuple[str, ...]:
     """Return the names of the fields that differ. Stopping or starting a service is not a difference."""
     before, after = as_started(before), as_started(after)
-    metadata = {"labels": before.labels != after.labels, "annotations": before.annotations != after.annotations}
+    annotations = {key for key, _ in before.annotations.items() ^ after.annotations.items()} - {EDITS_ANNOTATION}
+    metadata = {"labels": before.labels != after.labels, "annotations": bool(annotations)}
     return (*diff_fields(before.spec, after.spec), *(name for name, differs in metadata.items() if differs))

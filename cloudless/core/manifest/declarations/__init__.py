@@ -23,6 +23,9 @@ from cloudless.core.model import WorkloadRecord, WorkloadSpec
 
 DEFAULT_NAMESPACE = "default"
 
+ANNOTATIONS_MAX = 64
+ANNOTATION_LENGTH_MAX = 4_096
+
 METADATA = Record(
     WorkloadRecord,
     (
@@ -39,7 +42,7 @@ METADATA = Record(
         Field(
             "annotations",
             "annotations",
-            build_label_map(64, length_max=4_096),
+            build_label_map(ANNOTATIONS_MAX, length_max=ANNOTATION_LENGTH_MAX),
             "Additional information about the workload, for users and tools.",
         ),
     ),

@@ -1,0 +1,64 @@
+"""Change the variables, image or replicas of a stored workload, and keep the rest of its spec exactly as it is.
+
+Applying the workload's manifest again would also select the newest pushed images, folders, secrets and configs. An edit
+therefore uses the manifest only to validate the new values.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+
+from cloudless.core.artifacts.references import pin_newest
+from cloudless.core.compose.names import STOPPED_ANNOTATION
+from cloudless.core.compose_labels import PENDING_START_ANNOTATION
+from cloudless.core.manifest import env_order, parse_manifests, to_manifest
+from cloudless.core.manifest.defaults import complete_spec
+from cloudless.core.model import WorkloadRecord, WorkloadSpec
+from cloudless.core.orchestration import SpecChange, change_spec
+from cloudless.core.state.cluster_view import View, feature_level_of
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WorkloadEdit:
+    """The settings to change. None keeps the current value."""
+
+    set_env: Mapping[str, str] = field(default_factory=dict)
+    remove_env: frozenset[str] = frozenset()
+    image: str | None = None
+    replicas: int | None = None
+
+
+def plan_edit(view: View, existing: WorkloadRecord, edit: WorkloadEdit, now_ms: int) -> SpecChange | None:
+    """Return the update that an edit makes, or None if it changes nothing. Raises InvalidSpec."""
+    spec, annotations = _build_spec(view, existing, edit), dict(existing.annotations)
+    if edit.replicas is not None:  # A pending start would overwrite the requested number of replicas.
+        annotations.pop(PENDING_START_ANNOTATION, None)
+    if edit.replicas:
+        annotations.pop(STOPPED_ANNOTATION, None)
+    if spec == existing.spec and annotations == existing.annotations:
+        return None
+    update = change_spec(view, existing, spec, now_ms)
+    record = replace(update.record, annotations=annotations, env_names=env_order(spec.env, feature_level_of(view)))
+    return replace(update, record=record)
+
+
+def _build_spec(view: View, existing: WorkloadRecord, edit: WorkloadEdit) -> WorkloadSpec:
+    parsed = _parse_edited_manifest(existing, edit)
+    spec = replace(existing.spec, env=parsed.env, image=parsed.image, replicas=parsed.replicas)
+    complete_spec(spec, (), existing, feature_level_of(view))  # Reject values that need a higher feature level.
+    if edit.image is not None:
+        spec = replace(spec, image_digest=pin_newest(view, existing.namespace, spec).image_digest)
+    return spec
+
+
+def _parse_edited_manifest(existing: WorkloadRecord, edit: WorkloadEdit) -> WorkloadSpec:
+    manifest = to_manifest(existing)
+    spec = manifest["spec"]
+    kept = {name: value for name, value in spec["env"].items() if name not in edit.remove_env}
+    spec["env"] = kept | dict(sorted(edit.set_env.items()))
+    if edit.image is not None:
+        spec["image"] = edit.image
+    if edit.replicas is not None:
+        spec["replicas"] = edit.replicas
+    return parse_manifests([manifest])[0].spec
