@@ -1,57 +1,79 @@
-// Actions on workloads, nodes and coordinators. Each action defines its API operation, the condition under which it is
-// available, and its confirmation dialog. `Access` checks the user's permissions by operation name.
+// Actions on workloads, nodes and coordinators. Each action defines its API operation, which `Access` uses to check the
+// user's permissions, and the condition under which it is offered. It also has one of these properties:
+//
+//   dialog      a reference to a function that is loaded on first use and receives the context and the path parameters
+//   question    a function that returns a simple confirmation, after which the operation is called
+//   page        a function that returns the address of a page
 
-import { call, newKey } from "./api.js";
+import { call, newKey, query } from "./api.js";
+import { openLazily } from "./changes/lazy_dialog.js";
 import { ask } from "./dialog.js";
 import { h } from "./dom.js";
+import { to } from "./router.js";
 
-const ROLLOUT = "/v1/workloads/{namespace}/{name}/rollout";
+const WORKLOAD_PATH = "/v1/workloads/{namespace}/{name}";
+const EDIT = `POST ${WORKLOAD_PATH}/edit`;
 
 export const WORKLOAD = [
+  { id: "variables", label: "Variables", operation: EDIT, dialog: "edit/variables.js#openVariables" },
   {
-    id: "scale", label: "Scale", operation: "PUT /v1/workloads/{namespace}/{name}/scale",
-    offered: (workload) => workload.record.spec?.mode !== "WORKLOAD_MODE_PER_NODE" && !deleted(workload),
-    question: (workload) => ({
-      title: `Scale ${nameOf(workload)}`, verb: "Scale",
-      fields: [{ name: "replicas", label: "Replicas", type: "number", min: 0, max: 100000, value: workload.record.spec?.replicas ?? 0 }],
-      body: (values) => ({ replicas: Number(values.replicas) }),
-    }),
+    id: "image", label: "Image", operation: EDIT, dialog: "edit/settings.js#openImage",
+    offered: ({ record }) => record.spec?.executor === "EXECUTOR_KIND_DOCKER",
   },
   {
-    id: "restart", label: "Restart", operation: "POST /v1/workloads/{namespace}/{name}/restart",
-    offered: (workload) => !deleted(workload),
-    question: (workload) => ({
-      title: `Restart ${nameOf(workload)}`, verb: "Restart",
-      text: "All tasks will be replaced with new tasks, as in a rollout. A finished job will run again.",
-    }),
+    id: "scale", label: "Scale", operation: EDIT, dialog: "edit/settings.js#openScale",
+    offered: ({ record }) => record.spec?.mode !== "WORKLOAD_MODE_PER_NODE",
   },
-  rollout("pause", "Pause rollout", "No more tasks will be replaced until you resume the rollout.", (w, r) => moving(r) && r.phase !== "ROLLOUT_PHASE_PAUSED"),
-  rollout("resume", "Resume rollout", "The rollout will continue to replace tasks.", (w, r) => r?.phase === "ROLLOUT_PHASE_PAUSED" || paused(w)),
-  rollout("promote", "Promote rollout", "The rollout will update the remaining tasks.", (w, r) => r?.phase === "ROLLOUT_PHASE_AWAITING_PROMOTION"),
-  rollout("undo", "Undo rollout", "The workload will be rolled back to its previous template, and its tasks will be replaced.", (w) => Number(w.record.rolloutGeneration ?? 0) > 0 || (w.record.history ?? []).length > 0),
   {
-    id: "delete", label: "Delete", danger: true, operation: "DELETE /v1/workloads/{namespace}/{name}",
-    offered: (workload) => !deleted(workload),
-    question: (workload) => ({
-      title: `Delete ${nameOf(workload)}`, verb: "Delete",
-      text: "All tasks of this workload will be stopped, and then the workload will be deleted. This cannot be undone.",
-      fields: [{ name: "typed", label: `Type ${workload.record.name} to confirm`, match: workload.record.name }],
-    }),
+    id: "manifest", label: "Edit manifest", operation: "PUT /v1/workloads",
+    page: ({ namespace, name }) => to("projects", namespace, "deploy") + query({ workload: name }),
   },
-];
+  {
+    id: "restart", label: "Restart", operation: `POST ${WORKLOAD_PATH}/restart`,
+    dialog: "edit/restart.js#openRestart",
+  },
+  {
+    ...rolloutAction("pause", "Pause rollout", "No more tasks will be replaced until you resume the rollout."),
+    offered: (_, rollout) => ["ROLLOUT_PHASE_PROGRESSING", "ROLLOUT_PHASE_AWAITING_PROMOTION"].includes(rollout?.phase),
+  },
+  {
+    ...rolloutAction("resume", "Resume rollout", "The rollout will continue to replace tasks."),
+    offered: ({ record }, rollout) => rollout?.phase === "ROLLOUT_PHASE_PAUSED" || isPaused(record),
+  },
+  {
+    ...rolloutAction("promote", "Promote rollout", "The rollout will update the remaining tasks."),
+    offered: (_, rollout) => rollout?.phase === "ROLLOUT_PHASE_AWAITING_PROMOTION",
+  },
+  {
+    id: "undo", label: "Undo rollout", operation: `POST ${WORKLOAD_PATH}/rollout/undo`,
+    dialog: "releases/rollback.js#openUndo",
+    offered: ({ record }) => record.history?.length > 0 && !Number(record.rollbackOf ?? 0),
+  },
+  {
+    id: "delete", label: "Delete", danger: true, operation: `DELETE ${WORKLOAD_PATH}`,
+    dialog: "edit/delete.js#openDelete",
+  },
+].map(unlessDeleted);
 
 export const NODE = [
   {
-    id: "cordon", label: "Cordon", operation: "POST /v1/nodes/{nodeId}/cordon", offered: (node) => !node.spec?.cordoned,
-    question: (node) => ({ title: `Cordon ${node.id}`, verb: "Cordon", text: "No new tasks will be scheduled on this node. Running tasks are not affected." }),
+    id: "cordon", label: "Cordon", operation: "POST /v1/nodes/{nodeId}/cordon",
+    offered: (node) => !node.spec?.cordoned,
+    question: (node) => ({
+      title: `Cordon ${node.id}`, verb: "Cordon",
+      text: "No new tasks will be scheduled on this node. Running tasks are not affected.",
+    }),
   },
   {
-    id: "drain", label: "Drain", operation: "POST /v1/nodes/{nodeId}/drain", offered: (node) => !node.spec?.draining,
-    question: (node) => ({ title: `Drain ${node.id}`, verb: "Drain", text: "The tasks on this node will be moved to other nodes. Their workloads remain available." }),
+    id: "drain", label: "Drain", operation: "POST /v1/nodes/{nodeId}/drain", dialog: "drain/dialog.js#openDrain",
+    offered: () => true,
   },
   {
-    id: "uncordon", label: "Uncordon", operation: "POST /v1/nodes/{nodeId}/uncordon", offered: (node) => node.spec?.cordoned || node.spec?.draining,
-    question: (node) => ({ title: `Uncordon ${node.id}`, verb: "Uncordon", text: "New tasks can be scheduled on this node again." }),
+    id: "uncordon", label: "Uncordon", operation: "POST /v1/nodes/{nodeId}/uncordon",
+    offered: (node) => node.spec?.cordoned || node.spec?.draining,
+    question: (node) => ({
+      title: `Uncordon ${node.id}`, verb: "Uncordon", text: "New tasks can be scheduled on this node again.",
+    }),
   },
 ];
 
@@ -61,32 +83,40 @@ export const MEMBER = [
     offered: (member) => !member.leads && member.answers,
     question: (member) => ({
       title: `Make ${member.name} the leader`, verb: "Transfer leadership",
-      text: "The current leader will transfer leadership to this coordinator. Running tasks are not affected.", body: () => ({ toCoordinatorId: member.name }),
-      plain: true,
+      text: "The current leader will transfer leadership to this coordinator. Running tasks are not affected.",
+      body: { toCoordinatorId: member.name }, acceptsKey: false,
     }),
   },
 ];
 
-function rollout(id, label, text, offered) {
+// The revision prevents the action from affecting a rollout that starts while the dialog is open.
+function rolloutAction(id, label, text) {
   return {
-    id, label, operation: `POST ${ROLLOUT}/${id}`, offered: (workload, record) => !deleted(workload) && offered(workload, record),
-    question: (workload) => ({ title: `${label} of ${nameOf(workload)}`, verb: label, text }),
+    id, label, operation: `POST ${WORKLOAD_PATH}/rollout/${id}`,
+    question: ({ record, revision }) => ({
+      title: `${label} of ${record.namespace}/${record.name}`, verb: label, text,
+      body: { options: { ifRevision: revision } },
+    }),
   };
 }
 
-const nameOf = (workload) => `${workload.record.namespace}/${workload.record.name}`;
-const deleted = (workload) => Number(workload.record.deletedAtMs ?? 0) > 0;
-const paused = (workload) => Number(workload.record.pausedGeneration ?? 0) > 0 && workload.record.pausedGeneration === workload.record.rolloutGeneration;
-const moving = (record) => ["ROLLOUT_PHASE_PROGRESSING", "ROLLOUT_PHASE_AWAITING_PROMOTION"].includes(record?.phase);
+function unlessDeleted({ offered = () => true, ...action }) {
+  const isDeleted = ({ record }) => Number(record.deletedAtMs ?? 0) > 0;
+  return { ...action, offered: (workload, rollout) => !isDeleted(workload) && offered(workload, rollout) };
+}
+
+function isPaused(record) {
+  return Number(record.pausedGeneration ?? 0) > 0 && record.pausedGeneration === record.rolloutGeneration;
+}
 
 // A row of buttons for the actions that the user can currently perform on an object. `names` contains the path
 // parameters that identify the object.
 export class ActionBar {
   constructor(access, actions, names, announce) {
-    Object.assign(this, { _access: access, _names: names, _announce: announce });
+    Object.assign(this, { _context: { access, announce }, _names: names });
     this._buttons = actions
       .filter((action) => access.may(action.operation, names.namespace))
-      .map((action) => [action, h("button", { type: "button", class: action.danger ? "danger" : null, "data-action": action.id, on: { click: () => this._confirmAndRun(action) } }, action.label)]);
+      .map((action) => [action, this._buildButton(action)]);
     this.element = h("div", { class: "actions" }, this._buttons.map(([, button]) => button));
     this.element.hidden = !this._buttons.length;
   }
@@ -100,19 +130,29 @@ export class ActionBar {
     this.element.hidden = this._buttons.every(([, button]) => button.hidden);
   }
 
+  _buildButton(action) {
+    const attributes = { type: "button", class: action.danger ? "danger" : null, "data-action": action.id };
+    return h("button", { ...attributes, on: { click: () => this._open(action) } }, action.label);
+  }
+
+  _open(action) {
+    if (action.dialog) openLazily(action.dialog, this._context, this._names);
+    else if (action.page) location.hash = action.page(this._names);
+    else this._confirmAndRun(action);
+  }
+
   _confirmAndRun(action) {
-    const { body, plain, ...question } = action.question(this._object);
+    const { body = {}, acceptsKey = true, ...question } = action.question(this._object);
+    const [verb, template] = action.operation.split(" ");
+    const path = template.replace(/\{(\w+)\}/g, (_, name) => encodeURIComponent(this._names[name]));
     // All attempts from this dialog share an idempotency key, so a double click or a retry after a lost response
     // applies the change only once.
-    const key = newKey();
+    const headers = acceptsKey ? { "Idempotency-Key": newKey() } : {};
     ask({
-      ...question, danger: action.danger,
-      run: async (values) => {
-        const [verb, template] = action.operation.split(" ");
-        const path = template.replace(/\{(\w+)\}/g, (_, name) => encodeURIComponent(this._names[name]));
-        const headers = plain ? {} : { "Idempotency-Key": `${key}-${JSON.stringify(body?.(values) ?? "").replace(/\W/g, "")}`.slice(0, 120) };
-        await call(verb, path, { headers, body: verb === "DELETE" ? undefined : body?.(values) ?? {} });
-        this._announce(`${question.title}: done`);
+      ...question,
+      run: async () => {
+        await call(verb, path, { headers, body });
+        this._context.announce(`${question.title}: done`);
       },
     });
   }

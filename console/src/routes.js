@@ -14,13 +14,13 @@ export const CLUSTER_TABS = [
 // The tabs at #/projects/:namespace/:tab.
 export const PROJECT_TABS = [
   { id: "services", title: "Services", view: "projects/services.js#servicesTab" },
-  { id: "releases", title: "Releases", view: "edit/releases.js#releasesTab" },
+  { id: "releases", title: "Releases", view: "releases/tab.js#releasesTab" },
   { id: "logs", title: "Logs", view: "logs/tab.js#logsTab" },
   { id: "graphs", title: "Graphs", view: "graphs/tab.js#graphsTab" },
   { id: "routes", title: "Routes", view: "projects/routes.js#routesTab" },
   { id: "volumes", title: "Volumes", view: "volumes/tab.js#volumesTab" },
   { id: "jobs", title: "Jobs", view: "jobs/tab.js#jobsTab" },
-  { id: "secrets", title: "Secrets", view: "edit/secrets.js#secretsTab" },
+  { id: "secrets", title: "Secrets", view: "secrets/tab.js#secretsTab" },
   { id: "events", title: "Events", view: "projects/events.js#eventsTab" },
 ];
 

@@ -61,7 +61,9 @@ def plan_manifests(view: View, changes: Sequence[ManifestChange], now_ms: int) -
             stops=[_to_planned(task, item.change.record) for task in preview.stops],
             unplaced=to_diagnoses(preview.plan.unplaced),
             waiting=preview.plan.waiting,
-            overwritten_edits=list_overwritten_edits(item.existing.record if item.existing else None, item.change.record),
+            overwritten_edits=list_overwritten_edits(
+                item.existing.record if item.existing else None, item.change.record
+            ),
             kept_defaults=_to_fields(item.kept_defaults),
             warnings=(*writers.get((item.manifest.namespace, item.manifest.name), ()), *_find_warnings(view, item)),
         )

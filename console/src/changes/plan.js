@@ -1,0 +1,116 @@
+// Show the plan of a workload: its changed fields, the effect on its tasks, and warnings.
+
+import { h } from "../dom.js";
+import { count } from "../format.js";
+import { badge, dataTable, notice } from "../ui/components.js";
+import { useStyles } from "../ui/lazy.js";
+
+useStyles(import.meta.resolve("./changes.css"));
+
+const NODES_MAX = 6;
+const ACTIONS = {
+  create: ["will be created", "good"],
+  change: ["will change", "busy"],
+  restart: ["will restart", "busy"],
+  remove: ["will be removed", "bad"],
+  orphan: ["no longer in the file", "odd"],
+  unchanged: ["unchanged", "idle"],
+};
+const ACTION_SYNONYMS = { created: "create", added: "create", changed: "change", removed: "remove" };
+
+// Return the element for a PlannedWorkload. `action` can also be the action of a PlannedService or a ServiceChange.
+export function workloadPlan(plan = {}, { title = plan.name, action = plan.action, notes = [] } = {}) {
+  const kind = ACTION_SYNONYMS[action] ?? action;
+  const rows = (plan.fields ?? []).flatMap(splitField);
+  return h("div", { class: "change-card", "data-plan": title },
+    h("div", { class: "change-heading" }, h("h3", {}, title), badge(...(ACTIONS[kind] ?? [kind, "idle"]))),
+    rows.length ? fieldTable(title, rows, kind === "create") : null,
+    noticeList([...describeTasks(plan), ...notes], "note"),
+    noticeList([...describeOverwrittenEdits(plan), ...describeScheduling(plan), ...(plan.warnings ?? [])], "warning"));
+}
+
+// Return a list of messages, or null if there are none. `kind` is "warning" or "note".
+export function noticeList(texts = [], kind = "note") {
+  const items = texts.filter(Boolean).map((text) => h("li", {}, formatMessage(text)));
+  if (!items.length) return null;
+  const list = h("ul", { class: "change-notes", "aria-label": kind === "warning" ? "Warnings" : "Notes" }, items);
+  return kind === "warning" ? notice("odd", list) : list;
+}
+
+// Show the `quoted` parts of a coordinator's message as code, and omit its references to CLI listings.
+export function formatMessage(text) {
+  const parts = text.replace(/ \(see `cloudless [^`]*`\)/g, "").split(/`([^`]+)`/);
+  return parts.map((part, index) => (index % 2 ? h("code", {}, part) : part));
+}
+
+// Return a phrase such as " by alice", or an empty string if the author of a change is unknown.
+export function byActor(actor) {
+  return actor ? ` by ${actor.replace(/^person\//, "")}` : "";
+}
+
+function fieldTable(title, rows, isNew) {
+  const columns = [
+    { title: "Field", cell: (row) => h("code", {}, row.path) },
+    ...(isNew ? [] : [{ title: "Current", cell: (row) => fieldValue(row.before, "before") }]),
+    { title: "New", cell: (row) => fieldValue(row.after, "after") },
+  ];
+  const table = dataTable({ name: `Planned settings of ${title}`, columns, rows });
+  return isNew ? h("details", {}, h("summary", {}, count(rows.length, "setting")), table) : table;
+}
+
+function fieldValue(value, side) {
+  if (value === undefined) return h("span", { class: "dim" }, "not set");
+  const text = typeof value === "string" && value ? value : JSON.stringify(value);
+  return h("code", { class: `change-value ${side}` }, text);
+}
+
+// A mapping such as `env` becomes one row for each entry that differs.
+function splitField({ path, before, after }) {
+  const [current, planned] = [before, after].map(parseMapping);
+  if (!current || !planned) return [{ path, before: before || undefined, after: after || undefined }];
+  return [...new Set([...current.keys(), ...planned.keys()])].sort()
+    .map((name) => ({ path: `${path}.${name}`, before: current.get(name), after: planned.get(name) }))
+    .filter((row) => JSON.stringify(row.before) !== JSON.stringify(row.after));
+}
+
+function parseMapping(text) {
+  try {
+    return !text || text.startsWith("{") ? new Map(Object.entries(JSON.parse(text || "{}"))) : null;
+  } catch {
+    return null;
+  }
+}
+
+function describeTasks({ changesTemplate, starts = [], stops = [], waiting = [] }) {
+  const steps = [describeStep(starts, "start"), describeStep(stops.filter((task) => !task.workload), "stop")];
+  const summary = steps.filter(Boolean).join(", and ");
+  if (changesTemplate) return [`All tasks will be replaced.${summary ? ` In the first step, ${summary}.` : ""}`];
+  return [summary && `${summary}.`, ...waiting.map((reason) => `Waiting: ${reason}`)];
+}
+
+function describeStep(tasks, verb) {
+  if (!tasks.length) return "";
+  const nodes = [...new Set(tasks.map((task) => task.nodeId))].sort();
+  const location = nodes.length > NODES_MAX ? count(nodes.length, "node") : nodes.join(", ");
+  return `${count(tasks.length, "task")} will ${verb} on ${location}`;
+}
+
+function describeScheduling({ unplaced = [], stops = [] }) {
+  const pending = countOccurrences(unplaced.map((slot) => slot.text));
+  const preempted = countOccurrences(stops.map((task) => task.workload).filter(Boolean));
+  return [
+    ...pending.map(([reason, total]) => `${count(total, "task")} cannot be scheduled: ${reason}`),
+    ...preempted.map(([workload, total]) => `${count(total, "task")} of ${workload} will be stopped to free capacity.`),
+  ];
+}
+
+function countOccurrences(texts) {
+  const totals = new Map();
+  for (const text of texts) totals.set(text, (totals.get(text) ?? 0) + 1);
+  return [...totals];
+}
+
+function describeOverwrittenEdits({ overwrittenEdits = [] }) {
+  return overwrittenEdits.map(({ field, editedBy }) =>
+    `\`${field}\` was edited in the console${byActor(editedBy)}. This edit will be overwritten.`);
+}

@@ -1,0 +1,87 @@
+// Show the live progress and the outcome of a change, with links to the logs and a way to roll back.
+
+import { query } from "../api.js";
+import { h, say } from "../dom.js";
+import { to } from "../router.js";
+import { badge, button, buttonRow, linkButton } from "../ui/components.js";
+import { live } from "../ui/live.js";
+import { openLazily } from "./lazy_dialog.js";
+import { formatMessage } from "./plan.js";
+import { RolloutTracker } from "./rollout_tracker.js";
+
+const POLL_MS = 1000;
+const TONES = { pending: "busy", succeeded: "good", failed: "bad" };
+const HEADLINES = { pending: "is in progress", succeeded: "is complete", failed: "has failed" };
+const REPLACED_REASONS = ["rolled-back", "superseded", "deleted"];
+
+// Return {element, end}. Each of `workloads` is {namespace, name, generation, removed}; see `RolloutTracker`. `release`
+// is the release that the change created in `namespace`. Set `reversible` to false if a rollback would not undo the
+// change. `onOutcome(state)` is called whenever the state changes to "succeeded" or "failed".
+export function liveRollout(context, { workloads, namespace, release = 0, reversible = true, onOutcome }) {
+  const change = { namespace: namespace ?? workloads[0]?.namespace, release: Number(release), reversible };
+  const trackers = workloads.map((workload) => new RolloutTracker(workload));
+  const headline = h("p", { role: "status" });
+  const readAll = (signal) => Promise.all(trackers.map((tracker) => tracker.read(signal)));
+  const progress = live(readAll, render, { everyMs: POLL_MS });
+  const element = h("div", { class: "stack change-rollout" }, headline, progress.element);
+  showState("pending");
+
+  function showState(state) {
+    if (element.dataset.outcome === state) return;
+    element.dataset.outcome = state;
+    headline.className = `notice ${TONES[state]}`;
+    say(headline, `${change.release ? `Release ${change.release}` : "The change"} ${HEADLINES[state]}.`);
+    if (state !== "pending") onOutcome?.(state);
+  }
+
+  function render(statuses) {
+    const states = statuses.map((status) => status.state);
+    showState(["failed", "pending"].find((state) => states.includes(state)) ?? "succeeded");
+    return [
+      statuses.map((status) => statusCard(context, change, status)),
+      buttonRow(statuses.some(isBlocked) && releaseRollbackButton(context, change)),
+    ];
+  }
+
+  return { element, end: progress.end };
+}
+
+function isBlocked({ state, response }) {
+  return state === "failed" || (state === "pending" && response.hindrances?.length > 0);
+}
+
+function statusCard(context, change, status) {
+  const { namespace, name, state, reason, message, response } = status;
+  const logs = to("projects", namespace, "logs") + query({ workload: name });
+  return h("div", { class: "change-card", "data-key": `${namespace}/${name}` },
+    h("div", { class: "change-heading" },
+      h("h3", {}, response ? h("a", { href: to("workloads", namespace, name) }, name) : name),
+      badge(reason.replaceAll("-", " "), TONES[state])),
+    reason === "progressing" && progressBar(name, response),
+    h("p", {}, formatMessage(message)),
+    state === "pending" && response.lastCrash ? h("p", {}, `A new task has crashed: ${response.lastCrash}`) : null,
+    buttonRow(
+      response && linkButton("View logs", logs, { label: `View logs of ${name}` }),
+      isBlocked(status) && workloadRollbackButton(context, change, status)));
+}
+
+function progressBar(name, { workload, available = 0 }) {
+  const max = Math.max(1, Number(workload.summary.desired));
+  return h("progress", { max, value: available, "aria-label": `Updated replicas of ${name}` });
+}
+
+function releaseRollbackButton(context, { namespace, release, reversible }) {
+  if (!reversible || release < 2) return null;
+  if (!context.access.may("POST /v1/releases/{namespace}/restore", namespace)) return null;
+  const open = () => openLazily("releases/rollback.js#openRollback", context, { namespace, newest: release });
+  return button("Roll back", open, { kind: "primary" });
+}
+
+function workloadRollbackButton(context, { release, reversible }, { namespace, name, reason, response }) {
+  if (!reversible || release || REPLACED_REASONS.includes(reason)) return null;
+  const { generation, rolloutGeneration } = response.workload.record;
+  if (generation !== rolloutGeneration) return null; // The last change did not replace the template.
+  if (!context.access.may("POST /v1/workloads/{namespace}/{name}/rollout/undo", namespace)) return null;
+  const open = () => openLazily("releases/rollback.js#openUndo", context, { namespace, name });
+  return button("Roll back", open, { kind: "primary", label: `Roll back ${name}` });
+}

@@ -1,0 +1,52 @@
+// Track the outcome of a change to one workload. The coordinator decides whether a rollout has succeeded.
+
+import { get } from "../api.js";
+import { hasPendingStart, pathOf } from "./workloads.js";
+
+const SUCCEEDED_INTERVAL_MS = 4000;
+
+export class RolloutTracker {
+  // Without `generation`, the latest rollout is tracked. If `removed` is set, the goal is the workload's deletion.
+  constructor({ namespace, name, generation = 0, removed = false }) {
+    Object.assign(this, { _target: { namespace, name }, _generation: Number(generation), _removed: removed });
+  }
+
+  // Return {namespace, name, state, reason, message, response}. A successful rollout is still checked, but less often,
+  // because its tasks can crash soon afterward.
+  async read(signal) {
+    const hasSucceeded = this._status?.state === "succeeded";
+    if (hasSucceeded && (this._removed || Date.now() - this._readAtMs < SUCCEEDED_INTERVAL_MS)) return this._status;
+    const response = await this._fetch(signal);
+    const outcome = this._removed ? evaluateRemoval(response) : this._evaluateRollout(response);
+    this._readAtMs = Date.now();
+    // A later change does not turn a completed rollout into a failure.
+    if (!hasSucceeded || outcome.reason !== "superseded") this._status = { ...outcome, ...this._target, response };
+    return this._status;
+  }
+
+  async _fetch(signal) {
+    try {
+      return await get(`${pathOf(this._target)}/rollout`, { generation: this._generation }, { signal });
+    } catch (error) {
+      if (error.code === "not-found") return null;
+      throw error;
+    }
+  }
+
+  _evaluateRollout(response) {
+    if (!response) return { state: "failed", reason: "deleted", message: "The workload no longer exists." };
+    if (hasPendingStart(response.workload.record)) {
+      this._generation = 0; // The start may create another generation.
+      return { state: "pending", reason: "not-started", message: "Waiting for the services that it depends on." };
+    }
+    this._generation = Number(response.outcome.generation);
+    return response.outcome;
+  }
+}
+
+function evaluateRemoval(response) {
+  // A record that is not marked as deleted belongs to a new workload with the same name.
+  return Number(response?.workload.record.deletedAtMs ?? 0)
+    ? { state: "pending", reason: "removing", message: "Waiting for the tasks to stop." }
+    : { state: "succeeded", reason: "removed", message: "The workload was deleted." };
+}

@@ -1,0 +1,31 @@
+// The dialog that restarts all tasks of a workload.
+
+import { get } from "../api.js";
+import { openChangeDialog } from "../changes/change_dialog.js";
+import { workloadPlan } from "../changes/plan.js";
+import { liveRollout } from "../changes/rollout.js";
+import { isComposeService, pathOf, readWorkload } from "../changes/workloads.js";
+
+export function openRestart(context, target) {
+  const title = `Restart ${target.namespace}/${target.name}`;
+  return openChangeDialog({ title, loadPlan: () => planRestart(context, target) });
+}
+
+async function planRestart(context, target) {
+  const [{ record, summary }, { plan, revision }] = await Promise.all([
+    readWorkload(target),
+    get(`${pathOf(target)}/rollout/plan`, { action: "ROLLOUT_ACTION_RESTART" }),
+  ]);
+  const keepFiles = isComposeService(record); // This matches `docker compose restart`.
+  const notes = [
+    Number(summary.completed) > 0 && "Tasks that have completed will run again.",
+    !Number(summary.desired) && !record.spec.schedule && "The workload has no replicas. Use Scale to start it.",
+    (!keepFiles || plan.fields.length > 0) && "Files that the tasks wrote outside of volumes may be lost.",
+  ];
+  return {
+    content: workloadPlan(plan, { action: "restart", notes }),
+    verb: "Restart",
+    request: { path: `${pathOf(target)}/restart`, body: { keepFiles }, revision },
+    showResult: ({ workload }) => liveRollout(context, { workloads: [workload.record], reversible: false }),
+  };
+}

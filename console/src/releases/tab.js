@@ -1,0 +1,61 @@
+// The project tab that lists the releases of a Compose project and the revisions of other workloads.
+
+import { get } from "../api.js";
+import { byActor } from "../changes/plan.js";
+import { h } from "../dom.js";
+import { word } from "../format.js";
+import { badge, button, dataTable, panel, timeAgo } from "../ui/components.js";
+import { live } from "../ui/live.js";
+import { revisionsPanel } from "./revisions.js";
+import { openRollback } from "./rollback.js";
+
+const TONES = { deploying: "busy", healthy: "good", failed: "bad", interrupted: "idle" };
+
+export function releasesTab(context, { namespace }, values) {
+  const list = live(
+    (signal) => get(`/v1/releases/${encodeURIComponent(namespace)}`, {}, { signal }),
+    ({ releases = [] }) => releaseTable(context, namespace, releases),
+  );
+  const revisions = revisionsPanel(context, namespace, values?.workload);
+  const description = "Each deployment or edit of a Compose project is a release. A rollback restores all services.";
+  return {
+    title: "Releases",
+    element: h("div", { class: "page" }, panel({ title: "Releases", description }, list.element), revisions.element),
+    end: () => [list, revisions].forEach((part) => part.end()),
+  };
+}
+
+function releaseTable(context, namespace, releases) {
+  const isNewest = (release) => release === releases[0];
+  const columns = [
+    { title: "Release", cell: (release) => [h("strong", {}, release.number), isNewest(release) && " (latest)"] },
+    { title: "Status", cell: describeStatus },
+    { title: "Changes", cell: describeChanges },
+    { title: "Deployed", cell: ({ createdAtMs, createdBy }) => [timeAgo(createdAtMs), byActor(createdBy)] },
+  ];
+  // The newest release can be restored too, for example after one of its services was deleted.
+  const restoreButton = (release) => {
+    const { number, kind } = release;
+    const open = () => openRollback(context, { namespace, number });
+    if (!isNewest(release)) return button("Roll back", open, { label: `Roll back to release ${number}` });
+    return kind !== "RELEASE_KIND_ADOPTION" && button("Reapply", open, { label: `Reapply release ${number}` });
+  };
+  if (context.access.may("POST /v1/releases/{namespace}/restore", namespace)) {
+    columns.push({ title: "Actions", kind: "controls", cell: restoreButton });
+  }
+  const empty = "No Compose file has been deployed in this project.";
+  return dataTable({ name: "Releases", columns, rows: releases, keyOf: (release) => release.number, empty });
+}
+
+function describeStatus({ status, reason }) {
+  const text = word(status, "RELEASE_STATUS_");
+  return [badge(text, TONES[text]), reason && h("p", { class: "dim" }, reason)];
+}
+
+function describeChanges({ kind, restoredNumber, changes }) {
+  if (kind === "RELEASE_KIND_ADOPTION") return "The state of the project before releases were recorded";
+  return h("ul", {},
+    Number(restoredNumber) > 0 && h("li", {}, `Rollback to release ${restoredNumber}`),
+    changes.map(({ service, action, fields }) =>
+      h("li", {}, h("strong", {}, service), ` ${action}`, fields.length > 0 && `: ${fields.join(", ")}`)));
+}
