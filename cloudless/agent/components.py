@@ -17,6 +17,8 @@ from typing import TYPE_CHECKING, Any
 
 from loguru import logger
 
+from cloudless.adapters.caddy import proxy_directory
+from cloudless.adapters.caddy.request_log import RequestLog
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.discovery.dns_lookup import NetworkLookup
 from cloudless.adapters.discovery.seed_resolver import SeedResolver
@@ -82,6 +84,9 @@ from cloudless.agent.tasks.mount_sources import TaskMounts
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.resource_usage import UsageMeter, measure_tasks
 from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.agent.usage_history.recorder import UsageRecorder
+from cloudless.agent.usage_history.resource_sampler import ResourceSampler
+from cloudless.agent.usage_history.route_sampler import RouteSampler
 from cloudless.agent.volume_backups.crash_recovery import clean_up_capture
 from cloudless.core.discovery.addresses import split_address
 from cloudless.core.discovery.seeds import parse_seed
@@ -136,10 +141,12 @@ class Components:
         self._build_stores()
         self._build_runner()
         self._build_pool()
+        self._build_usage_recorder()
 
     async def open(self) -> None:
         """Start the servers, recover the existing tasks, and prepare the coordinator sessions. Raises StartupError."""
         clean_up_capture(self._settings.data_dir)
+        await self._usage.load()
         await self._serve()
         head, tasks = await self._load()
         await self._recover(head, tasks)
@@ -173,6 +180,7 @@ class Components:
             self._memory.run(),
             self._build_image_collector().run(),
             self._logs.run(),
+            self._usage.run(),
             self._trash.run(),
             self._pool.run(),
             self._run_space_guard(),
@@ -298,6 +306,14 @@ class Components:
         )
         self._volumes.pool = self._pool
 
+    def _build_usage_recorder(self) -> None:
+        data_dir = self._settings.data_dir
+        log = RequestLog(data_dir / proxy_directory.DIRECTORY_NAME)
+        self._stack.callback(log.close)
+        routes = RouteSampler(log, self.network.list_routes, self.network.is_proxy_listening)
+        self._usage = UsageRecorder(data_dir, ResourceSampler(self.runner, self._clock), routes, self._clock)
+        self._stack.push_async_callback(self._usage.save)
+
     def _find_namespace(self, task_id: str) -> str | None:
         task = self.runner.tasks.get(task_id)
         return task.desired.namespace if task is not None else None
@@ -326,6 +342,7 @@ class Components:
                 "AgentBackupService": self._load_backup_service,
                 "AgentStorageService": self._load_storage_service,
                 "AgentSnapshotService": self._load_snapshot_service,
+                "AgentUsageService": self._load_usage_service,
             },
         )
         self._settings = _with_port(settings, port)
@@ -343,6 +360,11 @@ class Components:
             settings.data_dir, settings.disk_reserve_mb, self._volumes, self.runner, self._image_volumes, connect
         )
         return SERVICE, partial(getattr, service)
+
+    def _load_usage_service(self) -> tuple[Any, Resolve]:
+        from cloudless.agent.api.usage_history import SERVICE, AgentUsage
+
+        return SERVICE, partial(getattr, AgentUsage(self._usage.history))
 
     def _load_storage_service(self) -> tuple[Any, Resolve]:
         from cloudless.agent.api.node_storage import SERVICE, AgentStorage
@@ -454,6 +476,7 @@ class Components:
         self._image_upkeep.set_feature_level(level)
         self._logs.set_feature_level(level)
         self._pool.set_feature_level(level)
+        self._usage.feature_level = level
 
     def _start_standby_downloader(self, downloads: Collection[StandbyDownload]) -> None:
         """Create the downloader when the node gets its first standby. The downloader receives all later lists."""

@@ -3,7 +3,7 @@
 ::
 
     challenges/TOKEN   unready/NAME     written by the agent, and checked by Caddy on each request
-    own/               Caddy's admin socket and log
+    own/               Caddy's admin socket and logs
     output             Caddy's standard output and standard error, such as crash messages
     ports              the automatically chosen ports, if none are configured
 """

@@ -9,6 +9,7 @@ from typing import Protocol
 from cloudless.agent.network.proxy.request_tracker import RequestTracker
 from cloudless.agent.tasks.lifecycle_hooks import StartHook
 from cloudless.core.model import NodeCondition, NodeNetwork, Port
+from cloudless.core.network.proxy.served_routes import ServedRoute
 from cloudless.core.network.service_map import ProxySecrets, ServiceMap
 from cloudless.core.tasks.state_machine_types import LocalTask
 
@@ -57,6 +58,8 @@ class ProxyControl(Protocol):
     def requests(self) -> RequestTracker: ...
 
     def list_conditions(self) -> list[NodeCondition]: ...
+
+    def list_routes(self) -> list[ServedRoute]: ...
 
     def announce_shutdown(self) -> bool: ...
 

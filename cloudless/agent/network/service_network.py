@@ -28,6 +28,7 @@ from cloudless.agent.tasks.lifecycle_hooks import TaskHooks
 from cloudless.core.model import Instance, NodeCondition, NodeNetwork, Port, TaskDesired
 from cloudless.core.network.kernel.forwarding_rules import list_published
 from cloudless.core.network.map.local_task_endpoints import derive_local_entry
+from cloudless.core.network.proxy.served_routes import ServedRoute
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import ExecutorError, ExecutorUnavailable
 from cloudless.ports import Clock, StartRequest
@@ -114,6 +115,12 @@ class ServiceNetwork(TaskHooks):
     def list_conditions(self) -> list[NodeCondition]:
         sources = (*self._parts.monitors, self._parts.proxy_control)
         return [condition for source in sources if source is not None for condition in source.list_conditions()]
+
+    def list_routes(self) -> list[ServedRoute]:
+        return self._parts.proxy_control.list_routes() if self._parts.proxy_control is not None else []
+
+    def is_proxy_listening(self) -> bool:
+        return self._parts.proxy is not None and bool(self._parts.proxy.describe(NodeNetwork()).http_port)
 
     def announce_shutdown(self) -> bool:
         """Make the proxy's health endpoint fail. Return whether the node has a proxy that is listening."""

@@ -1,6 +1,6 @@
 """Measure the resource usage of this node and its tasks on demand.
 
-Nothing is measured in the background. A rate requires two samples that are at least `WINDOW_S` apart, and the first
+The meter is idle between requests. A rate requires two samples that are at least `WINDOW_S` apart, and the first
 sample may be reused from an earlier request. Concurrent callers share one measurement.
 """
 
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,6 +18,7 @@ from cloudless.adapters.host.disk_stats import measure_space
 from cloudless.adapters.host.system_stats import read_machine_usage
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.tasks.resource_usage import UNKNOWN, Usage, cpu_millicores
+from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import ExecutorError
 from cloudless.ports import Clock, Executor
 from cloudless.rpc.v1 import usage_pb2 as pb
@@ -36,10 +37,10 @@ class UsageSample:
     tasks: Mapping[str, Usage]
 
 
-async def measure_tasks(runner: TaskRunner) -> dict[str, Usage]:
-    """Return the resource usage of each running task. Tasks whose executor does not respond are omitted."""
+async def measure_tasks(runner: TaskRunner, tasks: Iterable[LocalTask] | None = None) -> dict[str, Usage]:
+    """Return the usage of `tasks`, or of all running tasks. Tasks whose executor does not respond are omitted."""
     by_executor: defaultdict[Executor, list[str]] = defaultdict(list)
-    for task in runner.tasks.values():
+    for task in runner.tasks.values() if tasks is None else tasks:
         if task.pid and (executor := runner.find_executor(task.id)) is not None:
             by_executor[executor].append(task.id)
     usages: dict[str, Usage] = {}

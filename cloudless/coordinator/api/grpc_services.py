@@ -85,6 +85,8 @@ LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("releases", "DeleteReleases"): "releases.handlers.ReleaseHandlers",
     ("runs", "StartRun"): "automation.runs.RunHandlers",
     ("runs", "ListRuns"): "automation.runs.RunHandlers",
+    ("usage", "ReadNodeHistory"): "usage_history.handler.UsageHistoryHandler",
+    ("usage", "ReadWorkloadHistory"): "usage_history.handler.UsageHistoryHandler",
     ("volume-backups", "SetBackupTarget"): "volume_backups.targets.TargetHandlers",
     ("volume-backups", "ListBackupTargets"): "volume_backups.targets.TargetHandlers",
     ("volume-backups", "DeleteBackupTarget"): "volume_backups.targets.TargetHandlers",

@@ -91,6 +91,8 @@ TABLE: tuple[Path, ...] = (
     Path("DELETE", "/registry-logins/{registry}", "RegistryService/DeleteRegistryLogin"),
     Path("GET", "/usage/nodes", "UsageService/ReadNodeUsage"),
     Path("GET", "/usage/tasks", "UsageService/ReadTaskUsage"),
+    Path("GET", "/usage/history/nodes/{node_id}", "UsageService/ReadNodeHistory"),
+    Path("GET", "/usage/history/workloads", "UsageService/ReadWorkloadHistory"),
     Path("GET", "/volumes", "VolumeService/ListVolumes"),
     Path("GET", "/volumes/{namespace}/{name}", "VolumeService/GetVolume", revision="volume.revision"),
     Path("POST", "/volumes/{namespace}/{name}/adopt", "VolumeService/AdoptVolume", revision="volume.revision"),

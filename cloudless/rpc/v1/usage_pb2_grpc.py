@@ -44,6 +44,16 @@ class UsageServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadTaskUsageRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadTaskUsageResponse.FromString,
                 _registered_method=True)
+        self.ReadNodeHistory = channel.unary_unary(
+                '/cloudless.rpc.v1.UsageService/ReadNodeHistory',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadNodeHistoryRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.UsageHistoryResponse.FromString,
+                _registered_method=True)
+        self.ReadWorkloadHistory = channel.unary_unary(
+                '/cloudless.rpc.v1.UsageService/ReadWorkloadHistory',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadWorkloadHistoryRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.UsageHistoryResponse.FromString,
+                _registered_method=True)
         self.CollectUsage = channel.unary_unary(
                 '/cloudless.rpc.v1.UsageService/CollectUsage',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.CollectUsageRequest.SerializeToString,
@@ -62,6 +72,20 @@ class UsageServiceServicer:
 
     def ReadTaskUsage(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReadNodeHistory(self, request, context):
+        """Return the past CPU and memory usage of a node's host. Since 0.11.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReadWorkloadHistory(self, request, context):
+        """Return the past CPU and memory usage of workloads, and the requests and errors of their routes. Since 0.11.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -85,6 +109,16 @@ def add_UsageServiceServicer_to_server(servicer, server):
                     servicer.ReadTaskUsage,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadTaskUsageRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadTaskUsageResponse.SerializeToString,
+            ),
+            'ReadNodeHistory': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReadNodeHistory,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadNodeHistoryRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.UsageHistoryResponse.SerializeToString,
+            ),
+            'ReadWorkloadHistory': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReadWorkloadHistory,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadWorkloadHistoryRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_usage__pb2.UsageHistoryResponse.SerializeToString,
             ),
             'CollectUsage': grpc.unary_unary_rpc_method_handler(
                     servicer.CollectUsage,
@@ -146,6 +180,60 @@ class UsageService:
             '/cloudless.rpc.v1.UsageService/ReadTaskUsage',
             cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadTaskUsageRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadTaskUsageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadNodeHistory(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.UsageService/ReadNodeHistory',
+            cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadNodeHistoryRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_usage__pb2.UsageHistoryResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadWorkloadHistory(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.UsageService/ReadWorkloadHistory',
+            cloudless_dot_rpc_dot_v1_dot_usage__pb2.ReadWorkloadHistoryRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_usage__pb2.UsageHistoryResponse.FromString,
             options,
             channel_credentials,
             insecure,

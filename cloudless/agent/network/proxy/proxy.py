@@ -33,6 +33,7 @@ from cloudless.core.network.proxy.caddy_config_snippets import CHALLENGES, NODE_
 from cloudless.core.network.proxy.reverse_proxy_handlers import UPSTREAM_EXPIRY_S
 from cloudless.core.network.proxy.served_routes import (
     Item,
+    ServedRoute,
     has_lost_tasks,
     has_moved_host,
     is_drained,
@@ -114,6 +115,9 @@ class Proxy:
 
     def list_conditions(self) -> list[NodeCondition]:
         return self._conditions
+
+    def list_routes(self) -> list[ServedRoute]:
+        return [item for item in self._plan or () if isinstance(item, ServedRoute)]
 
     def announce_shutdown(self) -> bool:
         """Make the health endpoint fail, because the host is shutting down. Return whether the proxy is listening."""

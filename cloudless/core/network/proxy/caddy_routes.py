@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterator, Sequence
 from cloudless.core.model import Route, RouteTls
 from cloudless.core.network.proxy.caddy_config_snippets import Json, always, literal, page, redirect, subroute, when
 from cloudless.core.network.proxy.forwarding_headers import CLIENT_USED_HTTP, PORT_SUFFIXES
+from cloudless.core.network.proxy.request_log import log_route_id
 from cloudless.core.network.proxy.request_paths import REJECT_DOT_SEGMENTS, encode_non_ascii, match_prefix, strip_prefix
 from cloudless.core.network.proxy.reverse_proxy_handlers import change_headers, forward
 from cloudless.core.network.proxy.served_routes import ServedRoute
@@ -71,6 +72,7 @@ def _by_host_and_path(routes: Sequence[ServedRoute]) -> dict[str, dict[str, Serv
 
 def _serve(served: ServedRoute, path: str, hosts: Collection[str]) -> Iterator[Json]:
     route = served.route
+    yield log_route_id(served)
     if served.refused or not all(map(_HEADER_NAME.fullmatch, [*route.request_headers, *route.response_headers])):
         yield page(503, "Service Unavailable: this route cannot be served")
         return

@@ -27,6 +27,7 @@ from cloudless.core.network.proxy.caddy_config_snippets import (
 )
 from cloudless.core.network.proxy.caddy_routes import HOST, build_routes, exact_first
 from cloudless.core.network.proxy.forwarding_headers import build_client_routes, build_server_options
+from cloudless.core.network.proxy.request_log import ACCESS_LOGGER, REQUEST_LOG_CONFIG
 from cloudless.core.network.proxy.request_paths import build_escape_route
 from cloudless.core.network.proxy.reverse_proxy_handlers import build_forwarders
 from cloudless.core.network.proxy.served_routes import Item, LoadBalancers, ServedRoute
@@ -64,6 +65,7 @@ _DROP: Json = {"drop": True}
 _ERRORS = {"routes": [_CLOSE_ON_SHUTDOWN, always(page("{http.error.status_code}", "{http.error.status_text}"))]}
 _LOG = {
     "level": "WARN",
+    "exclude": [ACCESS_LOGGER],
     "writer": {"output": "file", "filename": f"{HOME}/{caddy_config_snippets.LOG}", "roll_size_mb": 4, "roll_keep": 1},
     "encoder": {"format": "filter", "wrap": {"format": "json"}, "fields": {"request>headers": {"filter": "delete"}}},
     "sampling": {"first": 10, "thereafter": 1000},
@@ -111,7 +113,7 @@ def build_config(apps: Json, descriptors: Sequence[int], note: Json) -> Json:
     servers["http"]["named_routes"] = {**servers["http"]["named_routes"], "note": noted}
     return {
         "admin": {"listen": f"unix/{HOME}/{caddy_config_snippets.ADMIN_SOCKET}", "config": {"persist": False}},
-        "logging": {"logs": {"default": _LOG}},
+        "logging": {"logs": {"default": _LOG, "requests": REQUEST_LOG_CONFIG}},
         "apps": apps | {"http": apps["http"] | {"servers": servers}},
     }
 
@@ -132,6 +134,7 @@ def _server(routes: list[ServedRoute], balancers: LoadBalancers, ports: ProxyPor
         ],
         "named_routes": build_forwarders(routes, ports.names),
         "errors": _ERRORS,
+        "logs": {},
         **build_server_options(balancers),
     }
 

@@ -35,7 +35,14 @@ from cloudless.core.identity.identity_uri import IdentityKind, server_name
 from cloudless.core.identity.trusted_coordinators import EnrolledCoordinators, list_coordinators
 from cloudless.core.model import Role
 from cloudless.rpc.call_cancellation import preserve_status
-from cloudless.rpc.v1 import agent_backup_pb2, agent_pb2, agent_snapshot_pb2, artifact_pb2, node_storage_pb2
+from cloudless.rpc.v1 import (
+    agent_backup_pb2,
+    agent_pb2,
+    agent_snapshot_pb2,
+    agent_usage_pb2,
+    artifact_pb2,
+    node_storage_pb2,
+)
 from cloudless.settings import CoordinatorSettings
 from tests.architecture.tree import ROOT
 from tests.harness.builders import TestCluster
@@ -54,6 +61,7 @@ OF_AGENTS.append(artifact_pb2.DESCRIPTOR.services_by_name["AgentArtifactService"
 OF_AGENTS.append(agent_backup_pb2.DESCRIPTOR.services_by_name["AgentBackupService"])
 OF_AGENTS.append(node_storage_pb2.DESCRIPTOR.services_by_name["AgentStorageService"])
 OF_AGENTS.append(agent_snapshot_pb2.DESCRIPTOR.services_by_name["AgentSnapshotService"])
+OF_AGENTS.append(agent_usage_pb2.DESCRIPTOR.services_by_name["AgentUsageService"])
 OF_ALL = [*health_pb2.DESCRIPTOR.services_by_name.values(), *reflection_pb2.DESCRIPTOR.services_by_name.values()]
 BY_ID = {
     *(f"TaskService/{name}" for name in ("GetTask", "RestartTask", "StopTask", "ExecTask", "ForwardPort")),

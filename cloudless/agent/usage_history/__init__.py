@@ -1,0 +1,1 @@
+"""Record the usage history of this node, its workloads and its routes."""

@@ -1,0 +1,62 @@
+"""Add a sample to the usage history at the end of every minute, even while no coordinator is reachable."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+from loguru import logger
+
+from cloudless.agent.usage_history.history_file import load_history, save_history
+from cloudless.agent.usage_history.resource_sampler import ResourceSampler
+from cloudless.agent.usage_history.route_sampler import RouteSampler
+from cloudless.core.usage_history.history import UsageHistory
+from cloudless.core.usage_history.series import HISTORY_LEVEL, MINUTE_MS
+from cloudless.core.versions import has_reached
+from cloudless.ports import Clock
+
+POLL_MS = 5000
+"""The interval for reading the proxy's request log. Caddy rotates the log after about 200,000 requests."""
+SAVE_MINUTES = 5
+"""A crash loses at most this much history."""
+
+
+class UsageRecorder:
+    def __init__(self, data_dir: Path, resources: ResourceSampler, routes: RouteSampler, clock: Clock) -> None:
+        self.history = UsageHistory()
+        self.feature_level = ""
+        self._data_dir = data_dir
+        self._resources = resources
+        self._routes = routes
+        self._clock = clock
+        self._minute = clock.wall_ms() // MINUTE_MS
+        self._has_sampled = False
+        self._unsaved_minutes = 0
+
+    async def load(self) -> None:
+        self.history = await asyncio.to_thread(load_history, self._data_dir)
+
+    async def run(self) -> None:
+        while True:
+            await self._clock.sleep((POLL_MS - self._clock.wall_ms() % POLL_MS) / 1000)
+            try:
+                await self.poll()
+            except Exception:  # a failure of the graphs must not stop the agent
+                logger.exception("cannot record the usage history")
+
+    async def poll(self) -> None:
+        await self._routes.poll()
+        previous, self._minute = self._minute, self._clock.wall_ms() // MINUTE_MS
+        if self._minute == previous:
+            return
+        requests = self._routes.sample(is_whole_minute=self._has_sampled and self._minute == previous + 1)
+        self._has_sampled = True
+        self.history.record(self._minute - 1, await self._resources.sample() | requests)
+        self._unsaved_minutes += 1
+        if self._unsaved_minutes >= SAVE_MINUTES:
+            await self.save()
+
+    async def save(self) -> None:
+        if self._unsaved_minutes and has_reached(self.feature_level, HISTORY_LEVEL):
+            self._unsaved_minutes = 0
+            await asyncio.to_thread(save_history, self._data_dir, self.history)

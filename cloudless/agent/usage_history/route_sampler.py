@@ -1,0 +1,36 @@
+"""Sample the requests and errors of the routes that this node's proxy serves."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+
+from cloudless.adapters.caddy.request_log import RequestLog
+from cloudless.core.network.proxy.request_log import get_route_id, get_route_name
+from cloudless.core.network.proxy.served_routes import ServedRoute
+from cloudless.core.tasks.resource_usage import UNKNOWN
+from cloudless.core.usage_history.series import ERRORS, REQUESTS, SeriesKey
+
+
+class RouteSampler:
+    def __init__(
+        self, log: RequestLog, list_routes: Callable[[], Sequence[ServedRoute]], is_listening: Callable[[], bool]
+    ) -> None:
+        self._log = log
+        self._list_routes = list_routes
+        self._is_listening = is_listening
+
+    async def poll(self) -> None:
+        if self._list_routes():
+            await asyncio.to_thread(self._log.poll)
+
+    def sample(self, *, is_whole_minute: bool) -> dict[SeriesKey, float]:
+        """Return the requests and errors that `poll` has counted since the previous sample."""
+        counts = self._log.take_counts()
+        is_known = is_whole_minute and counts.is_complete and self._is_listening()
+        values: dict[SeriesKey, float] = {}
+        for served in self._list_routes():
+            name, route_id = get_route_name(served), get_route_id(served)
+            for metric, counter in ((REQUESTS, counts.requests), (ERRORS, counts.errors)):
+                values[SeriesKey(served.owner, name, metric)] = counter[route_id] if is_known else UNKNOWN
+        return values

@@ -1,0 +1,1 @@
+"""Read the usage history from the agents."""

@@ -1,0 +1,1 @@
+"""The time series behind the graphs of the console."""
