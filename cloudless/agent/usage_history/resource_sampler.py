@@ -11,6 +11,7 @@ from typing import NamedTuple
 from cloudless.adapters.host.system_stats import read_machine_usage
 from cloudless.agent.tasks.resource_usage import measure_tasks
 from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.core.model import ExecutorKind
 from cloudless.core.tasks.resource_usage import UNKNOWN, Usage, cpu_millicores
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.core.usage_history.series import CPU, MEMORY, NODE, SeriesKey
@@ -70,7 +71,7 @@ class ResourceSampler:
         if previous := self._attempts.get((task.id, task.attempt)):
             return previous
         # Each attempt of a container has its own CPU counter, but the attempts of a process share one cgroup.
-        has_new_counter = task.attempt == 1 or task.desired.spec.executor == "docker"
+        has_new_counter = task.attempt == 1 or task.desired.spec.executor is ExecutorKind.DOCKER
         if has_new_counter and self._host is not _UNMEASURED:
             return _Reading(self._host.at_s, Usage(cpu_s=0))
         return _UNMEASURED

@@ -8,6 +8,7 @@ import { ended } from "../fold.js";
 import { age, bytes, cores, megabytes, moment, word } from "../format.js";
 import { to } from "../router.js";
 import { Table } from "../table.js";
+import { LazyView } from "../ui/lazy.js";
 import { eventsOf } from "./events.js";
 import { ProblemList, plain, problemsOf } from "./problems.js";
 import { taskTable } from "./tasks.js";
@@ -78,12 +79,13 @@ export function node({ store, access, announce }, { id }) {
     return found ? nodeUsage(found) : none("No usage data.");
   }, { every: USAGE_MS });
   const tasks = taskTable(store, "Tasks", () => store.tasksOn(id).filter((task) => !ended(task)), {}, ["node"]);
+  const graphs = new LazyView("graphs/sections.js#nodeGraphs", id);
   const events = eventsOf({ store, access }, [`node/${id}`]);
   update();
   return new Page(id, heading(id, h("a", { href: "#/nodes" }, "Nodes")), bar.element, absent, problems.element, facts.element,
-    usage.element, section("Tasks", tasks.element), events.element)
+    usage.element, graphs.element, section("Tasks", tasks.element), events.element)
     .also(store.on(["nodes", "status"], update), store.on("node-tasks", (changes) => changes.get("node-tasks").has(id) && tasks.update()),
-      () => usage.end(), () => tasks.end(), () => events.end());
+      () => usage.end(), () => graphs.end(), () => tasks.end(), () => events.end());
 }
 
 function nodeUsage({ usage, diskFreeBytes, diskTotalBytes }) {

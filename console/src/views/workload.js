@@ -8,6 +8,7 @@ import { Facts, Loaded, Page, heading, section } from "../facts.js";
 import { ended } from "../fold.js";
 import { cores, megabytes, moment, word, workloadState } from "../format.js";
 import { workloadPath } from "../refresh.js";
+import { LazyView } from "../ui/lazy.js";
 import { eventsOf } from "./events.js";
 import { Logs } from "./logs.js";
 import { ProblemList, problemsOfWorkload } from "./problems.js";
@@ -46,9 +47,10 @@ export function workload({ store, access, announce }, { namespace, name }) {
   const manifest = new Loaded("Manifest", async () => h("details", {}, h("summary", {}, "Show manifest"),
     h("pre", { tabindex: "0", "aria-label": "Manifest" }, (await get(path, { withManifest: true })).manifest ?? "")));
   const logs = new Logs(`${path}/logs`, true);
+  const graphs = new LazyView("graphs/sections.js#workloadGraphs", namespace, name);
   const events = eventsOf({ store, access }, [`workload/${id}`]);
   const body = h("div", { class: "page" }, problems.element, facts.element, why.element, exposed.element, rolloutSection, section("Tasks", tasks.element),
-    logs.element, reached.element, kept.element, uses.element, history.element, manifest.element);
+    logs.element, reached.element, kept.element, uses.element, graphs.element, history.element, manifest.element);
   const update = () => {
     const one = held();
     absent.hidden = Boolean(one) || !store.listed;
@@ -70,7 +72,7 @@ export function workload({ store, access, announce }, { namespace, name }) {
   fetchRollout(store, id, path);
   update();
   showProblems();
-  const parts = [why, exposed, reached, kept, uses, history, manifest, tasks, logs, events];
+  const parts = [why, exposed, reached, kept, uses, graphs, history, manifest, tasks, logs, events];
   return new Page(name, heading(name, h("a", { href: "#/workloads" }, "Workloads"), namespace), bar.element, absent, body, events.element)
     .also(store.on(["workloads", "rollouts"], (changes) => [...changes.values()].some((ids) => ids.has(id)) && changed()),
       store.on("status", showProblems),
