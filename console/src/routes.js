@@ -31,6 +31,15 @@ export const SETTINGS_TABS = [
   // The console's address
 
   // Integrations
+  { id: "tokens", title: "Tokens", view: "integrations/tokens.js#tokensTab", operation: "GET /v1/tokens" },
+  {
+    id: "notifications", title: "Notifications", view: "integrations/notifications.js#notificationsTab",
+    operation: "GET /v1/notification-destinations",
+  },
+  {
+    id: "backups", title: "Backups", view: "integrations/backup_targets.js#backupTargetsTab",
+    operation: "GET /v1/backup-targets",
+  },
 ];
 
 // `section` is the entry of the main navigation that a page belongs to.

@@ -1,0 +1,56 @@
+// Call RPCs by name, for the dialogs that manage volumes, jobs, drains and integrations.
+
+import { ApiError, call, newKey } from "../api.js";
+
+// The parts of the console that replace the commands in the coordinator's messages.
+const REPLACEMENTS = [
+  [/^backup (target|key)/, "Settings > Backups"],
+  [/^backup enable(?!.*--)/, "“Enable backups”"],
+  [/^backup run/, "“Back up now”"],
+  [/^backup verify/, "“Verify newest backup”"],
+  [/^backup restore.*--cancel/, "“Cancel restore”"],
+  [/^backup restore(?!.*--node)/, "“Restore”"],
+  [/^(backup (list|status)|volume (get|snapshots|adopt))/, "the volume's page"],
+  [/^volume (list|undelete)/, "the Volumes tab"],
+  [/^volume failover/, "“Fail over”"],
+  [/^volume protect/, "the standby settings"],
+  [/^volume unprotect/, "“Remove standby”"],
+  [/^node uncordon/, "“Uncordon” on the node's page"],
+  [/^workload runs?\b/, "the Jobs tab"],
+];
+
+export function replaceCommands(message) {
+  return message.replace(/(run )?`cloudless ([^`]+)`/g, (original, verb, command) => {
+    const replacement = REPLACEMENTS.find(([pattern]) => pattern.test(command))?.[1];
+    return replacement ? `${verb ? "use " : ""}${replacement}` : original;
+  });
+}
+
+// Return the name under which `access.may` lists a method such as "RunService/StartRun".
+export const operationOf = (method) => `POST /v1/${method}`;
+
+export async function callMethod(method, body, { timeoutS = 25, headers } = {}) {
+  const options = { body, headers: { "Request-Timeout": timeoutS, ...headers }, timeoutMs: (timeoutS + 2) * 1000 };
+  try {
+    return await call("POST", `/v1/${method}`, options);
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    throw Object.assign(error, { message: replaceCommands(error.message), hint: replaceCommands(error.hint) });
+  }
+}
+
+// Return a function that calls a method. If a call repeats the previous request, the change takes effect once.
+export function createWriter(method, options = {}) {
+  let previous = {};
+  return (body) => {
+    const content = JSON.stringify(body);
+    if (content !== previous.content) previous = { content, key: newKey() };
+    return callMethod(method, body, { ...options, headers: { "Idempotency-Key": previous.key } });
+  };
+}
+
+// Return an error that a dialog shows like a rejection by the coordinator.
+export const rejection = (detail) => new ApiError({ detail }, 400);
+
+export const concurrentEdit = (subject) =>
+  rejection(`${subject} changed after you opened this dialog. Close the dialog and start again.`);

@@ -1,0 +1,168 @@
+// The page of one volume: its running operations, backups, standby, snapshots and copies.
+
+import { get } from "../api.js";
+import { h } from "../dom.js";
+import { heading } from "../facts.js";
+import { bytes, moment } from "../format.js";
+import { detail, factList, link, progressNotice, sentence, stack, warnings } from "../operations/elements.js";
+import { buttonRow, dataTable, emptyState, notice, panel } from "../ui/components.js";
+import { live } from "../ui/live.js";
+import { actionButton } from "./actions.js";
+import { findPolicy, findVolume, hasUsableData, listBackups, listVolumes, readBackups } from "./queries.js";
+import * as status from "./status.js";
+
+export function volumePage(context, { namespace, name }) {
+  const offer = (id, options, selection) => actionButton(context, id, { namespace, name, ...selection }, options);
+  const snapshots = snapshotSection({ namespace, name }, offer);
+  const load = (signal) => Promise.all([listVolumes(namespace, signal), readBackups({ namespace, name }, signal)]);
+  const content = live(load, ([volumes, { repositories, policies }]) => {
+    const volume = findVolume(volumes, name);
+    const copies = volumes.filter((other) => other.name === name && other.state === "COPY");
+    snapshots.setVisible(Boolean(volume?.protection) && hasUsableData(volume));
+    if (!volume && !copies.length && !repositories.length) return emptyState(`Volume ${name} does not exist.`);
+    return [
+      volume ? summary(volume, offer) : notice("odd", "This volume has no current data."),
+      !volume?.drive && backupPanel(volume, repositories, findPolicy(policies, name), offer),
+      volume && !volume.drive && standbyPanel(volume, offer),
+      copies.length > 0 && copyPanel(volume, copies, offer),
+    ];
+  });
+  const trail = [link(namespace, "projects", namespace), link("Volumes", "projects", namespace, "volumes")];
+  const element = h("div", { class: "page" }, heading(name, ...trail), content.element, snapshots.element);
+  function end() {
+    content.end();
+    snapshots.setVisible(false);
+  }
+  return { title: `Volume ${namespace}/${name}`, element, end };
+}
+
+function summary(volume, offer) {
+  const { restore, taskIds } = volume;
+  const isRestored = restore?.phase === "RESTORE_PHASE_COMPLETED";
+  return [
+    h("div", { class: "card" }, factList(
+      ["State", status.volumeBadge(volume)],
+      ["Location", volume.drive || (volume.nodeId && link(volume.nodeId, "nodes", volume.nodeId))],
+      ["Used by", taskIds.length ? taskIds.map((id) => h("div", {}, link(id, "tasks", id))) : "No task"],
+      ["Last restore", isRestored && `From the backup of ${moment(restore.source.capturedAtMs)}`])),
+    restore && !isRestored && restoreNotice(restore, offer),
+    volume.switch && switchNotice(volume.switch),
+    volume.move && moveNotice(volume.move),
+    volume.failovers.length > 0 && notice("odd", stack(
+      volume.failovers.map((failover) => h("p", {}, status.describeFailover(failover))),
+      buttonRow(offer("acknowledge")))),
+  ];
+}
+
+function restoreNotice(restore, offer) {
+  if (restore.phase !== "RESTORE_PHASE_FAILED") {
+    return [status.restoreProgress([restore]), buttonRow(offer("cancelRestore"))];
+  }
+  const message = h("p", {}, sentence(`the last restore did not complete: ${restore.message}`));
+  return notice("odd", stack(message, buttonRow(offer("cancelRestore", { text: "Dismiss" }))));
+}
+
+function switchNotice(volumeSwitch) {
+  if (volumeSwitch.phase === "SWITCH_PHASE_COMPLETED") return null;
+  if (volumeSwitch.phase !== "SWITCH_PHASE_FAILED") return status.switchProgress(volumeSwitch);
+  return warnings([`the last ${status.switchNoun(volumeSwitch)} failed: ${volumeSwitch.message}`]);
+}
+
+function moveNotice({ fault, nodeId, copiedBytes, sizeBytes }) {
+  if (fault) return warnings([`the last move failed: ${fault}`]);
+  return progressNotice(`moving to node ${nodeId}`, copiedBytes, sizeBytes);
+}
+
+function backupPanel(volume, repositories, policy, offer) {
+  const nextMs = Number(repositories.find((info) => info.state === "ACTIVE")?.nextBackupAtMs);
+  const running = repositories.flatMap(status.listOperations)
+    .filter(([, { phase, requested, completed }]) => phase || Number(requested) > Number(completed));
+  const actions = [
+    hasUsableData(volume) && offer("backUp", { kind: "primary" }),
+    volume?.lastBackupAtMs && offer("verify"),
+    volume && offer("enableBackups", policy?.enabled ? { text: "Backup settings" } : {}),
+    volume && policy?.enabled && offer("disableBackups"),
+  ];
+  return panel({ title: "Backups", description: !policy?.enabled && "No backups are scheduled.", actions },
+    policy?.enabled && factList(
+      ["Schedule", status.describeSchedule(policy)],
+      ["Next backup", nextMs && (nextMs > Date.now() ? moment(nextMs) : "Due now")],
+      ["Retention", status.describeRetention(policy)]),
+    warnings(status.listBackupErrors(repositories)),
+    warnings([...new Set(repositories.map((info) => info.targetWarning))].filter(Boolean)),
+    running.map(([noun, operation]) => status.operationProgress(noun, operation)),
+    backupTable(listBackups(repositories), offer));
+}
+
+function backupTable(rows, offer) {
+  const columns = [
+    { title: "Time", cell: ({ capturedAtMs, origin }) => [moment(capturedAtMs), detail(origin && `From ${origin}`)] },
+    { title: "ID", cell: (backup) => h("code", {}, status.shortId(backup.id)) },
+    { title: "Size", kind: "number", cell: (backup) => bytes(backup.sizeBytes) },
+    { title: "State", cell: (backup) => [status.backupBadge(backup), detail(backup.damage)] },
+    { title: "Target", cell: (backup) => backup.target },
+    { title: "Actions", kind: "controls", cell: ({ id, restorable }) => restorable && offer("restore", {}, { id }) },
+  ];
+  return dataTable({ name: "Backups", columns, rows, keyOf: ({ id }) => id, empty: "This volume has no backups." });
+}
+
+function standbyPanel(volume, offer) {
+  const { standby, protection } = volume;
+  if (!protection) {
+    const description = "This volume has no standby, which is a copy on another node that takes over after a failure.";
+    return panel({ title: "Standby", description, actions: [hasUsableData(volume) && offer("protect")] });
+  }
+  const canFailOver = ["OFFLINE", "LOST"].includes(volume.state) || standby?.state === "PRIMARY_DOWN";
+  const actions = [
+    canFailOver && offer("failOver", { kind: "danger" }),
+    offer("protect", { text: "Standby settings" }),
+    offer("unprotect"),
+  ];
+  return panel({ title: "Standby", actions }, standby && h("div", { class: "card stack" },
+    factList(
+      ["State", status.standbyBadge(standby)],
+      ["Node", standby.nodeId],
+      ["Lag", `${status.describeLag(standby)} (limit: ${protection.maxLagS} s)`],
+      ["Failover", protection.failover === "FAILOVER_MODE_AUTO" ? "Automatic" : "Manual"],
+      ["Updated", `Every ${protection.intervalS} s`],
+      ["Together with", standby.group.filter((name) => name !== volume.name).join(", ")]),
+    detail(sentence(standby.message))));
+}
+
+function copyPanel(volume, rows, offer) {
+  const describeCopy = ({ id }) => id === volume?.restore?.displacedId && "The data before the last restore";
+  const buildButtons = ({ id, nodeId }) =>
+    [offer("adopt", {}, { id, nodeId }), offer("deleteCopy", { kind: "danger" }, { id, nodeId })];
+  const columns = [
+    { title: "ID", cell: (copy) => [h("code", {}, copy.id), detail(describeCopy(copy))] },
+    { title: "Node", cell: (copy) => copy.nodeId },
+    { title: "Created", cell: (copy) => moment(Number(copy.createdAtMs)) },
+    { title: "Actions", kind: "controls", cell: buildButtons },
+  ];
+  const description = "A restore, revert or failover keeps the replaced data as a copy until you delete it.";
+  return panel({ title: "Copies", description }, dataTable({ name: "Copies", columns, rows }));
+}
+
+// The snapshots are polled separately and less often, because each read queries the volume's node.
+function snapshotSection({ namespace, name }, offer) {
+  const path = `/v1/volumes/${encodeURIComponent(namespace)}/${encodeURIComponent(name)}/snapshots`;
+  const columns = [
+    { title: "Snapshot", cell: (snapshot) => snapshot.number },
+    { title: "Time", cell: (snapshot) => moment(snapshot.capturedAtMs) },
+    { title: "Taken before", cell: (snapshot) => snapshot.label },
+    { title: "Actions", kind: "controls", cell: ({ number }) => offer("revert", {}, { number }) },
+  ];
+  const empty = "There are no snapshots yet. A release that replaces tasks creates a snapshot.";
+  const render = ({ snapshots }) => dataTable({ name: "Snapshots", columns, rows: snapshots.reverse(), empty });
+  const element = h("div", { hidden: true });
+  let list = null;
+  function setVisible(isVisible) {
+    if (isVisible !== element.hidden) return;
+    element.hidden = !isVisible;
+    list?.end();
+    if (!isVisible) return;
+    list = live((signal) => get(path, {}, { signal, timeoutMs: 27_000 }), render, { everyMs: 10_000 });
+    element.replaceChildren(panel({ title: "Snapshots" }, list.element));
+  }
+  return { element, setVisible };
+}

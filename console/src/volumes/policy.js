@@ -1,0 +1,93 @@
+// Enable, change and disable the scheduled backups of a volume, or of a whole project if the name is empty.
+
+import { get } from "../api.js";
+import { ask, showInfo } from "../dialog.js";
+import { h } from "../dom.js";
+import { factList, stack, warnings } from "../operations/elements.js";
+import { concurrentEdit, createWriter } from "../operations/requests.js";
+import { prepare } from "../operations/steps.js";
+import { notice } from "../ui/components.js";
+import { VOLUME_ACTIONS } from "./actions.js";
+import { findPolicy, readBackups } from "./queries.js";
+import { pendingKeyNotice } from "./recovery_key.js";
+import { describeRetention, describeSchedule, joinNames } from "./status.js";
+
+const DEFAULTS = {
+  target: "", schedule: "0 3 * * *", timeZone: "", keepLast: "3", keepDaily: "7", keepWeekly: "4", keepMonthly: "6",
+};
+const PERIODS = { keepLast: "Newest", keepDaily: "Daily", keepWeekly: "Weekly", keepMonthly: "Monthly" };
+
+const describeScope = ({ namespace, name }) => (name ? `${namespace}/${name}` : `project ${namespace}`);
+const readPolicy = async (subject) =>
+  ({ ...DEFAULTS, ...findPolicy((await readBackups(subject)).policies, subject.name) });
+
+export function openPolicy(context, subject) {
+  const title = `Scheduled backups of ${describeScope(subject)}`;
+  const readTargets = () => (context.access.may("GET /v1/backup-targets") ? get("/v1/backup-targets") : {});
+  prepare(title, () => Promise.all([readPolicy(subject), readTargets()]), ([policy, { targets }]) => ask({
+    title,
+    fields: buildFields(policy, targets).map((field) => ({ ...field, value: policy[field.name] })),
+    verb: "Show plan",
+    run: (settings) => confirmPolicy(context, subject, title, policy, settings),
+  }));
+}
+
+// A user who is bound to namespaces cannot list the targets, but can enter a name.
+function buildFields(policy, targets) {
+  const names = new Set([policy.target, ...(targets ?? []).map((target) => target.name)].filter(Boolean));
+  return [
+    { name: "schedule", label: "Schedule", hint: "A cron expression. For example, 0 3 * * * is every day at 03:00." },
+    { name: "timeZone", label: "Time zone", placeholder: "UTC", required: false },
+    {
+      name: "target", label: "Target", type: targets ? "select" : "text", options: [["", "Default"], ...names],
+      required: false, hint: "The default is the oldest target, or another node if there is no target.",
+    },
+    ...Object.entries(PERIODS).map(([name, period]) =>
+      ({ name, label: `${period} backups to keep`, type: "number", min: 0, max: 10_000 })),
+  ];
+}
+
+function confirmPolicy(context, subject, title, policy, settings) {
+  const write = createWriter(VOLUME_ACTIONS.enableBackups.method);
+  const changes = Object.fromEntries(Object.entries(settings).filter(([name, value]) => value !== policy[name]));
+  const keepsFewer = Object.keys(PERIODS).some((name) => Number(settings[name]) < Number(policy[name]));
+  const compare = (describe) =>
+    [...new Set((policy.enabled ? [policy, settings] : [settings]).map(describe))].join(" → ");
+  const content = stack(
+    factList(
+      ["Volumes", subject.name || "All current and future volumes without their own settings"],
+      ["Schedule", compare(describeSchedule)],
+      ["Target", compare(({ target }) => target || "Default")],
+      ["Retention", compare(describeRetention)]),
+    (keepsFewer || !policy.enabled) && notice("odd", "Backups beyond this retention will be deleted permanently."));
+  async function run() {
+    // After a lost response, the policy may already have the new settings.
+    const current = await readPolicy(subject);
+    const isApplied = current.enabled && Object.keys(settings).every((name) => current[name] === settings[name]);
+    if (current.updatedAtMs !== policy.updatedAtMs && !isApplied) throw concurrentEdit("The backup settings");
+    showEnabled(context, title, await write({ namespace: subject.namespace, volume: subject.name, ...changes }));
+  }
+  ask({ title, content, verb: policy.enabled ? "Save" : "Enable backups", danger: keepsFewer, run });
+}
+
+function showEnabled(context, title, response) {
+  showInfo(title, stack(
+    notice("good", "Backups are enabled."),
+    response.volumes.map(({ name, target }) => h("p", {}, `Volume ${name} will be backed up to ${target}.`)),
+    warnings(response.uncovered.map(({ subject, reason }) => `${subject} is not covered: ${reason}`)),
+    warnings(response.warnings),
+    response.recoveryKeyPending && pendingKeyNotice(context)));
+}
+
+export function openDisable(context, subject) {
+  const title = `Disable the backups of ${describeScope(subject)}`;
+  const write = createWriter(VOLUME_ACTIONS.disableBackups.method);
+  async function run() {
+    const { stillEnabled } = await write({ namespace: subject.namespace, volume: subject.name });
+    const names = joinNames(stillEnabled);
+    showInfo(title, h("p", {}, "Scheduled backups are disabled.",
+      names && ` These volumes have their own settings and are still backed up: ${names}.`));
+  }
+  const text = "Data that is written from now on will have no backup. The settings and existing backups are kept.";
+  ask({ title, text, verb: "Disable backups", danger: true, run });
+}

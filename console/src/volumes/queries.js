@@ -1,0 +1,57 @@
+// Read volumes and their backups.
+
+import { get } from "../api.js";
+import { concurrentEdit, createWriter } from "../operations/requests.js";
+
+export async function listVolumes(namespace, signal) {
+  return (await get("/v1/volumes", { namespace }, { signal })).volumes;
+}
+
+// Return the current data of a volume. Its copies have the same name.
+export const findVolume = (volumes, name) => volumes.find((volume) => volume.name === name && volume.state !== "COPY");
+
+export const readVolume = async ({ namespace, name }) => findVolume(await listVolumes(namespace), name);
+
+export const readBackups = ({ namespace, name }, signal) =>
+  get("/v1/volume-backups", { namespace, volume: name }, { signal });
+
+export const hasUsableData = (volume) => ["IN_USE", "FREE"].includes(volume?.state) && !volume.drive;
+
+// Return the policy of the volume, or else of its namespace, or else of the cluster.
+export function findPolicy(policies, name) {
+  const rank = (policy) => Boolean(policy.namespace) + Boolean(policy.volume);
+  return policies.filter((policy) => ["", name].includes(policy.volume)).sort((a, b) => rank(b) - rank(a))[0];
+}
+
+// Return the backups in all repositories, newest first.
+export function listBackups(repositories) {
+  const backups = repositories.flatMap((info) => info.repository.snapshots.map((snapshot) => {
+    const state = getBackupState(info, snapshot);
+    const origin = { REPLACED: "earlier data of this volume", DELETED: "the deleted volume" }[info.state];
+    const restorable = !["deleting", "lost", "damaged"].includes(state);
+    return { ...snapshot, state, origin, restorable, target: info.repository.target };
+  }));
+  return backups.sort((a, b) => b.capturedAtMs - a.capturedAtMs);
+}
+
+function getBackupState(info, snapshot) {
+  if (snapshot.deleting || info.repository.deleting) return "deleting";
+  if (info.state === "LOST") return "lost";
+  if (snapshot.damage) return "damaged";
+  if (snapshot.checkFailed) return "check failed";
+  return Number(snapshot.verifiedAtMs) ? "verified" : "unverified";
+}
+
+// Return a function that performs an action, unless the volume has changed since `volumes` was read.
+export function createVolumeWriter(action, { namespace, name }, volumes) {
+  const revision = findVolume(volumes, name)?.revision;
+  const write = createWriter(action.method);
+  return async (fields) => {
+    try {
+      return await write({ namespace, name, ...fields, options: { ifRevision: revision } });
+    } catch (error) {
+      const current = error.code === "conflict" && await readVolume({ namespace, name }).catch(() => null);
+      throw current && current.revision !== revision ? concurrentEdit(`Volume ${name}`) : error;
+    }
+  };
+}
