@@ -74,6 +74,7 @@ from cloudless.coordinator.controllers.certificates.controller import RouteCerti
 from cloudless.coordinator.controllers.cluster_initializer import ClusterRecordController
 from cloudless.coordinator.controllers.compaction import MaintenanceController
 from cloudless.coordinator.controllers.compose_projects import ComposeProjectController
+from cloudless.coordinator.controllers.console_hosts import ConsoleHostController
 from cloudless.coordinator.controllers.controller import Controller, supervise_controller
 from cloudless.coordinator.controllers.event_recorder import EventRecorder
 from cloudless.coordinator.controllers.failure_backoff import FailureBackoff
@@ -358,6 +359,7 @@ class Components:
             AddressController(replica, clock, recorder.record),
             BackupController(own_id, self.backups, replica, events, clock, ids, self.problems.is_last_backup_missing),
             RouteCertificateController(ledger, self.backoff, self.map_progress.wait_applied),
+            ConsoleHostController(replica, self.members, self.credentials.dialler),
             VolumeBackupController(replica, self._build_backup_reconciler),
             VolumeBackupController(replica, self._build_volume_restorer),
             VolumeBackupController(replica, lambda: self.state_backups),

@@ -40,6 +40,7 @@ from cloudless.coordinator.recovery.process_restart import RestartRequired
 from cloudless.coordinator.workers.manifest_cache import ManifestReader
 from cloudless.core.membership.bootstrap import BootstrapStanding
 from cloudless.core.membership.membership_queries import autopilot_status_of, replacements_of
+from cloudless.core.network.console.publication import list_proxy_hosts
 from cloudless.core.state import View
 from cloudless.errors import CloudlessError, MemberRemoved, PortInUse, StoreTimeout, Unavailable
 from cloudless.etcd.binary_lookup import EtcdBinary
@@ -192,7 +193,14 @@ class Coordinator:
         )
         for address in dict.fromkeys((settings.http_address, settings.metrics_address)):
             rest = api.handle if address == settings.http_address else None
-            http = HttpServer(address, pages, rest, tls=self._credentials.http, check_access=api.check_page_access)
+            http = HttpServer(
+                address,
+                pages,
+                rest,
+                tls=self._credentials.http,
+                check_access=api.check_page_access,
+                list_proxies=lambda: list_proxy_hosts(self._components.replica.machine) if self._components else (),
+            )
             stack.push_async_callback(http.stop)
             await http.start()
 

@@ -14,6 +14,7 @@ COORDINATOR_SERVICES = (
     "ClusterService",
     "ComposeService",
     "ConfigService",
+    "ConsoleAddressService",
     "EditService",
     "EventService",
     "IdentityService",

@@ -14,7 +14,7 @@ import asyncio
 import contextlib
 import socket
 import ssl
-from collections.abc import Coroutine
+from collections.abc import Callable, Collection, Coroutine
 from dataclasses import dataclass
 
 from loguru import logger
@@ -25,6 +25,8 @@ from cloudless.adapters.http.aiohttp_loader import web
 HANDSHAKE_MAX_S = 10.0
 CONTENDED_HANDSHAKE_MAX_S = 1.0
 CONNECTIONS_PER_ADDRESS_MAX = 48
+CONNECTIONS_PER_PROXY_MAX = 192
+"""The limit for a proxy of the published console, which carries the requests and streams of many users."""
 CONNECTIONS_MAX = 384
 SEND_TIMEOUT_S = 30.0
 """The kernel closes a connection if the client does not accept response data for this long."""
@@ -43,7 +45,10 @@ class _Handshake:
 class Acceptor:
     """Accept connections for an aiohttp server on one host and port. If `tls` is None, use plain HTTP."""
 
-    def __init__(self, server: web.Server, tls: ssl.SSLContext | None) -> None:
+    def __init__(
+        self, server: web.Server, tls: ssl.SSLContext | None, list_proxies: Callable[[], Collection[str]] = tuple
+    ) -> None:
+        self._list_proxies = list_proxies
         self._server = server
         self._tls = tls
         self._handshakes: dict[asyncio.Task[None], _Handshake] = {}
@@ -83,21 +88,27 @@ class Acceptor:
                 await asyncio.sleep(ACCEPT_RETRY_DELAY_S)
                 continue
             peer_host = str(peer_address[0])
-            if self._try_admit(peer_host, loop.time()):
+            if self._try_admit(peer_host, self._find_limit(connection, peer_host), loop.time()):
                 self._handshakes[self._start_task(self._set_up_connection(connection))] = _Handshake(
                     peer_host, loop.time()
                 )
             else:
                 connection.close()
 
-    def _try_admit(self, peer_host: str, now_s: float) -> bool:
+    def _find_limit(self, connection: socket.socket, peer_host: str) -> int:
+        proxies = self._list_proxies()
+        # The proxy on this host may be listed by its DNS name.
+        is_proxy = proxies and (peer_host in proxies or peer_host == connection.getsockname()[0])
+        return CONNECTIONS_PER_PROXY_MAX if is_proxy else CONNECTIONS_PER_ADDRESS_MAX
+
+    def _try_admit(self, peer_host: str, host_limit: int, now_s: float) -> bool:
         """Return whether a new connection from `peer_host` is within the connection limits.
 
         If a limit is reached, the oldest pending handshake may be canceled to make space.
         """
         connected_hosts = [(connection.peername or ("",))[0] for connection in self._server.connections]
         host_handshakes = [task for task, handshake in self._handshakes.items() if handshake.peer_host == peer_host]
-        host_limit_reached = connected_hosts.count(peer_host) + len(host_handshakes) >= CONNECTIONS_PER_ADDRESS_MAX
+        host_limit_reached = connected_hosts.count(peer_host) + len(host_handshakes) >= host_limit
         if not host_limit_reached and len(connected_hosts) + len(self._handshakes) < CONNECTIONS_MAX:
             return True
         oldest = next(iter(host_handshakes if host_limit_reached else self._handshakes), None)

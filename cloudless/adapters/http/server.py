@@ -14,7 +14,7 @@ import asyncio
 import contextlib
 import logging
 import ssl
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping
 from typing import Any
 
 from cloudless.adapters.http.aiohttp_loader import HttpProcessingError, web
@@ -51,6 +51,7 @@ class HttpServer:
 
     `routes` maps fixed paths to handlers for GET, HEAD and OPTIONS. `fallback` handles all other requests. With `tls`,
     `check_access` authorizes the requests for `routes`.
+    `list_proxies` returns the hosts that may open more connections.
     """
 
     def __init__(
@@ -61,9 +62,11 @@ class HttpServer:
         *,
         tls: ssl.SSLContext | None = None,
         check_access: AccessCheck = lambda path, caller: None,
+        list_proxies: Callable[[], Collection[str]] = tuple,
     ) -> None:
         self._host, self._port = split_address(address)
         self._tls = tls
+        self._list_proxies = list_proxies
         self._stopping = asyncio.Event()
         logging.getLogger("aiohttp.server").addFilter(_should_log)
         app = web.Application(client_max_size=BODY_BYTES_MAX)
@@ -102,7 +105,7 @@ class HttpServer:
         await self._runner.setup()
         try:
             assert self._runner.server is not None
-            self._acceptor = Acceptor(self._runner.server, self._tls)
+            self._acceptor = Acceptor(self._runner.server, self._tls, self._list_proxies)
             await self._acceptor.start(self._host, self._port)
         except OSError as error:
             raise PortInUse(

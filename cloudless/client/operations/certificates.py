@@ -40,12 +40,16 @@ def set_certificate(
         private_key=bundle.key_pem.decode(),
     )
     response = client.call(SET_CERTIFICATE, request)
+    warn_about_incomplete_chain(bundle)
+    return response
+
+
+def warn_about_incomplete_chain(bundle: ServerCertificate) -> None:
     if bundle.lacks_intermediates:
         warn(
             "the certificate chain is missing intermediate certificates, so most clients will reject it; "
             "run the command again with the full chain"
         )
-    return response
 
 
 def delete_certificate(client: Client, namespace: str, name: str, *, force: bool = False) -> None:

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1 import certificate_pb2
     from cloudless.rpc.v1 import cluster_pb2
     from cloudless.rpc.v1 import compose_pb2
+    from cloudless.rpc.v1 import console_address_pb2
+    from cloudless.rpc.v1 import edit_pb2
     from cloudless.rpc.v1 import event_pb2
     from cloudless.rpc.v1 import exec_pb2
     from cloudless.rpc.v1 import identity_pb2
@@ -76,6 +78,11 @@ TRANSFER_LEADER: Method[cluster_pb2.TransferLeaderRequest, cluster_pb2.TransferL
 FINISH_UPGRADE: Method[cluster_pb2.FinishUpgradeRequest, cluster_pb2.FinishUpgradeResponse] = Method("ClusterService/FinishUpgrade", "cluster", attempt_s=5.0)
 FREE_PORTS: Method[cluster_pb2.FreePortsRequest, cluster_pb2.FreePortsResponse] = Method("ClusterService/FreePorts", "cluster", attempt_s=25.0)
 PLAN_COMPOSE: Method[compose_pb2.PlanComposeRequest, compose_pb2.PlanComposeResponse] = Method("ComposeService/PlanCompose", "compose", attempt_s=20.0)
+GET_CONSOLE_STATUS: Method[console_address_pb2.GetConsoleStatusRequest, console_address_pb2.GetConsoleStatusResponse] = Method("ConsoleAddressService/GetConsoleStatus", "console_address")
+PUBLISH_CONSOLE: Method[console_address_pb2.PublishConsoleRequest, console_address_pb2.PublishConsoleResponse] = Method("ConsoleAddressService/PublishConsole", "console_address")
+UNPUBLISH_CONSOLE: Method[console_address_pb2.UnpublishConsoleRequest, console_address_pb2.UnpublishConsoleResponse] = Method("ConsoleAddressService/UnpublishConsole", "console_address")
+EDIT_WORKLOAD: Method[edit_pb2.EditWorkloadRequest, edit_pb2.EditWorkloadResponse] = Method("EditService/EditWorkload", "edit", attempt_s=10.0)
+PLAN_ROLLOUT: Method[edit_pb2.PlanRolloutRequest, edit_pb2.PlanRolloutResponse] = Method("EditService/PlanRollout", "edit", attempt_s=10.0)
 LIST_EVENTS: Method[event_pb2.ListEventsRequest, event_pb2.ListEventsResponse] = Method("EventService/ListEvents", "event")
 WATCH: Method[event_pb2.WatchRequest, event_pb2.WatchResponse] = Method("EventService/Watch", "event")
 GET_CA: Method[identity_pb2.GetCaRequest, identity_pb2.GetCaResponse] = Method("IdentityService/GetCa", "identity")

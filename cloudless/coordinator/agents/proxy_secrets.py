@@ -14,11 +14,20 @@ from loguru import logger
 from cloudless.adapters.pki.passwords import hash_password
 from cloudless.coordinator.agents.secrets import DecryptSecret
 from cloudless.core.keys import Kind
-from cloudless.core.model import IssuedCertificate, OwnCertificate, Record, Route, SecretVersion, WorkloadRecord
+from cloudless.core.model import (
+    AuthorityPurpose,
+    IssuedCertificate,
+    OwnCertificate,
+    Record,
+    Route,
+    SecretVersion,
+    WorkloadRecord,
+)
 from cloudless.core.network.basic_auth import Login, list_login_secrets, read_logins
 from cloudless.core.network.certificates.certificate_catalog import key_of, list_issued
-from cloudless.core.network.certificates.tls_hosts import find_served, map_tls_hosts
-from cloudless.core.network.service_map import ProxyCertificate, ProxySecrets
+from cloudless.core.network.certificates.tls_hosts import build_console_tls_host, find_served, map_tls_hosts
+from cloudless.core.network.console.publication import CONSOLE_NAMESPACE, find_published_console
+from cloudless.core.network.service_map import ProxyCertificate, ProxyConsole, ProxySecrets
 from cloudless.core.secrets import encryption_label, find_secret
 from cloudless.core.secrets.secret_catalog import StoredSecret
 from cloudless.core.state import Transition, View
@@ -29,7 +38,13 @@ def affects_proxy_secrets(transition: Transition) -> bool:
     """Return whether a cluster state change may affect the certificates or credentials that the HTTP proxy uses."""
     if transition.kind is Kind.WORKLOAD:
         return _routes_of(transition.before) != _routes_of(transition.after)
-    return transition.kind in (Kind.ISSUED_CERTIFICATE, Kind.OWN_CERTIFICATE, Kind.SECRET)
+    return transition.kind in (
+        Kind.ISSUED_CERTIFICATE,
+        Kind.OWN_CERTIFICATE,
+        Kind.SECRET,
+        Kind.PUBLISHED_CONSOLE,
+        Kind.AUTHORITY,
+    )
 
 
 def find_login_problems(view: View, decrypt_secret: DecryptSecret | None, namespace: str, name: str) -> tuple[str, ...]:
@@ -67,21 +82,43 @@ class ProxySecretsBuilder:
             if issued.order and issued.order.token
         }
         secrets = [secret for ref in list_login_secrets(view) if (secret := find_secret(view, *ref)) is not None]
-        built = ProxySecrets(certificates=certificates, challenges=challenges, logins=await self._map_logins(secrets))
+        console = find_published_console(view)
+        built = ProxySecrets(
+            certificates=certificates,
+            challenges=challenges,
+            logins=await self._map_logins(secrets),
+            console=ProxyConsole(host=console.host) if console else None,
+        )
         if built != self._last:
             self._last = built
         return self._last
 
+    def build_console(self, view: View) -> ProxyConsole | None:
+        """Build the console's route, including its private key. Only coordinator hosts may receive the result."""
+        if (console := find_published_console(view)) is None:
+            return None
+        record = find_served(view, build_console_tls_host(view, console))
+        authorities = (entry.record for entry in view.authorities.values())
+        return ProxyConsole(
+            host=console.host,
+            upstreams=tuple(sorted(set(console.coordinators.values()))),
+            roots=tuple(sorted(ca.certificate_pem for ca in authorities if ca.purpose is AuthorityPurpose.CLUSTER)),
+            certificate=self._decrypt_certificate(record, [console.host]) if record else None,
+        )
+
     def _list_certificates(self, view: View) -> tuple[ProxyCertificate, ...]:
         served: dict[str, tuple[IssuedCertificate | OwnCertificate, list[str]]] = {}
         for tls_host in map_tls_hosts(view).values():
-            if (certificate := find_served(view, tls_host)) is not None:
+            if tls_host.namespace != CONSOLE_NAMESPACE and (certificate := find_served(view, tls_host)) is not None:
                 served.setdefault(key_of(certificate), (certificate, []))[1].append(tls_host.host)
-        certificates = []
-        for label, (record, hosts) in served.items():
-            if record.chain and record.key and (key := _decrypt(self._decrypt_secret, record.key, label)):
-                certificates.append(ProxyCertificate(hosts=tuple(hosts), chain=record.chain.pem, key=key.decode()))
-        return tuple(certificates)
+        return tuple(filter(None, (self._decrypt_certificate(record, hosts) for record, hosts in served.values())))
+
+    def _decrypt_certificate(
+        self, record: IssuedCertificate | OwnCertificate, hosts: list[str]
+    ) -> ProxyCertificate | None:
+        if record.chain and record.key and (key := _decrypt(self._decrypt_secret, record.key, key_of(record))):
+            return ProxyCertificate(hosts=tuple(hosts), chain=record.chain.pem, key=key.decode())
+        return None
 
     async def _map_logins(self, secrets: list[StoredSecret]) -> dict[str, str]:
         hashed, logins = {}, {}

@@ -14,6 +14,8 @@ from cloudless.rpc.v1 import backup_pb2
 from cloudless.rpc.v1 import certificate_pb2
 from cloudless.rpc.v1 import cluster_pb2
 from cloudless.rpc.v1 import compose_pb2
+from cloudless.rpc.v1 import console_address_pb2
+from cloudless.rpc.v1 import edit_pb2
 from cloudless.rpc.v1 import event_pb2
 from cloudless.rpc.v1 import identity_pb2
 from cloudless.rpc.v1 import maintenance_pb2
@@ -43,6 +45,8 @@ SERVICES: dict[str, ServiceDescriptor] = {
     "certificates": certificate_pb2.DESCRIPTOR.services_by_name["CertificateService"],
     "cluster": cluster_pb2.DESCRIPTOR.services_by_name["ClusterService"],
     "compose": compose_pb2.DESCRIPTOR.services_by_name["ComposeService"],
+    "console-address": console_address_pb2.DESCRIPTOR.services_by_name["ConsoleAddressService"],
+    "edits": edit_pb2.DESCRIPTOR.services_by_name["EditService"],
     "events": event_pb2.DESCRIPTOR.services_by_name["EventService"],
     "identity": identity_pb2.DESCRIPTOR.services_by_name["IdentityService"],
     "maintenance": maintenance_pb2.DESCRIPTOR.services_by_name["MaintenanceService"],
@@ -72,6 +76,11 @@ SERVICES: dict[str, ServiceDescriptor] = {
 LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("cluster", "FreePorts"): "network.free_ports.FreePortsHandler",
     ("compose", "PlanCompose"): "compose_plan.handler.ComposePlanHandler",
+    ("console-address", "GetConsoleStatus"): "network.console_address.ConsoleAddressHandlers",
+    ("console-address", "PublishConsole"): "network.console_address.ConsoleAddressHandlers",
+    ("console-address", "UnpublishConsole"): "network.console_address.ConsoleAddressHandlers",
+    ("edits", "EditWorkload"): "rollouts.edits.EditHandlers",
+    ("edits", "PlanRollout"): "rollouts.edits.EditHandlers",
     ("identity", "CreateCiCredential"): "ci_credentials.CiCredentialHandlers",
     ("node_storage", "RelayRepositoryOperation"): "storage.node_storage.NodeStorage",
     ("notifications", "SetDestination"): "automation.notifications.NotificationHandlers",

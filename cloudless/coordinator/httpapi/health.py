@@ -23,7 +23,8 @@ READY_STALENESS_MAX_S = 5.0
 ETCD_METRICS_BYTES_MAX = 4 << 20
 MAX_STALENESS = "maxStalenessS"
 PAGES: Mapping[str, str] = {
-    "/livez": "Returns 200 while the coordinator's event loop is running. No client certificate is required.",
+    "/livez": "Returns 200 while the coordinator's event loop is running. No client certificate is required. "
+    "With `?ready`, it returns the status code of /readyz.",
     "/readyz": f"Returns 200 if the coordinator's copy of the cluster state is at most {READY_STALENESS_MAX_S:g} "
     "seconds out of date.",
     "/healthz": "Returns the same status code as /readyz. The JSON body contains details about the coordinator and "
@@ -58,6 +59,10 @@ def build_pages(
 
     def reasons(staleness_max_s: float = READY_STALENESS_MAX_S) -> list[str]:
         return _find_unready_reasons(components(), waiting_for(), staleness_max_s)
+
+    def live(query: Mapping[str, str]) -> HttpResponse:
+        # The proxies of the published console have no certificate for /readyz. They do not receive the reasons.
+        return HttpResponse(503, "not ready\n") if "ready" in query and reasons() else HttpResponse(200, "ok\n")
 
     def ready(query: Mapping[str, str]) -> HttpResponse:
         return _status_response("ready", reasons())
@@ -94,7 +99,7 @@ def build_pages(
             return HttpResponse(503, f"{error.message}\n")
 
     return {
-        "/livez": lambda query: HttpResponse(200, "ok\n"),
+        "/livez": live,
         "/readyz": ready,
         "/healthz": health,
         "/leader": leader,

@@ -4,6 +4,7 @@
 
     a host and the wildcard that covers it    belong to one namespace
     the host `*` (any other host)             belongs to one namespace, and does not conflict with named hosts
+    the console's host and its wildcard       belong to no workload, and count as a route for ports 80 and 443
     a host and path                           belong to one workload; all routes of a host have the same `tls`
     a published port                          belongs to one workload and is not used as a hostPort
     a hostPort                                is not needed by cloudless on the workload's nodes (`host_ports`)
@@ -36,6 +37,7 @@ from cloudless.core.external_access.host_port_conflicts import (
 from cloudless.core.external_access.reserved_ports import PROXY_PORTS, map_reserved_ports
 from cloudless.core.membership.membership_queries import revision_of
 from cloudless.core.model import ClaimsMark, WorkloadRecord, WorkloadSpec
+from cloudless.core.network.console.publication import list_reserved_hosts
 from cloudless.core.network.settings import LEVEL
 from cloudless.core.orchestration.revisions import find_revision, is_rollout_complete
 from cloudless.core.plan import Change, Precondition, PutRecord
@@ -201,6 +203,7 @@ def _check_claims(
     for claim, record in new:
         conflicts = chain(
             _list_reserved(claim, reserved),
+            _list_console_conflicts(claim, list_reserved_hosts(view)),
             _list_proxy_conflicts(claim, holders, may_see),
             ((reason, _CLAIM_CONFLICT_HINT) for reason in _list_collisions(claim, record, holders, may_see)),
         )
@@ -225,6 +228,19 @@ def _list_reserved(claim: Claim, reserved: dict[str, str]) -> Iterator[tuple[str
         yield (
             f"port {claim.subject} {ReasonCode.PORT_RESERVED} ({reserved[claim.subject]})",
             _RESERVED_PORT_HINT.format(10_000 + number % 10_000) + alternative,
+        )
+
+
+def _list_console_conflicts(claim: Claim, console_hosts: tuple[str, ...]) -> Iterator[tuple[str, str]]:
+    if claim.field is Field.ROUTE and claim.subject in console_hosts:
+        yield (
+            f"the host name {claim.subject} is reserved, because the console is published at {console_hosts[0]}",
+            "choose another host name, or ask an admin to move the console",
+        )
+    if claim.field is Field.PUBLISH and claim.subject in PROXY_PORTS and console_hosts:
+        yield (
+            f"the ingress proxy needs port {claim.subject} because the console is published",
+            "expose the workload with `spec.ingress` instead, or publish a different port",
         )
 
 

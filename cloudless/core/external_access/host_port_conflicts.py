@@ -19,6 +19,7 @@ from cloudless.core.external_access.system_ports import (
 )
 from cloudless.core.identity.trusted_coordinators import list_coordinators
 from cloudless.core.model import CoordinatorRecord, NodeInfo, Placement, PortProtocol, WorkloadRecord
+from cloudless.core.network.console.publication import list_console_nodes
 from cloudless.core.network.settings import is_proxy_node, network_of
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.scheduling.node_affinity import matches_term
@@ -114,6 +115,7 @@ def _list_ports(view: View) -> tuple[list[NeededPort], list[NeededPort]]:
     enrolled = (identity.name for identity in list_coordinators(view.identities) if not identity.revoked_at_ms)
     stopped = [CoordinatorRecord(id=name) for name in enrolled if name not in view.coordinators]
     always_needed = [*list_coordinator_ports(running, stopped, nodes), *list_agent_ports(nodes)]
+    always_needed += list_proxy_ports({node.id: node.info for node in list_console_nodes(view) if node.info})
     return always_needed, list(_list_proxy_ports(view, nodes))
 
 

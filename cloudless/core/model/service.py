@@ -185,6 +185,7 @@ class NodeNetwork(Evolving):
     - `addresses` lists the source addresses, other than the advertised address, that the node uses to reach other
       nodes.
     - `plain` means that the node has no packet filter rules at all.
+    - `console_host` is the host name at which the proxy serves the console with a certificate.
     """
 
     kernel_fault: str = ""
@@ -196,6 +197,7 @@ class NodeNetwork(Evolving):
     firewall_cures: tuple[str, ...] = ()
     addresses: tuple[str, ...] = ()
     plain: bool = False
+    console_host: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

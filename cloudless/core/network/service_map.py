@@ -129,6 +129,19 @@ class ProxyCertificate(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ProxyConsole(Evolving):
+    """The route of the published console. A node that is not a coordinator host receives only `host`.
+
+    `upstreams` are the HTTP addresses of the coordinators, and `roots` the PEM certificates of their CAs.
+    """
+
+    host: str
+    upstreams: tuple[str, ...] = ()
+    roots: tuple[str, ...] = ()
+    certificate: ProxyCertificate | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ProxySecrets(Evolving):
     """Secret data that is sent only to nodes that run a proxy.
 
@@ -139,3 +152,4 @@ class ProxySecrets(Evolving):
     certificates: tuple[ProxyCertificate, ...] = ()
     challenges: Mapping[str, str] = field(default_factory=dict)
     logins: Mapping[str, str] = field(default_factory=dict, repr=False)
+    console: ProxyConsole | None = None

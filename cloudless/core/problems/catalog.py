@@ -43,6 +43,9 @@ _COORDINATORS = (
     ProblemKind("few-voters", WARNING, "The cluster has one or two voters and cannot tolerate a failure.", True),
     ProblemKind("etcd-full", CRITICAL, "etcd has too little free space, so writes from users are rejected."),
     ProblemKind("notification-failing", ERROR, "The last notification or heartbeat to a destination has failed."),
+    ProblemKind("console-unavailable", ERROR, "The console is published, but no node serves it."),
+    ProblemKind("console-degraded", WARNING,
+        "A coordinator host does not serve the published console, or the console's certificate needs attention."),
     ProblemKind("etcd-error", ERROR, "The etcd member of the responding coordinator reports an error or an alarm."),
     ProblemKind("unreadable-records", WARNING, "Records in etcd cannot be decoded and are ignored.", True),
 )

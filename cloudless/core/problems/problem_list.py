@@ -129,6 +129,10 @@ def list_problems(
         *find_backup_problems(view, observed, now_ms),
         *_find_volume_backup_problems(view, now_ms, may_see),
     ]
+    if view.entries_of(Kind.PUBLISHED_CONSOLE) and not restricted:
+        from cloudless.core.problems.console_problems import find_console_problems
+
+        problems += find_console_problems(view, now_ms)
     if uses_standbys(view):  # other clusters do not load the standby code
         from cloudless.core.problems.standby_problems import find_standby_problems
 

@@ -5842,6 +5842,7 @@ class NodeNetwork(_message.Message):
     FIREWALL_CURES_FIELD_NUMBER: _builtins.int
     ADDRESSES_FIELD_NUMBER: _builtins.int
     PLAIN_FIELD_NUMBER: _builtins.int
+    CONSOLE_HOST_FIELD_NUMBER: _builtins.int
     kernel_fault: _builtins.str
     """The error that affects service addresses, private ports and published ports."""
     names_fault: _builtins.str
@@ -5851,6 +5852,8 @@ class NodeNetwork(_message.Message):
     https_port: _builtins.int
     plain: _builtins.bool
     """Whether the node has no network rules at all. `kernel_fault` gives the reason."""
+    console_host: _builtins.str
+    """The host name at which the node's proxy serves the console with a certificate. Since 0.11."""
     @_builtins.property
     def port_faults(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The error for each published port, with keys such as "5432/tcp"."""
@@ -5875,10 +5878,11 @@ class NodeNetwork(_message.Message):
         firewall_cures: _abc.Iterable[_builtins.str] | None = ...,
         addresses: _abc.Iterable[_builtins.str] | None = ...,
         plain: _builtins.bool = ...,
+        console_host: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "firewall_cures", b"firewall_cures", "http_port", b"http_port", "https_port", b"https_port", "kernel_fault", b"kernel_fault", "names_fault", b"names_fault", "plain", b"plain", "port_faults", b"port_faults", "proxy_fault", b"proxy_fault"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "console_host", b"console_host", "firewall_cures", b"firewall_cures", "http_port", b"http_port", "https_port", b"https_port", "kernel_fault", b"kernel_fault", "names_fault", b"names_fault", "plain", b"plain", "port_faults", b"port_faults", "proxy_fault", b"proxy_fault"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -606,26 +606,63 @@ class ProxySecrets(_message.Message):
     CERTIFICATES_FIELD_NUMBER: _builtins.int
     CHALLENGES_FIELD_NUMBER: _builtins.int
     LOGINS_FIELD_NUMBER: _builtins.int
+    CONSOLE_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def certificates(self) -> _containers.RepeatedCompositeFieldContainer[Global___ProxyCertificate]: ...
     @_builtins.property
     def challenges(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
     def logins(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def console(self) -> Global___ProxyConsole: ...
     def __init__(
         self,
         *,
         certificates: _abc.Iterable[Global___ProxyCertificate] | None = ...,
         challenges: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         logins: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        console: Global___ProxyConsole | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["console", b"console"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "challenges", b"challenges", "logins", b"logins"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "challenges", b"challenges", "console", b"console", "logins", b"logins"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ProxySecrets: _TypeAlias = ProxySecrets  # noqa: Y015
+
+@_typing.final
+class ProxyConsole(_message.Message):
+    """The route of the published console. A node that is not a coordinator host receives only `host`. Since 0.11."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HOST_FIELD_NUMBER: _builtins.int
+    UPSTREAMS_FIELD_NUMBER: _builtins.int
+    ROOTS_FIELD_NUMBER: _builtins.int
+    CERTIFICATE_FIELD_NUMBER: _builtins.int
+    host: _builtins.str
+    @_builtins.property
+    def upstreams(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def roots(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def certificate(self) -> Global___ProxyCertificate: ...
+    def __init__(
+        self,
+        *,
+        host: _builtins.str = ...,
+        upstreams: _abc.Iterable[_builtins.str] | None = ...,
+        roots: _abc.Iterable[_builtins.str] | None = ...,
+        certificate: Global___ProxyCertificate | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "host", b"host", "roots", b"roots", "upstreams", b"upstreams"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProxyConsole: _TypeAlias = ProxyConsole  # noqa: Y015
 
 @_typing.final
 class ProxyCertificate(_message.Message):

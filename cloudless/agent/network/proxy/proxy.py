@@ -82,6 +82,7 @@ class Proxy:
         self._written_files: dict[str, dict[str, str]] = {}
         self._fault = ""
         self._ports = (0, 0)
+        self._console_host = ""
 
     async def apply(self, services: ServiceMap, secrets: ProxySecrets) -> None:
         plan = plan_proxy(services, secrets, self._node_id)
@@ -111,7 +112,13 @@ class Proxy:
                 self._settled.set()
 
     def describe(self, status: NodeNetwork) -> NodeNetwork:
-        return replace(status, proxy_fault=self._fault, http_port=self._ports[0], https_port=self._ports[1])
+        return replace(
+            status,
+            proxy_fault=self._fault,
+            http_port=self._ports[0],
+            https_port=self._ports[1],
+            console_host=self._console_host,
+        )
 
     def list_conditions(self) -> list[NodeCondition]:
         return self._conditions
@@ -190,9 +197,9 @@ class Proxy:
         self.health.error = "" if any(self._supervisor.ports) else fault  # a running proxy serves the other routes
         if fault and fault != self._fault:
             logger.warning("proxy: {}", fault)
-        status = (fault, self._supervisor.ports, self._supervisor.conditions)
-        if status != (self._fault, self._ports, self._conditions):
-            self._fault, self._ports, self._conditions = status
+        status = (fault, self._supervisor.ports, self._supervisor.conditions, self._supervisor.console_host)
+        if status != (self._fault, self._ports, self._conditions, self._console_host):
+            self._fault, self._ports, self._conditions, self._console_host = status
             self._on_changed()
 
 

@@ -23,7 +23,7 @@ from cloudless.agent.network.server_outages import ServerHealth
 from cloudless.core.model import NodeCondition
 from cloudless.core.network.proxy.caddy_config_snippets import Json, ProxyPorts
 from cloudless.core.network.proxy.config import HANDOVER_S, build_apps
-from cloudless.core.network.proxy.served_routes import Item
+from cloudless.core.network.proxy.served_routes import Item, find_console_host
 from cloudless.errors import HostNotReady
 
 STOP_GRACE_S = 5.0
@@ -54,6 +54,10 @@ class Supervisor:
     @property
     def ports(self) -> tuple[int, int]:
         return (self._caddy.metadata.http_port, self._caddy.metadata.https_port) if self._caddy else (0, 0)
+
+    @property
+    def console_host(self) -> str:
+        return find_console_host(self._loaded) if self._caddy else ""
 
     async def serve(self, plan: tuple[Item, ...], names_port: int) -> str:
         """Load the proxy configuration into Caddy. Return a message that describes any rejected items.

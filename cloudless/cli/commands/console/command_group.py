@@ -13,7 +13,17 @@ from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import is_given, text_only
 
 _PACKAGE = "cloudless.cli.commands.console"
-_COMMANDS: dict[str, tuple[str, str]] = {}
+_COMMANDS: dict[str, tuple[str, str]] = {
+    "publish": (
+        f"{_PACKAGE}.address:publish",
+        "Publish the console at https://HOST, so that users can sign in without the CLI.",
+    ),
+    "status": (
+        f"{_PACKAGE}.address:status",
+        "Show the address of the published console, its certificate and the nodes that serve it.",
+    ),
+    "unpublish": (f"{_PACKAGE}.address:unpublish", "Make the console private again."),
+}
 
 
 class _ConsoleGroup(Command, LazyGroup):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
 from typing import NamedTuple
 
 from loguru import logger
@@ -14,6 +15,8 @@ from loguru import logger
 from cloudless.coordinator.agents.proxy_secrets import ProxySecretsBuilder, affects_proxy_secrets
 from cloudless.core import keys
 from cloudless.core.keys import Kind
+from cloudless.core.network.console.publication import list_console_nodes
+from cloudless.core.network.service_map import ProxySecrets
 from cloudless.core.network.settings import is_proxy_node, network_of
 from cloudless.core.state import Applied, View
 from cloudless.errors import CloudlessError
@@ -48,16 +51,22 @@ class SecretsSource:
         self._clock = clock
         self._changed = asyncio.Event()
         self._current: EncodedSecrets | None = None
+        self._with_console = self._console_only = EncodedSecrets()
 
     def find_for(self, node_id: str) -> EncodedSecrets | None:
         """Return the certificates and credentials for a node's HTTP proxy, or None if they are not available yet.
 
-        The result is empty unless the node is a proxy node.
+        The result is empty unless the node is a proxy node or serves the published console.
         """
         node = self._view.nodes.get(node_id)
         if keys.NETWORK in self._view.quarantined or keys.node_spec(node_id) in self._view.quarantined:
             return None
-        return self._current if node and is_proxy_node(node, network_of(self._view)) else EncodedSecrets()
+        is_proxy = node is not None and is_proxy_node(node, network_of(self._view))
+        if all(console_node.id != node_id for console_node in list_console_nodes(self._view)):
+            return self._current if is_proxy else EncodedSecrets()
+        if self._current is None:
+            return None
+        return self._with_console if is_proxy else self._console_only
 
     def on_applied(self, applied: Applied) -> None:
         repaired = self._current is not None and self._current.unsure and not self._has_unreadable_records()
@@ -71,6 +80,7 @@ class SecretsSource:
             self._changed.clear()
             try:
                 built = await self._builder.build(self._view)
+                console = self._builder.build_console(self._view)
             except CloudlessError as error:
                 logger.debug(
                     "cannot update the secrets that are sent to the ingress proxies, so the proxies keep their "
@@ -80,11 +90,16 @@ class SecretsSource:
                 await self._clock.sleep(RETRY_S)
                 continue
             if not self._changed.is_set():
-                encoded = to_message(built, pb.ProxySecrets).SerializeToString(deterministic=True)
-                self._current = EncodedSecrets(encoded, self._has_unreadable_records())
+                self._current = self._encode(built)
+                self._with_console = self._encode(replace(built, console=console)) if console else self._current
+                self._console_only = self._encode(ProxySecrets(challenges=built.challenges, console=console))
                 on_built()
             await self._clock.sleep(REBUILD_INTERVAL_S)
             await self._changed.wait()
+
+    def _encode(self, secrets: ProxySecrets) -> EncodedSecrets:
+        encoded = to_message(secrets, pb.ProxySecrets).SerializeToString(deterministic=True)
+        return EncodedSecrets(encoded, self._has_unreadable_records())
 
     def _has_unreadable_records(self) -> bool:
         return any(parsed and parsed.kind in _SOURCE_KINDS for parsed in map(keys.parse, self._view.quarantined))

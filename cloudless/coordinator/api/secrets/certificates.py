@@ -59,7 +59,7 @@ class CertificateHandlers:
 
     async def SetCertificate(self, request: pb.SetCertificateRequest, context: Any) -> pb.SetCertificateResponse:
         namespace, name = _parse_certificate_ref(request.namespace, request.name)
-        certificate = _read_certificate(request)
+        certificate = read_pem_fields({"chain": request.chain}, request.private_key)
         store_key = keys.own_certificate(namespace, name)
 
         def decide(view: View) -> WriteDecision:
@@ -143,8 +143,9 @@ def _parse_certificate_ref(namespace: str, name: str) -> tuple[str, str]:
     return values["namespace"], name
 
 
-def _read_certificate(request: pb.SetCertificateRequest) -> ServerCertificate:
-    pem_fields = {"chain": request.chain} | ({"private_key": request.private_key} if request.private_key else {})
+def read_pem_fields(chain_fields: dict[str, str], private_key: str) -> ServerCertificate:
+    """Parse the certificate of a request. `chain_fields` maps field names to PEM text. Raises InvalidSpec."""
+    pem_fields = chain_fields | ({"private_key": private_key} if private_key else {})
     message = f"exceeds the limit of {PEM_LENGTH_MAX} characters"
     if problems := [Problem(field, message) for field, text in pem_fields.items() if len(text) > PEM_LENGTH_MAX]:
         raise InvalidSpec(problems)
@@ -153,11 +154,11 @@ def _read_certificate(request: pb.SetCertificateRequest) -> ServerCertificate:
 
 def _list_certificates(view: View, now_ms: int) -> Iterator[pb.CertificateInfo]:
     statuses = list_certificate_statuses(view, now_ms)
-    yield from (_to_message([status]) for status in statuses if not status.name)
+    yield from (build_certificate_info([status]) for status in statuses if not status.name)
     for custom in list_custom(view):
         served = [status for status in statuses if (status.namespace, status.name) == (custom.namespace, custom.name)]
         info = (
-            _to_message(served)
+            build_certificate_info(served)
             if served
             else _to_unused_message(custom.namespace, custom.name, CertificateSource.OWN, custom.chain)
         )
@@ -168,7 +169,7 @@ def _list_certificates(view: View, now_ms: int) -> Iterator[pb.CertificateInfo]:
             yield _to_unused_message("", issued.host, CertificateSource.ACME, issued.chain)
 
 
-def _to_message(statuses: list[CertificateStatus]) -> pb.CertificateInfo:
+def build_certificate_info(statuses: list[CertificateStatus]) -> pb.CertificateInfo:
     first = statuses[0]
     return pb.CertificateInfo(
         namespace=first.namespace,

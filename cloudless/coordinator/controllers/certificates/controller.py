@@ -20,6 +20,7 @@ from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.keys import Kind
 from cloudless.core.network.certificates.renewal_and_cleanup import plan_maintenance
 from cloudless.core.network.certificates.tls_hosts import TlsHost, map_tls_hosts
+from cloudless.core.network.console.publication import CONSOLE_NAMESPACE
 from cloudless.core.state import Applied
 from cloudless.errors import Fenced
 
@@ -31,6 +32,7 @@ SCAN_INTERVAL_MIN_S = 0.05
 
 class _Attempt(NamedTuple):
     issuer: str
+    for_console: bool
     task: asyncio.Task[None]
 
 
@@ -78,7 +80,9 @@ class RouteCertificateController:
         hosts = map_tls_hosts(view)
         self._running = {host: running for host, running in self._running.items() if not running.task.done()}
         for host, attempt in self._running.items():
-            if host in hosts and hosts[host].issuer != attempt.issuer:
+            # An order is discarded when its host name passes to or from the console.
+            is_discarded = attempt.for_console != (host in hosts and hosts[host].namespace == CONSOLE_NAMESPACE)
+            if is_discarded or (host in hosts and hosts[host].issuer != attempt.issuer):
                 attempt.task.cancel()
         upkeep = plan_maintenance(view, hosts, self._running, now_ms)
         delay_s = (upkeep.next_poll_ms - now_ms) / 1000
@@ -88,7 +92,7 @@ class RouteCertificateController:
             elif sum(running.issuer == tls_host.issuer for running in self._running.values()) < CONCURRENT_ATTEMPTS_MAX:
                 task = group.create_task(self._attempt(issuance, tls_host), name="certificate")
                 task.add_done_callback(lambda _: self._changed.set())
-                self._running[tls_host.host] = _Attempt(tls_host.issuer, task)
+                self._running[tls_host.host] = _Attempt(tls_host.issuer, tls_host.namespace == CONSOLE_NAMESPACE, task)
         await commit_changes(committer, self._dependencies.replica, upkeep.changes)
         return delay_s
 

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import UTC, datetime
 
 from cloudless.core import keys
-from cloudless.core.model import CertificateChain, IssuedCertificate, OwnCertificate
+from cloudless.core.model import CertificateChain, ClaimsMark, IssuedCertificate, OwnCertificate
 from cloudless.core.network.certificates.certificate_catalog import find_issued, list_custom, plan_put, unchanged
 from cloudless.core.network.certificates.clock_skew import is_not_yet_valid
 from cloudless.core.network.certificates.issuance import MINUTE_MS, allowed_from_ms, request_renewal
 from cloudless.core.network.certificates.status import find_order_blocker
 from cloudless.core.network.certificates.tls_hosts import TlsHost, map_tls_hosts
-from cloudless.core.plan import Change
+from cloudless.core.network.console.publication import list_reserved_hosts
+from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
 
@@ -40,8 +42,14 @@ def require_current(chain: CertificateChain, now_ms: int) -> None:
 def plan_storing(view: View, record: OwnCertificate) -> Change | None:
     """Return the change that stores a custom certificate, or None if it is already stored.
 
-    Raises Conflict if the stored record is unreadable or the namespace has reached its limit.
+    Raises Conflict if the stored record is unreadable, the namespace has reached its limit, or the certificate is valid
+    for the published console.
     """
+    if reserved := [host for host in list_reserved_hosts(view) if host in record.chain.hosts]:
+        raise Conflict(
+            f"cannot store a certificate for {reserved[0]}, because it would be valid for the published console",
+            hint="use a certificate without this name, or ask an admin to move the console to another host name",
+        )
     if keys.own_certificate(record.namespace, record.name) in view.quarantined:
         raise Conflict(f"the stored certificate {record.name} cannot be read", hint="see `cloudless cluster status`")
     existing = {
@@ -52,7 +60,13 @@ def plan_storing(view: View, record: OwnCertificate) -> Change | None:
         raise Conflict(message, hint=f"delete unused certificates; {_LIST_HINT}")
     if record.name in existing and existing[record.name].chain.pem == record.chain.pem:
         return None
-    return plan_put(view, record, f"store certificate {record.namespace}/{record.name}")
+    change = plan_put(view, record, f"store certificate {record.namespace}/{record.name}")
+    # If the console is being published concurrently, the request that commits second is evaluated again.
+    return replace(
+        change,
+        puts=(*change.puts, PutRecord(keys.CLAIMS, ClaimsMark())),
+        preconditions=(*change.preconditions, unchanged(view, keys.CLAIMS)),
+    )
 
 
 def plan_deletion(view: View, namespace: str, name: str) -> Change:

@@ -15,6 +15,7 @@ from cloudless.core.network.certificates.certificate_catalog import INTERNAL, ac
 from cloudless.core.network.certificates.clock_skew import is_not_yet_valid
 from cloudless.core.network.certificates.issuance import DAY_MS, MINUTE_MS, next_try_ms, order_at
 from cloudless.core.network.certificates.tls_hosts import CertificateSource, TlsHost, find_served, map_tls_hosts
+from cloudless.core.network.console.publication import CONSOLE_NAMESPACE, list_console_nodes
 from cloudless.core.network.settings import is_proxy_node, network_of
 from cloudless.core.state.cluster_view import View
 
@@ -88,12 +89,12 @@ def find_certificate_status(view: View, host: str, now_ms: int) -> CertificateSt
     `host` must be spelled as it is in the routes.
     """
     tls_host = map_tls_hosts(view).get(host)
-    return _describe(view, tls_host, now_ms) if tls_host is not None else None
+    return describe_certificate(view, tls_host, now_ms) if tls_host is not None else None
 
 
 def list_certificate_statuses(view: View, now_ms: int) -> list[CertificateStatus]:
     """Return the certificate status of every host that is served over TLS, sorted by host."""
-    return [_describe(view, tls_host, now_ms) for tls_host in map_tls_hosts(view).values()]
+    return [describe_certificate(view, tls_host, now_ms) for tls_host in map_tls_hosts(view).values()]
 
 
 def find_order_blocker(view: View, tls_host: TlsHost, now_ms: int) -> OrderBlocker | None:
@@ -121,17 +122,20 @@ def find_order_blocker(view: View, tls_host: TlsHost, now_ms: int) -> OrderBlock
             "set CLOUDLESS_TLS_ENABLED=true for coordinators and agents, or set `tls: internal` on the route",
         )
     waited_ms = now_ms - (record.waiting_since_ms or now_ms)
-    return _find_proxy_blocker(view, patient=record.chain is None and waited_ms < PROXY_START_WAIT_MS)
+    return _find_proxy_blocker(view, tls_host, patient=record.chain is None and waited_ms < PROXY_START_WAIT_MS)
 
 
-def _find_proxy_blocker(view: View, *, patient: bool) -> OrderBlocker | None:
+def _find_proxy_blocker(view: View, tls_host: TlsHost, *, patient: bool) -> OrderBlocker | None:
     """Return the reason why the proxies cannot respond to an ACME challenge yet, if there is one.
 
     A failed proxy does not block the order, because the host name may not point to it. A starting proxy may never
     finish starting, so it blocks the order only if `patient` is true.
     """
     settings = network_of(view)
-    proxy_nodes = (node for node in view.nodes.values() if node.reachable and is_proxy_node(node, settings))
+    if tls_host.namespace == CONSOLE_NAMESPACE:
+        proxy_nodes = [node for node in list_console_nodes(view) if node.reachable]
+    else:
+        proxy_nodes = [node for node in view.nodes.values() if node.reachable and is_proxy_node(node, settings)]
     reports = {
         node.id: node.info.network for node in proxy_nodes if node.info is not None and node.info.network is not None
     }
@@ -158,7 +162,7 @@ def _find_proxy_blocker(view: View, *, patient: bool) -> OrderBlocker | None:
     return None
 
 
-def _describe(view: View, tls_host: TlsHost, now_ms: int) -> CertificateStatus:
+def describe_certificate(view: View, tls_host: TlsHost, now_ms: int) -> CertificateStatus:
     status = CertificateStatus(host=tls_host.host, namespace=tls_host.namespace, source=tls_host.source)
     served = find_served(view, tls_host)
     if served is not None and served.chain is not None:

@@ -9,8 +9,9 @@ from collections import defaultdict
 from dataclasses import dataclass
 from enum import Enum
 
-from cloudless.core.model import IssuedCertificate, OwnCertificate, RouteTls
+from cloudless.core.model import IssuedCertificate, OwnCertificate, PublishedConsole, RouteTls
 from cloudless.core.network.certificates.certificate_catalog import INTERNAL, find_issued, list_custom
+from cloudless.core.network.console.publication import CONSOLE_NAMESPACE, find_published_console, list_reserved_hosts
 from cloudless.core.network.settings import network_of
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.urls import ANY_HOST
@@ -52,14 +53,14 @@ class TlsHost:
 
 
 def map_tls_hosts(view: View) -> dict[str, TlsHost]:
-    """Return all host names that ingress routes serve over TLS, in alphabetical order."""
+    """Return all host names that ingress routes and the console serve over TLS, in alphabetical order."""
     directory = network_of(view).acme_directory or LETS_ENCRYPT
     stored: dict[tuple[str, str], list[OwnCertificate]] = defaultdict(list)
     for certificate in list_custom(view):
         for name in certificate.chain.hosts:
             stored[certificate.namespace, name].append(certificate)
     tls_hosts = {}
-    for host, (namespace, tls) in sorted(_map_routed(view).items()):
+    for host, (namespace, tls) in _map_routed(view).items():
         matching = (*stored[namespace, host], *stored[namespace, "*." + host.partition(".")[2]])
         custom = max(matching, key=lambda candidate: candidate.chain.not_after_ms, default=None)
         if tls is RouteTls.INTERNAL:
@@ -68,7 +69,18 @@ def map_tls_hosts(view: View) -> dict[str, TlsHost]:
             tls_hosts[host] = TlsHost(host, namespace, directory if can_validate(directory, host) else INTERNAL)
         elif tls is not RouteTls.NONE:
             tls_hosts[host] = TlsHost(host, namespace, own=custom)
-    return tls_hosts
+    if console := find_published_console(view):
+        tls_hosts[console.host] = build_console_tls_host(view, console)
+    return dict(sorted(tls_hosts.items()))
+
+
+def build_console_tls_host(view: View, console: PublishedConsole) -> TlsHost:
+    if console.tls is RouteTls.OWN:
+        own = next((custom for custom in list_custom(view) if custom.namespace == CONSOLE_NAMESPACE), None)
+        return TlsHost(console.host, CONSOLE_NAMESPACE, own=own)
+    directory = network_of(view).acme_directory or LETS_ENCRYPT
+    uses_acme = console.tls is RouteTls.AUTO and can_validate(directory, console.host)
+    return TlsHost(console.host, CONSOLE_NAMESPACE, directory if uses_acme else INTERNAL)
 
 
 def find_served(view: View, tls_host: TlsHost) -> IssuedCertificate | OwnCertificate | None:
@@ -108,4 +120,6 @@ def _map_routed(view: View) -> dict[str, tuple[str, RouteTls]]:
                 namespace, tls = hosts.get(host, (workload.record.namespace, route.tls))
                 if namespace == workload.record.namespace:
                     hosts[host] = namespace, max(tls, route.tls, key=_STRICTNESS.index)
+    for reserved in list_reserved_hosts(view):
+        hosts.pop(reserved, None)
     return hosts

@@ -13,6 +13,7 @@ from cloudless.core.text.urls import wildcard_of
 if TYPE_CHECKING:
     from cloudless.core.state.cluster_view import Node, View
 
+LEVEL = "0.11"
 CONSOLE_NAMESPACE = "(console)"
 """The owner of the console's certificate. No real namespace can have this name."""
 HTTPS_PORT = 443
@@ -42,6 +43,12 @@ def list_console_nodes(view: View) -> list[Node]:
     """Return the nodes that serve the console. Only these nodes receive its private key."""
     console = find_published_console(view)
     return [view.nodes[node.id] for node in console.nodes if _is_still_valid(view, node)] if console else []
+
+
+def list_proxy_hosts(view: View) -> list[str]:
+    """Return the addresses of the hosts whose proxies forward the console's requests to the coordinators."""
+    console = find_published_console(view)
+    return [node.host for node in console.nodes] if console else []
 
 
 def find_active_identity(view: View, kind: IdentityKind, name: str) -> IdentityRecord | None:

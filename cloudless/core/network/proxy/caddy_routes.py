@@ -24,7 +24,7 @@ _HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'+.^_`|~-]+")
 _LOGIN = re.compile(r"^([^:\n]+):(\$2\S+)\s*$", re.MULTILINE)
 _ADDRESS = re.compile(r"(?:(https?)://)?([^/?#]+)(.*)")
 _NOT_FOUND = page(404, "Not Found: no route has this host and path")
-_TO_HTTPS = redirect("https://{http.request.host}" + PORT_SUFFIXES["https"] + "{http.request.uri}")
+TO_HTTPS = redirect("https://{http.request.host}" + PORT_SUFFIXES["https"] + "{http.request.uri}")
 
 
 def build_routes(routes: Sequence[ServedRoute], *, secure: bool, trusts_proxies: bool) -> list[Json]:
@@ -36,8 +36,8 @@ def build_routes(routes: Sequence[ServedRoute], *, secure: bool, trusts_proxies:
 
     def handle(served: ServedRoute, path: str) -> list[Json]:
         if trusts_proxies and not _allows_http(served.route):
-            return [subroute(when(CLIENT_USED_HTTP, _TO_HTTPS)), *_serve(served, path, hosts)]
-        return [*_serve(served, path, hosts)] if secure or _allows_http(served.route) else [_TO_HTTPS]
+            return [subroute(when(CLIENT_USED_HTTP, TO_HTTPS)), *_serve(served, path, hosts)]
+        return [*_serve(served, path, hosts)] if secure or _allows_http(served.route) else [TO_HTTPS]
 
     def handle_host(paths: dict[str, ServedRoute]) -> list[Json]:
         longest_first = sorted(filter(None, paths), key=len, reverse=True)

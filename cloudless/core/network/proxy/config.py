@@ -26,12 +26,13 @@ from cloudless.core.network.proxy.caddy_config_snippets import (
     when,
 )
 from cloudless.core.network.proxy.caddy_routes import HOST, build_routes, exact_first
+from cloudless.core.network.proxy.console_route import build_console_route
 from cloudless.core.network.proxy.forwarding_headers import build_client_routes, build_server_options
 from cloudless.core.network.proxy.request_log import ACCESS_LOGGER, REQUEST_LOG_CONFIG
 from cloudless.core.network.proxy.request_paths import build_escape_route
 from cloudless.core.network.proxy.reverse_proxy_handlers import build_forwarders
 from cloudless.core.network.proxy.served_routes import Item, LoadBalancers, ServedRoute
-from cloudless.core.network.service_map import ProxyCertificate
+from cloudless.core.network.service_map import ProxyCertificate, ProxyConsole
 from cloudless.core.text.urls import ANY_HOST
 
 HANDOVER_S = 2
@@ -80,7 +81,13 @@ def build_apps(plan: Sequence[Item], ports: ProxyPorts) -> Json:
     routes = [item for item in plan if isinstance(item, ServedRoute)]
     certificates = [item for item in plan if isinstance(item, ProxyCertificate)]
     balancers = next((item for item in plan if isinstance(item, LoadBalancers)), LoadBalancers())
-    plain, secure = (_server(routes, balancers, ports, secure=is_secure) for is_secure in (False, True))
+    console = next((item for item in plan if isinstance(item, ProxyConsole)), None)
+    if console and console.certificate:
+        certificates.append(console.certificate)
+    policies = _policies(certificates, routes)
+    if console and not console.certificate:
+        policies.insert(0, {"match": {"sni": [console.host]}, **_DROP})
+    plain, secure = (_server(routes, console, balancers, ports, secure=is_secure) for is_secure in (False, True))
     loaded = [
         {"certificate": certificate.chain, "key": certificate.key, "tags": [_tag(certificate)]}
         for certificate in certificates
@@ -88,7 +95,7 @@ def build_apps(plan: Sequence[Item], ports: ProxyPorts) -> Json:
     return {
         "http": {
             "shutdown_delay": f"{HANDOVER_S}s",
-            "servers": {"http": plain, "https": secure | {"tls_connection_policies": _policies(certificates, routes)}},
+            "servers": {"http": plain, "https": secure | {"tls_connection_policies": policies}},
         },
         "tls": {
             "certificates": {"load_pem": loaded},
@@ -118,7 +125,15 @@ def build_config(apps: Json, descriptors: Sequence[int], note: Json) -> Json:
     }
 
 
-def _server(routes: list[ServedRoute], balancers: LoadBalancers, ports: ProxyPorts, *, secure: bool) -> Json:
+def _server(
+    routes: list[ServedRoute],
+    console: ProxyConsole | None,
+    balancers: LoadBalancers,
+    ports: ProxyPorts,
+    *,
+    secure: bool,
+) -> Json:
+    may_be_secure = secure or bool(balancers.trusted_proxies)
     return {
         "automatic_https": {"disable": True},
         "protocols": ["h1", "h2" if secure else "h2c"],
@@ -129,6 +144,7 @@ def _server(routes: list[ServedRoute], balancers: LoadBalancers, ports: ProxyPor
             _CHALLENGE,
             _HEALTH,
             *build_client_routes(ports, secure=secure),
+            *([build_console_route(console, may_be_secure=may_be_secure)] if console else []),
             build_escape_route(),
             *build_routes(routes, secure=secure, trusts_proxies=bool(balancers.trusted_proxies)),
         ],

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from cloudless.core.model import Route
 from cloudless.core.network.dns.domains import upstream_name
-from cloudless.core.network.service_map import MappedTask, ProxyCertificate, ProxySecrets, ServiceMap
+from cloudless.core.network.service_map import MappedTask, ProxyCertificate, ProxyConsole, ProxySecrets, ServiceMap
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,7 +35,7 @@ class LoadBalancers:
     proxy_protocol_from: tuple[str, ...] = ()
 
 
-Item = ServedRoute | ProxyCertificate | LoadBalancers
+Item = ServedRoute | ProxyCertificate | ProxyConsole | LoadBalancers
 """A part of the plan that Caddy can reject independently.
 
 A plan is a tuple of items. An empty plan needs no proxy.
@@ -44,7 +44,8 @@ A plan is a tuple of items. An empty plan needs no proxy.
 
 def plan_proxy(services: ServiceMap, secrets: ProxySecrets, node_id: str) -> tuple[Item, ...]:
     """Return the routes and certificates that this node serves, and the load balancers that it trusts."""
-    if not any(node.id == node_id and node.proxy for node in services.nodes):
+    node = next((node for node in services.nodes if node.id == node_id), None)
+    if node is None:
         return ()
     routes = tuple(
         ServedRoute(
@@ -53,13 +54,27 @@ def plan_proxy(services: ServiceMap, secrets: ProxySecrets, node_id: str) -> tup
             upstream=upstream_name(services.domain, service.namespace, service.name, route.port),
             logins=secrets.logins.get(f"{service.namespace}/{route.basic_auth}", ""),
         )
-        for service in services.services
+        for service in (services.services if node.proxy else ())
         for route in service.routes
     )
     balancers = LoadBalancers(
         trusted_proxies=services.trusted_proxies, proxy_protocol_from=services.proxy_protocol_from
     )
-    return (*routes, *secrets.certificates, balancers) if routes else ()
+    console = (_prefer_local_coordinator(secrets.console, node.host),) if secrets.console else ()
+    is_needed = routes or (secrets.console and secrets.console.upstreams)
+    return (*console, *routes, *secrets.certificates, balancers) if is_needed else ()
+
+
+def _prefer_local_coordinator(console: ProxyConsole, host: str) -> ProxyConsole:
+    upstreams = sorted(console.upstreams, key=lambda address: address.rpartition(":")[0].strip("[]") != host)
+    return replace(console, upstreams=tuple(upstreams))
+
+
+def find_console_host(plan: tuple[Item, ...]) -> str:
+    """Return the host name at which a plan serves the console with a certificate, or ""."""
+    return next(
+        (item.host for item in plan if isinstance(item, ProxyConsole) and item.upstreams and item.certificate), ""
+    )
 
 
 def is_drained(services: ServiceMap, node_id: str) -> bool:
@@ -98,16 +113,20 @@ def disable_rejected(plan: tuple[Item, ...], refused: list[Item]) -> tuple[Item,
     A rejected certificate is removed. A rejected route stays in the plan and responds with 503, because otherwise a
     route without authentication could receive its requests.
     """
-    return tuple(
-        replace(item, refused=True) if isinstance(item, ServedRoute) and item in refused else item
-        for item in plan
-        if isinstance(item, ServedRoute) or item not in refused
-    )
+    return tuple(filter(None, (_disable(item) if item in refused else item for item in plan)))
+
+
+def _disable(item: Item) -> Item | None:
+    if isinstance(item, ProxyConsole):
+        return ProxyConsole(host=item.host)
+    return replace(item, refused=True) if isinstance(item, ServedRoute) else None
 
 
 def describe_item(item: Item) -> str:
     if isinstance(item, ServedRoute):
         return f"the route of workload {item.owner} for {', '.join(item.route.hosts)}"
+    if isinstance(item, ProxyConsole):
+        return f"the route of the console for {item.host}"
     if isinstance(item, LoadBalancers):
         return "the settings for trusted proxies and the PROXY protocol"
     return f"the certificate for {', '.join(item.hosts)}"

@@ -1,0 +1,18 @@
+"""Report a published console that is not served by all coordinator hosts, or whose certificate is failing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from cloudless.core.cluster_problem import ClusterProblem
+from cloudless.core.network.console.status import ConsoleState, describe_console
+from cloudless.core.problems.catalog import build_problem
+from cloudless.core.state.cluster_view import View
+
+
+def find_console_problems(view: View, now_ms: int) -> Iterator[ClusterProblem]:
+    status = describe_console(view, now_ms)
+    if status.state in (ConsoleState.DEGRADED, ConsoleState.UNAVAILABLE):
+        state = status.state.value.lower()
+        message = f"the published console is {state}: {status.problem}"
+        yield build_problem(f"console-{state}", "", message, f"{status.hint[:1].upper()}{status.hint[1:]}.")
