@@ -29,6 +29,7 @@ export const SETTINGS_TABS = [
   // Users and sign-in
 
   // The console's address
+  { id: "address", title: "Address", view: "publish/address.js#addressTab", operation: "GET /v1/console/address" },
 
   // Integrations
   { id: "tokens", title: "Tokens", view: "integrations/tokens.js#tokensTab", operation: "GET /v1/tokens" },

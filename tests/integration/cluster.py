@@ -31,6 +31,7 @@ from typing import Any, Protocol, TypeVar
 import psutil
 from google.protobuf.message import Message
 
+from cloudless.adapters.caddy.process import kill_proxy
 from cloudless.adapters.etcd.admin_client import EtcdAdmin, HashKv, Member
 from cloudless.adapters.etcd.store import EtcdStore
 from cloudless.adapters.etcd_process.datadir import DataDir
@@ -39,6 +40,7 @@ from cloudless.adapters.etcd_process.pidfile import ProcessIdentity, find_orphan
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.host import procfs
 from cloudless.adapters.host.tmpfs_files import find_memory_dir, remove_files
+from cloudless.adapters.name_server.control_connection import stop_server
 from cloudless.adapters.process.attempt_directory import Attempt, State, kill_leftovers
 from cloudless.adapters.watchdog.client import FENCE_PROCESS_MARKER, PROCESS_MARKER
 from cloudless.cli.dev.processes import rss_mb, send
@@ -341,6 +343,9 @@ class LocalCluster:
         for process in self.agents:
             self.kill_tasks(process.name)
             self.clear_memory(process.name)
+            if "CADDY_BIN" in process.settings:
+                kill_proxy(process.data_dir)
+                stop_server(process.data_dir)
 
     def clear_memory(self, agent: str) -> None:
         """Remove what an agent keeps in a file system in memory, as a reboot does."""

@@ -4,6 +4,7 @@ from contextlib import closing
 
 import pytest
 
+from tests.integration.console.published import PublishedTeam
 from tests.integration.console.team import Team
 from tests.integration.console_page import chromium
 
@@ -17,5 +18,13 @@ def browser():
 @pytest.fixture
 def team(tmp_path_factory, binary, docker_daemon, browser):
     with closing(Team(tmp_path_factory.mktemp("team"), binary, docker_daemon, browser)) as team:
+        team.start()
+        yield team
+
+
+@pytest.fixture
+def published(tmp_path_factory, binary, docker_daemon, browser, caddy_binary):
+    root = tmp_path_factory.mktemp("published")
+    with closing(PublishedTeam(root, binary, docker_daemon, browser, caddy_binary)) as team:
         team.start()
         yield team

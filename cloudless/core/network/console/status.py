@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 
 from cloudless.core.model import NodeNetwork, PublishedConsole
+from cloudless.core.network.certificates.certificate_catalog import find_issued
 from cloudless.core.network.certificates.status import CertificateState, CertificateStatus, describe_certificate
 from cloudless.core.network.certificates.tls_hosts import CertificateSource, build_console_tls_host
 from cloudless.core.network.console.coordinator_hosts import list_candidates
@@ -71,6 +72,12 @@ def _describe_certificate(view: View, console: PublishedConsole, now_ms: int) ->
     status = describe_certificate(view, build_console_tls_host(view, console), now_ms)
     if status.source is CertificateSource.OWN and status.problem:
         return replace(status, hint="publish the console again with a new certificate")
+    issued = find_issued(view, console.host)
+    if issued and issued.order and status.problem and status.problem == issued.order.error:
+        hint = (
+            f"check that port 80 of {console.host} leads to the coordinator hosts; the order is retried automatically"
+        )
+        return replace(status, hint=hint)
     return status
 
 

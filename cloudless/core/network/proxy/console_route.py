@@ -12,7 +12,7 @@ from cloudless.core.network.proxy.caddy_routes import TO_HTTPS
 from cloudless.core.network.proxy.forwarding_headers import CLIENT_ADDRESS, CLIENT_USED_HTTP
 from cloudless.core.network.service_map import ProxyConsole
 
-_FORWARDED_PATHS = ["/", "/console", "/console/*", "/v1/*", "/auth/*"]
+_FORWARDED_PATHS = ["/", "/console", "/console/*", "/v1/*", "/auth/*", "/openapi.json"]
 _HEADERS = {"Host": ["{http.request.hostport}"], "Cloudless-Console-Client": [CLIENT_ADDRESS]}
 _HEALTH_CHECK = {"uri": "/livez?ready", "interval": "1s", "timeout": "3s"}
 _NO_COORDINATOR = page("{http.error.status_code}", "{http.error.status_text}: no coordinator is ready")
