@@ -22,6 +22,7 @@ export const PROJECT_TABS = [
   { id: "jobs", title: "Jobs", view: "jobs/tab.js#jobsTab" },
   { id: "secrets", title: "Secrets", view: "secrets/tab.js#secretsTab" },
   { id: "events", title: "Events", view: "projects/events.js#eventsTab" },
+  { id: "deploy", title: "Deploy", view: "deploy/editor.js#deployTab", operation: "PUT /v1/workloads" },
 ];
 
 // The tabs at #/settings/:tab.

@@ -51,7 +51,8 @@ from cloudless.core.compose.convert.inputs_and_outputs import Build, Conversion
 from cloudless.core.compose.plan.conversion import convert, require_accepted, select_services
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.inventory import list_missing_external_values, strip_missing_references
-from cloudless.core.compose.plan.manifests import Manifest, list_values
+from cloudless.core.compose.plan.manifests import Manifest
+from cloudless.core.compose.plan.metadata import build_deployment_record, merge_records
 from cloudless.core.compose.plan.observed_state import ObservedWorkload
 from cloudless.core.compose.plan.project_workloads import require_no_foreign_workload
 from cloudless.core.compose.project import Project
@@ -59,8 +60,6 @@ from cloudless.core.compose.project_identity import list_images
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.volume_claims import assign_claims
 from cloudless.core.model import ExecutorKind
-from cloudless.core.model.node import NODE_LABEL
-from cloudless.core.volumes.names import IMAGE_VOLUME
 from cloudless.errors import Conflict, InvalidSpec, NotFound, UserError
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyResult
@@ -219,38 +218,17 @@ class Deployment:
         Raises Conflict if a conflicting deployment has happened in the meantime, for example during a build.
         """
         origin = detect_origin(self.client, self.project.directory)
-        manifests = self.conversion.manifests.values()
-        folders = set(list_values(manifests, "volumes", "folder")) & set(list_values(manifests, "volumes", "claim"))
-        volumes = {name for manifest in manifests for name in _list_volume_names(manifest)} - folders
-        claims = {name: claim for name, claim in self.claims.items() if claim in volumes or claim in self._taken}
-        chosen = self._facts.host_path_node
-        pinned_nodes = {
-            ((manifest["spec"].get("placement") or {}).get("nodeSelector") or {}).get(NODE_LABEL)
-            for manifest in self.full_conversion.manifests.values()
-        }
+        images, node = list_images(self.project), self._facts.host_path_node
+        addition = build_deployment_record(self.desired, origin, images, self.claims, self._taken, node)
 
         def add_deployment(record: ProjectRecord) -> ProjectRecord:
             deployed = read_deployed_project(self.client, self.namespace, self.project.name)
             record = verify_record(self.client, self._choice, self.project, deployed, record)
-            merged = {**record.claims, **claims}
+            merged = {**record.claims, **addition.claims}
             has_other_claims = record.claims.items() - merged.items() or len(set(merged.values())) < len(merged)
             if has_other_claims or record.bind_mounts not in (self.record.bind_mounts, self.bind_mounts):
                 raise Conflict("another command deployed the project concurrently", hint="run the command again")
-            return replace(
-                record.add_origin(origin),
-                name=self.project.name,
-                images=list_images(self.project),
-                claims=merged,
-                volumes=record.volumes | volumes,
-                folders=record.folders | folders,
-                bind_mounts=self.bind_mounts or record.bind_mounts,
-                host_path_node=record.host_path_node or (chosen if chosen in pinned_nodes else ""),
-                removed_bind_mounts={
-                    service: checkout
-                    for service, checkout in record.removed_bind_mounts.items()
-                    if service not in self.conversion.manifests
-                },
-            )
+            return merge_records(record, replace(addition, bind_mounts=self.bind_mounts), self.conversion.manifests)
 
         update_record(self.client, self.namespace, add_deployment)
 
@@ -320,15 +298,6 @@ class Deployment:
         return whole, select_services(
             whole, self.selection.services, with_dependencies=self.selection.with_dependencies
         )
-
-
-def _list_volume_names(manifest: Manifest) -> set[str]:
-    """Return the names of the persistent volumes that a manifest uses. For a workload, use `list_mounted`."""
-    workload = manifest["metadata"]["name"]
-    persistent = (mount for mount in manifest["spec"].get("volumes", ()) if mount.get("persistent"))
-    return {mount.get("claim") or f"{workload}.{mount['name']}" for mount in persistent} | {
-        f"{workload}.{IMAGE_VOLUME}"
-    }
 
 
 def _build_placeholder(workload: ObservedWorkload) -> Manifest:

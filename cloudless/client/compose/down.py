@@ -17,12 +17,11 @@ from cloudless.client.compose.service_lifecycle import delete_volume, remove_wor
 from cloudless.client.compose.service_tasks.stop_timeout import StopTimeout, send_stop_timeout
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.compose.bind_mounts import read_annotation
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
-from cloudless.core.compose.plan.down import DownPlan, DownSelection, list_data_volumes, list_folder_volumes, plan_down
+from cloudless.core.compose.plan.down import DownPlan, DownSelection, plan_down
+from cloudless.core.compose.plan.metadata import record_removal
 from cloudless.core.compose.plan.project_workloads import get_service_name, strip_slot
 from cloudless.core.compose.project_record import ProjectRecord
-from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.errors import NoSpace
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import Workload
@@ -87,29 +86,9 @@ def _build_confirmation(
 
 
 def _record_volumes(client: Client, namespace: str, name: str, to_remove: Sequence[Workload]) -> None:
-    """Add the volumes of the given workloads to the Compose project record. This allows a later `down -v` to find the
-    volumes. This is needed for workloads that were deployed before release 0.4.
-
-    Also record the workloads' bind mounts. After a rollback, they can differ from the project's recorded choice.
-    """
-    services = [workload for workload in to_remove if ONE_OFF_ANNOTATION not in workload.record.annotations]
-
-    def add_volumes(record: ProjectRecord) -> ProjectRecord:
-        volumes, folders = (
-            record.volumes | list_data_volumes(to_remove),
-            record.folders | list_folder_volumes(to_remove),
-        )
-        mounted = {get_service_name(workload): read_annotation(workload.record.annotations) for workload in services}
-        checkouts = {
-            service: checkout for service, checkout in {**record.removed_bind_mounts, **mounted}.items() if checkout
-        }
-        return replace(
-            record, name=record.name or name, volumes=volumes, folders=folders, removed_bind_mounts=checkouts
-        )
-
     if to_remove:
         with suppress(NoSpace):  # `down` must work when the cluster's store is full
-            update_record(client, namespace, add_volumes)
+            update_record(client, namespace, lambda record: record_removal(record, name, to_remove))
 
 
 def _remove_volumes_from_record(client: Client, namespace: str, names: set[str]) -> None:

@@ -26,7 +26,8 @@ from cloudless.core.compose.plan.up import (
     plan_startup,
 )
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.rpc.v1.workload_pb2 import ApplyResult, ApplyWorkloadResponse, ComposeStartup, ServiceRestart
+from cloudless.rpc.compose_startup import build_startup
+from cloudless.rpc.v1.workload_pb2 import ApplyResult, ApplyWorkloadResponse
 
 _VERSION_FIELDS = ("secrets[].version", "files[].version")
 
@@ -48,7 +49,7 @@ def apply_with_startup(
     plan = plan_startup(desired, applies, before, before, created=created, updated=updated, outdated=outdated)
     applies, plan = merge_into_apply(applies, plan)
     manifests = build_manifests(desired, applies)
-    response = apply_project(client, conversion, manifests, _build_startup(before, plan))
+    response = apply_project(client, conversion, manifests, build_startup(before, plan))
     results = dict(zip(manifests, response.results, strict=True))
     _report_results(results, plan, dry_run, outdated)
     reruns = (step.service for step in plan.restarts if step.reason is RestartReason.EXITED)
@@ -63,18 +64,6 @@ def _record_release(deployment: Deployment, response: ApplyWorkloadResponse) -> 
         report(f"created release {response.release}")
     if response.release_too_large:
         warn(f"release {response.release} is too large to store, so `compose rollback` cannot restore it later")
-
-
-def _build_startup(observed: ObservedProject, plan: StartupPlan) -> ComposeStartup:
-    restarts = [
-        ServiceRestart(
-            workload=observed.services[step.service].record.name,
-            new_values=step.reason is RestartReason.NEW_VALUES,
-            recreate=step.recreate,
-        )
-        for step in plan.restarts
-    ]
-    return ComposeStartup(restarts=restarts, starts=[observed.services[service].record.name for service in plan.starts])
 
 
 def apply_then_restart(

@@ -55,6 +55,7 @@ def plan_manifests(view: View, changes: Sequence[ManifestChange], now_ms: int) -
             namespace=item.manifest.namespace,
             name=item.manifest.name,
             action=item.action,
+            revision=item.existing.mod_revision if item.existing else 0,
             changes_template=_changes_template(item),
             fields=_to_fields(_diff(item)),
             starts=[_to_planned(task, item.change.record) for task in preview.starts],

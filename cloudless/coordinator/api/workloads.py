@@ -160,16 +160,19 @@ class WorkloadHandlers:
         header = self._access.header()
 
         def plan(view: View) -> pb.PlanWorkloadResponse:
-            validated, _ = self._validate(view, manifests, request.new_defaults, redacts=is_viewer())
-            items = [
-                _to_manifest_change(view, submitted, item) for submitted, item in zip(manifests, validated, strict=True)
-            ]
-            planned = plan_manifests(view, items, self._access.clock.wall_ms())
+            planned = self.preview(view, manifests, request.new_defaults)
             return pb.PlanWorkloadResponse(header=header, workloads=planned)
 
         tasks = sum(count_planned(view, manifest.namespace, manifest.name, manifest.spec) for manifest in manifests)
         check_task_limit(tasks)
         return await self._make_plan(view, tasks, current_actor(), plan)
+
+    def preview(self, view: View, manifests: Manifests, new_defaults: bool = False) -> list[pb.PlannedWorkload]:
+        validated, _ = self._validate(view, manifests, new_defaults, redacts=is_viewer())
+        items = [
+            _to_manifest_change(view, submitted, item) for submitted, item in zip(manifests, validated, strict=True)
+        ]
+        return plan_manifests(view, items, self._access.clock.wall_ms())
 
     async def _parse_manifests(self, request: pb.PlanWorkloadRequest | pb.ApplyWorkloadRequest) -> Manifests:
         return await read_once(self._read_manifests, request.manifest, current_actor())
@@ -190,7 +193,7 @@ class WorkloadHandlers:
 
         def decide(view: View) -> WriteDecision:
             nonlocal changes
-            decision, changes = self._decide_apply(view, manifests, request)
+            decision, changes = self.decide_apply(view, manifests, request)
             return decision
 
         if request.dry_run:
@@ -238,9 +241,10 @@ class WorkloadHandlers:
             if (exposure := exposures.find(after)) is not None:
                 result.exposure.CopyFrom(exposure)
 
-    def _decide_apply(
+    def decide_apply(
         self, view: View, manifests: tuple[WorkloadManifest, ...], request: pb.ApplyWorkloadRequest
     ) -> tuple[WriteDecision, _Changes]:
+        _check_planned_revisions(view, manifests, request)
         validated, guard = self._validate(view, manifests, request.new_defaults, request.options)
         results = [item.result for item in validated]
         updates = [item.change for item in validated if item.change is not None]
@@ -441,6 +445,16 @@ class WorkloadHandlers:
         is_deletion = isinstance(request, pb.DeleteWorkloadRequest)
         written = await self._access.write(request.options, content, decide, context, allow_low_space=is_deletion)
         return written.revision
+
+
+def _check_planned_revisions(view: View, manifests: Manifests, request: pb.ApplyWorkloadRequest) -> None:
+    for manifest in manifests if request.planned_revisions else ():
+        name, existing = (
+            f"{manifest.namespace}/{manifest.name}",
+            view.workloads.get((manifest.namespace, manifest.name)),
+        )
+        if request.planned_revisions.get(name) not in (None, existing.mod_revision if existing else 0):
+            raise Conflict(f"workload {name} has changed since the plan was made", hint="review the new plan")
 
 
 def _to_manifest_change(view: View, submitted: WorkloadManifest, validated: _ValidatedManifest) -> ManifestChange:

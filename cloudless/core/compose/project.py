@@ -61,7 +61,8 @@ class Project:
 class Origin:
     """The checkout that a project is deployed from, and the user who deploys it.
 
-    `path` is the project directory relative to the repository root.
+    `path` is the project directory relative to the repository root. `directory` is empty for a Compose file that was
+    deployed from the web console.
     """
 
     host: str
@@ -71,6 +72,8 @@ class Origin:
     path: str = ""
 
     def __str__(self) -> str:
+        if not self.directory:
+            return "the web console"
         if not self.remotes:
             return f"{self.host}:{self.directory}"
         return self.remotes[0] if self.path == "." else f"{self.remotes[0]}//{self.path}"

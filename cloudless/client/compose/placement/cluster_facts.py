@@ -10,6 +10,7 @@ from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.bind_mounts import BindMounts
 from cloudless.core.compose.convert.inputs_and_outputs import BindFacts, DeployedService, DeploymentFacts
 from cloudless.core.compose.convert.placement import LEVEL
+from cloudless.core.compose.plan.metadata import select_host_path_node
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.model.node import HOSTNAME_LABEL, NODE_LABEL
 from cloudless.errors import Conflict, UserError
@@ -37,19 +38,12 @@ def select_active(tasks: Iterable[Task], workload: str) -> list[Task]:
 
 
 def choose_host_path_node(record: ProjectRecord, nodes: Sequence[Node], facts: DeploymentFacts) -> str:
-    """Return the node for the project's host paths and external volumes, or "" if the other placement rules apply.
-
-    A node is chosen only for a new project that has no local or only node. An earlier deployment may have written to
-    the paths of any node. The choice does not depend on the load, so that `plan` and `up` agree.
-    """
-    if record.host_path_node:
-        return record.host_path_node if any(node.id == record.host_path_node for node in nodes) else ""
-    if record.name or facts.deployed or facts.volumes or facts.nodes or not facts.supports(LEVEL):
-        return ""
-    usable = [
-        node for node in nodes if node.phase == "READY" and "docker" in node.info.executors and not node.spec.taints
-    ]
-    return min(usable, key=lambda node: (-node.info.capacity.memory_mb, node.id), default=Node()).id
+    usable = {
+        node.id: node.info.capacity.memory_mb
+        for node in nodes
+        if node.phase == "READY" and "docker" in node.info.executors and not node.spec.taints
+    }
+    return select_host_path_node(record, facts, [node.id for node in nodes], usable)
 
 
 def choose_bind_mounts(

@@ -19,6 +19,7 @@ from cloudless.coordinator.api.compose_plan.observation import (
     observe_namespace,
     observe_volumes,
 )
+from cloudless.coordinator.api.compose_plan.response import add_services, finish_response
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
 from cloudless.coordinator.identity.caller import current_actor, is_viewer
 from cloudless.coordinator.workers.fair_queue import FairQueue
@@ -28,7 +29,6 @@ from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.plan.volume_changes import find_stranded_data
-from cloudless.core.compose.project import format_path
 from cloudless.core.compose.self_contained.cluster_problems import find_conflicts, locate_problems
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
     MAIN_FILE,
@@ -37,16 +37,13 @@ from cloudless.core.compose.self_contained.inputs_and_outputs import (
     SourceProblem,
     SubmittedProject,
 )
-from cloudless.core.compose.self_contained.preview import Action, WorkloadChange, preview_services
 from cloudless.core.compose.self_contained.virtual_directory import find_path_problems
 from cloudless.core.state.cluster_view import View
-from cloudless.core.text.control_characters import escape_controls
 from cloudless.errors import Conflict, Denied, InvalidSpec, Problem, TooLarge
 from cloudless.rpc.v1 import compose_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE, ReadOptions
 from cloudless.rpc.v1.workload_pb2 import PlannedWorkload, PlanWorkloadRequest
 
-PROBLEMS_MAX = 200
 _PROJECT_NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,254}")
 
 
@@ -71,9 +68,7 @@ class ComposePlanHandler:
             problems += (*rejections, *find_conflicts(self._access.view, desired, is_complete=not problems))
             if not problems:
                 self._add_steps(response, converted, desired, plans)
-        for texts in (response.notes, response.warnings):
-            texts[:] = [escape_controls(text, lines=True) for text in texts]
-        response.problems.extend(_to_messages(problems))
+        finish_response(response, problems)
         response.header.CopyFrom(self._access.header())
         return response
 
@@ -108,29 +103,7 @@ class ComposePlanHandler:
             map(str, find_stranded_data(observe_volumes(view, desired, observed, converted.claims)))
         )
         response.warnings.extend(_describe_shared_values(view, observed, requirements))
-        changes = {
-            service: WorkloadChange(plan.action != "unchanged", plan.changes_template)
-            for service, plan in plans.items()
-        }
-        for preview in preview_services(desired, observed, changes, requirements, outdated):
-            is_orphan = preview.action is Action.ORPHAN
-            response.services.add(
-                service=preview.service,
-                workload=preview.workload,
-                action=preview.action.value,
-                restart_reason=preview.restart_reason.value if preview.restart_reason else "",
-                may_change=preview.may_change,
-                manifest="" if is_orphan else converted.manifests[preview.service],
-                plan=None if is_orphan else plans[preview.service],
-            )
-        for requirement in requirements:
-            response.requirements.add(
-                kind=requirement.kind,
-                name=requirement.name,
-                path=requirement.path,
-                services=requirement.services,
-                certain=requirement.is_certain,
-            )
+        add_services(response, converted, desired, observed, plans, requirements, outdated)
 
 
 def _describe_shared_values(
@@ -163,17 +136,3 @@ def _parse_request(request: pb.PlanComposeRequest) -> SubmittedProject:
         raise InvalidSpec(problems)
     files = {name: text.encode() for name, text in {**request.files, MAIN_FILE: request.compose_file}.items()}
     return SubmittedProject(name=request.project, files=files, variables=dict(request.variables))
-
-
-def _to_messages(problems: Sequence[SourceProblem]) -> Iterator[pb.ComposeProblem]:
-    for problem in problems[:PROBLEMS_MAX]:
-        yield pb.ComposeProblem(
-            service=escape_controls(problem.service),
-            field=escape_controls(format_path(problem.path)),
-            file=escape_controls(problem.place.file),
-            line=problem.place.line,
-            message=escape_controls(problem.message),
-            hint=escape_controls(problem.hint),
-        )
-    if len(problems) > PROBLEMS_MAX:
-        yield pb.ComposeProblem(message=f"{len(problems) - PROBLEMS_MAX} more problems are not shown")

@@ -19,6 +19,7 @@ from cloudless.core.compose.convert.network_features.facts import NetworkFacts, 
 from cloudless.core.compose.convert.placement import NODE_LABEL
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.inventory import Inventory
+from cloudless.core.compose.plan.metadata import select_host_path_node
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.plan.volume_changes import VolumeInputs
 from cloudless.core.compose.project_record import RECORD_CONFIG, ProjectRecord, decode_record
@@ -42,7 +43,7 @@ def observe_namespace(view: View, observed: ObservedProject) -> NamespaceFacts:
         namespace=namespace,
         pushed_folders=inventory.folders,
         volumes=frozenset(volume.name for volume in volumes if volume.state != COPY),
-        claims=_read_record(view, namespace).claims,
+        claims=read_record(view, namespace).claims,
         image_ports={service: ports for service, spec in specs.items() if (ports := _list_routed_ports(spec))},
         nodes={service: spec.placement.node_selector.get(NODE_LABEL, "") for service, spec in specs.items()},
         deployed={service: _observe_service(view, workload.record) for service, workload in observed.services.items()},
@@ -57,11 +58,20 @@ def observe_namespace(view: View, observed: ObservedProject) -> NamespaceFacts:
         ),
     )
     return NamespaceFacts(
-        deployment=deployment,
+        deployment=replace(deployment, host_path_node=_choose_host_path_node(view, namespace, deployment)),
         inventory=inventory,
         taken_volumes=frozenset((*(volume.name for volume in volumes), *mounted)),
         only_node=next(iter(view.nodes)) if len(nodes) == 1 else "",
     )
+
+
+def _choose_host_path_node(view: View, namespace: str, facts: DeploymentFacts) -> str:
+    usable = {
+        node.id: node.info.capacity.memory_mb
+        for node in view.nodes.values()
+        if node.info and node.schedulable and "docker" in node.info.executors and not node.spec.taints
+    }
+    return select_host_path_node(read_record(view, namespace), facts, view.nodes, usable)
 
 
 def _observe_service(view: View, record: WorkloadRecord) -> DeployedService:
@@ -74,7 +84,7 @@ def _observe_service(view: View, record: WorkloadRecord) -> DeployedService:
 
 
 def _observe_bind_mounts(view: View, namespace: str) -> BindFacts | None:
-    location = _read_record(view, namespace).bind_mounts
+    location = read_record(view, namespace).bind_mounts
     if location is None:
         return None
     node = view.nodes.get(location.node)
@@ -101,7 +111,7 @@ def _build_inventory(view: View, namespace: str) -> Inventory:
     )
 
 
-def _read_record(view: View, namespace: str) -> ProjectRecord:
+def read_record(view: View, namespace: str) -> ProjectRecord:
     stored = find_secret(view, namespace, RECORD_CONFIG, Kind.CONFIG)
     return (decode_record(stored.newest.sealed) if stored else None) or ProjectRecord()
 
@@ -124,12 +134,12 @@ def observe_volumes(
         return next((list(report.declared_paths) for report in reports if report and report.declared_paths), [])
 
     def list_records() -> list[tuple[str, ProjectRecord]]:
-        return [(other, _read_record(view, other)) for other in sorted(dict(volumes)) if may_see(other)]
+        return [(other, read_record(view, other)) for other in sorted(dict(volumes)) if may_see(other)]
 
     return VolumeInputs(
         desired=desired,
         observed=observed,
-        record=_read_record(view, namespace),
+        record=read_record(view, namespace),
         volumes=[name for other, name in volumes if other == namespace],
         claims=claims,
         list_reported_paths=list_reported_paths,

@@ -35,7 +35,7 @@ class ReleaseHandlers:
     async def ListReleases(self, request: pb.ListReleasesRequest, context: Any) -> pb.ListReleasesResponse:
         view = await self._access.read_view(request.read, context)
         require_releases(view)
-        namespace, now_ms = _parse_namespace(request.namespace), self._access.clock.wall_ms()
+        namespace, now_ms = parse_namespace(request.namespace), self._access.clock.wall_ms()
         # A project without a history is listed with the release that its next change will store.
         adoption = plan_adoption(view, namespace, now_ms)
         project = adoption.project if adoption is not None else find_project(view, namespace)
@@ -50,7 +50,7 @@ class ReleaseHandlers:
         )
 
     async def RestoreRelease(self, request: pb.RestoreReleaseRequest, context: Any) -> pb.RestoreReleaseResponse:
-        namespace = _parse_namespace(request.namespace)
+        namespace = parse_namespace(request.namespace)
         if request.number < 0:
             raise InvalidSpec([Problem("number", "must be a release number, or 0 for the default release")])
 
@@ -64,7 +64,7 @@ class ReleaseHandlers:
         return pb.RestoreReleaseResponse(header=self._access.header(written.revision), **written.answer)
 
     async def DeleteReleases(self, request: pb.DeleteReleasesRequest, context: Any) -> pb.DeleteReleasesResponse:
-        namespace = _parse_namespace(request.namespace)
+        namespace = parse_namespace(request.namespace)
 
         def decide(view: View) -> WriteDecision:
             project = find_project(view, namespace)
@@ -126,7 +126,7 @@ class ReleaseHandlers:
         return change
 
 
-def _parse_namespace(namespace: str) -> str:
+def parse_namespace(namespace: str) -> str:
     if namespace and not keys.NAME_PATTERN.fullmatch(namespace):
         message = "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'"
         raise InvalidSpec([Problem("namespace", message)])

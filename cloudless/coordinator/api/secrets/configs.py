@@ -11,8 +11,10 @@ from cloudless.coordinator.api.secrets.secret_store_preconditions import require
 from cloudless.coordinator.api.secrets.secret_version_store import VersionedValues
 from cloudless.coordinator.api.state_access import StateAccess, serialize_request
 from cloudless.coordinator.identity.caller import is_viewer
+from cloudless.core.compose_labels import SOURCE_CONFIG
 from cloudless.core.keys import Kind
 from cloudless.core.manifest.redaction.credential_redaction import redact_file
+from cloudless.core.redaction import REDACTED
 from cloudless.core.secrets import LIMITS, StoredSecret, list_secrets, map_users
 from cloudless.errors import NotFound
 from cloudless.rpc.v1 import secret_pb2 as pb
@@ -23,7 +25,7 @@ class ConfigHandlers:
 
     def __init__(self, access: StateAccess) -> None:
         self._access = access
-        self._versions = VersionedValues(
+        self.versions = VersionedValues(
             access,
             Kind.CONFIG,
             lambda value, namespace, name, number: (value, ""),
@@ -32,8 +34,8 @@ class ConfigHandlers:
         )
 
     async def SetConfig(self, request: pb.SetConfigRequest, context: Any) -> pb.SetConfigResponse:
-        ref = self._versions.parse_ref(request.namespace, request.name)
-        result = await self._versions.set(ref, request, serialize_request(request), context)
+        ref = self.versions.parse_ref(request.namespace, request.name)
+        result = await self.versions.set(ref, request, serialize_request(request), context)
         return pb.SetConfigResponse(
             header=self._access.header(result.revision),
             version=result.version,
@@ -52,9 +54,9 @@ class ConfigHandlers:
         return pb.ListConfigsResponse(header=self._access.header(), configs=configs)
 
     async def GetConfig(self, request: pb.GetConfigRequest, context: Any) -> pb.GetConfigResponse:
-        ref = self._versions.parse_ref(request.namespace, request.name)
+        ref = self.versions.parse_ref(request.namespace, request.name)
         view = await self._access.read_view(request.read, context)
-        stored = self._versions.get(view, ref)
+        stored = self.versions.get(view, ref)
         version = stored.find(request.version) if request.version else stored.newest
         if version is None:
             retained = ", ".join(str(entry.number) for entry in stored.record.versions)
@@ -67,13 +69,18 @@ class ConfigHandlers:
             header=self._access.header(),
             config=_to_message(stored, users),
             version=version.number,
-            value=redact_file(version.sealed) if is_viewer() else version.sealed,
+            value=_redact(ref[1], version.sealed) if is_viewer() else version.sealed,
         )
 
     async def DeleteConfig(self, request: pb.DeleteConfigRequest, context: Any) -> pb.DeleteConfigResponse:
-        ref = self._versions.parse_ref(request.namespace, request.name)
-        revision = await self._versions.delete(ref, request.options, serialize_request(request), context)
+        ref = self.versions.parse_ref(request.namespace, request.name)
+        revision = await self.versions.delete(ref, request.options, serialize_request(request), context)
         return pb.DeleteConfigResponse(header=self._access.header(revision))
+
+
+def _redact(name: str, value: bytes) -> bytes:
+    # Any variable of a Compose file can become a password, regardless of its name.
+    return REDACTED.encode() if name == SOURCE_CONFIG else redact_file(value)
 
 
 def _to_message(stored: StoredSecret, users: dict[str, int]) -> pb.Config:

@@ -115,21 +115,10 @@ class VersionedValues:
         self._check_value(value)
 
         def decide(view: View) -> WriteDecision:
-            self._check_prerequisites(view)
-            if self._kind is Kind.SECRET:
-                check_login_secret(view, namespace, name, value)
-            require_readable(view, namespace, name, self._kind)
-            existing = self._find(view, ref)
-            check_revision(existing.mod_revision if existing else 0, options, f"{self._kind_name} {name}")
-            if existing is not None and isinstance(request, SetSecretRequest) and request.if_absent:
+            if isinstance(request, SetSecretRequest) and request.if_absent and self._find(view, ref) is not None:
                 raise Conflict(f"cannot create secret {name}, because it already exists in namespace {namespace}")
-            unchanged = existing is not None and self._has_value(existing, value)
-            for workload in find_outdated(view, namespace, name, 0 if unchanged else NEXT_VERSION.number, self._kind):
-                self._require_allowed(view, workload, name)
-            if existing is not None and unchanged:
-                return WriteDecision(None, {"version": existing.newest.number, "created": False})
             from_compose = isinstance(request, SetSecretRequest) and request.from_compose and stores_releases(view)
-            return self._decide_version(view, existing, ref, value, from_compose=from_compose)
+            return self.decide_set(view, ref, value, options, from_compose=from_compose)
 
         written = await self._access.write(options, content, decide, context)
         changed = [] if request.no_rollout else await self._roll_out(ref, context)
@@ -141,6 +130,24 @@ class VersionedValues:
             workloads=changed,
             outdated=[workload.record.name for workload in outdated],
         )
+
+    def decide_set(
+        self, view: View, ref: Ref, value: bytes, options: WriteOptions, *, from_compose: bool = False
+    ) -> WriteDecision:
+        """Authorize a new value, and return the change that stores it. No workload is updated."""
+        namespace, name = ref
+        self._check_prerequisites(view)
+        if self._kind is Kind.SECRET:
+            check_login_secret(view, namespace, name, value)
+        require_readable(view, namespace, name, self._kind)
+        existing = self._find(view, ref)
+        check_revision(existing.mod_revision if existing else 0, options, f"{self._kind_name} {name}")
+        unchanged = existing is not None and self._has_value(existing, value)
+        for workload in find_outdated(view, namespace, name, 0 if unchanged else NEXT_VERSION.number, self._kind):
+            self._require_allowed(view, workload, name)
+        if existing is not None and unchanged:
+            return WriteDecision(None, {"version": existing.newest.number, "created": False})
+        return self._decide_version(view, existing, ref, value, from_compose=from_compose)
 
     async def delete(self, ref: Ref, options: WriteOptions, content: bytes, context: Any) -> int:
         """Delete all versions of a secret or config, and return the store revision of the deletion.

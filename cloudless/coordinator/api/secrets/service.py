@@ -24,7 +24,7 @@ class SecretHandlers:
 
     def __init__(self, access: StateAccess, issuer: Issuer) -> None:
         self._access = access
-        self._versions = VersionedValues(
+        self.versions = VersionedValues(
             access,
             Kind.SECRET,
             self._encrypt,
@@ -38,12 +38,12 @@ class SecretHandlers:
         return key.encrypt(value, encryption_label(namespace, name, number)), key.name
 
     async def SetSecret(self, request: pb.SetSecretRequest, context: Any) -> pb.SetSecretResponse:
-        ref = self._versions.parse_ref(request.namespace, request.name)
+        ref = self.versions.parse_ref(request.namespace, request.name)
         register_secret(bytes(request.value).decode(errors="replace").strip())
         without_value = pb.SetSecretRequest()
         without_value.CopyFrom(request)
         without_value.ClearField("value")
-        result = await self._versions.set(ref, request, serialize_request(without_value), context)
+        result = await self.versions.set(ref, request, serialize_request(without_value), context)
         return pb.SetSecretResponse(
             header=self._access.header(result.revision),
             version=result.version,
@@ -53,9 +53,9 @@ class SecretHandlers:
         )
 
     async def CompareSecret(self, request: pb.CompareSecretRequest, context: Any) -> pb.CompareSecretResponse:
-        ref = self._versions.parse_ref(request.namespace, request.name)
+        ref = self.versions.parse_ref(request.namespace, request.name)
         view = await self._access.read_view(request.read, context)
-        equal = self._versions.compare(view, ref, bytes(request.value))
+        equal = self.versions.compare(view, ref, bytes(request.value))
         return pb.CompareSecretResponse(header=self._access.header(), equal=equal)
 
     async def ListSecrets(self, request: pb.ListSecretsRequest, context: Any) -> pb.ListSecretsResponse:
@@ -68,8 +68,8 @@ class SecretHandlers:
         return pb.ListSecretsResponse(header=self._access.header(), secrets=secrets)
 
     async def DeleteSecret(self, request: pb.DeleteSecretRequest, context: Any) -> pb.DeleteSecretResponse:
-        ref = self._versions.parse_ref(request.namespace, request.name)
-        revision = await self._versions.delete(ref, request.options, serialize_request(request), context)
+        ref = self.versions.parse_ref(request.namespace, request.name)
+        revision = await self.versions.delete(ref, request.options, serialize_request(request), context)
         return pb.DeleteSecretResponse(header=self._access.header(revision))
 
 

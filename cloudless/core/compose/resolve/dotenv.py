@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import re
 from collections import ChainMap
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from cloudless.core.compose.project import SourceLocation
 from cloudless.core.compose.resolve.diagnostics import Diagnostics
@@ -58,7 +58,7 @@ def read_dotenv(
     nodes = dict(earlier or {})
     file_values = {name: node.value for name, node in nodes.items()}
     variables = ChainMap(dict(environment), file_values)
-    for place, name, template in _list_entries(_normalize_newlines(text), file, findings):
+    for place, name, template, _ in _list_entries(_normalize_newlines(text), file, findings):
         value = environment.get(name)
         if template is not None:
             value = interpolate_string(Node(template, place), variables, findings, (name,), is_secret=True)
@@ -86,12 +86,23 @@ def read_raw(text: str, file: str, environment: Mapping[str, str], findings: Dia
     return nodes
 
 
+def replace_values(text: str, names: Collection[str], replacement: str) -> str:
+    """Replace the values of the given variables in a dotenv file. All other text is preserved."""
+    text = _normalize_newlines(text)
+    for _, name, template, span in reversed(list(_list_entries(text, "", Diagnostics()))):
+        if name in names and template:
+            text = text[: span.start] + replacement + text[span.stop :]
+    return text
+
+
 def _normalize_newlines(text: str) -> str:
     return text.replace("\r\n" if "\n" in text else "\r", "\n")
 
 
-def _list_entries(text: str, file: str, findings: Diagnostics) -> Iterator[tuple[SourceLocation, str, str | None]]:
-    """Yield the location, name and uninterpolated value of each variable in a dotenv file."""
+def _list_entries(
+    text: str, file: str, findings: Diagnostics
+) -> Iterator[tuple[SourceLocation, str, str | None, slice]]:
+    """Yield the location, name, uninterpolated value and position of the value for each variable in a dotenv file."""
     position, counted, line = 0, 0, 1
     while (position := _skip(_WHITESPACE_AND_COMMENTS, text, position)) < len(text):
         line, counted = line + text.count("\n", counted, position), position
@@ -100,12 +111,13 @@ def _list_entries(text: str, file: str, findings: Diagnostics) -> Iterator[tuple
         if not name_match:
             findings.add_error(place, (), _MALFORMED)
         elif not name_match[2]:
-            yield place, name_match[1], None
+            yield place, name_match[1], None, slice(start, start)
         elif (quote := text[start : start + 1]) not in _QUOTED:
-            yield place, name_match[1], text[start:position].partition(" #")[0].rstrip()
+            value = text[start:position].partition(" #")[0].rstrip()
+            yield place, name_match[1], value, slice(start, start + len(value))
         elif quoted := _QUOTED[quote].match(text, start):
             position = quoted.end()
-            yield place, name_match[1], _unquote(quoted[1], quote)
+            yield place, name_match[1], _unquote(quoted[1], quote), slice(start, position)
         else:
             findings.add_error(place, (name_match[1],), f"the value is missing the closing quote character {quote}")
             return

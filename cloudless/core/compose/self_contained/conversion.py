@@ -22,6 +22,7 @@ from cloudless.core.compose.resolve.document_tree import Node
 from cloudless.core.compose.resolve.file_loader import LocalMachine
 from cloudless.core.compose.resolve.project_discovery import ProjectOptions
 from cloudless.core.compose.resolve.project_resolver import resolve_project
+from cloudless.core.compose.self_contained.deployment_contents import build_contents, find_local_dependencies
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
     ConvertedProject,
     NamespaceFacts,
@@ -31,6 +32,7 @@ from cloudless.core.compose.self_contained.inputs_and_outputs import (
 from cloudless.core.compose.self_contained.requirements import list_requirements, read_value
 from cloudless.core.compose.self_contained.virtual_directory import DIRECTORY, HOME, VirtualDirectory, shorten_paths
 from cloudless.core.compose.volume_claims import assign_claims
+from cloudless.core.compose_labels import SOURCE_CONFIG
 from cloudless.core.secret_size_limits import LIMITS
 from cloudless.errors import InvalidSpec
 
@@ -41,7 +43,7 @@ def convert_submitted(
     submitted: SubmittedProject, facts: NamespaceFacts, parse: ParseYaml, dump: Callable[[Manifest], str]
 ) -> ConvertedProject:
     """Convert a project. `parse` and `dump` read and write YAML. Problems are returned, not raised."""
-    directory, findings = VirtualDirectory(submitted.files), Diagnostics()
+    directory, findings = VirtualDirectory(submitted), Diagnostics()
     machine = LocalMachine(
         directory=DIRECTORY,
         home=HOME,
@@ -61,7 +63,9 @@ def convert_submitted(
     invalid = {problem.service for problem in problems}
     valid = {service: manifest for service, manifest in whole.manifests.items() if service not in invalid}
     conversion = select_services(replace(whole, manifests=valid), ())
-    problems += _find_value_problems(whole, facts.inventory, directory)
+    problems += _find_value_problems(whole, facts.inventory, directory, submitted.is_deployment)
+    if submitted.is_deployment:
+        problems += find_local_dependencies(project, conversion, facts.inventory)
     checked = strip_missing_references(conversion, facts.inventory)
     return ConvertedProject(
         problems=tuple(map(_shorten_paths, problems)),
@@ -72,6 +76,7 @@ def convert_submitted(
         claims=claims,
         notes=tuple(map(shorten_paths, list_conversion_notes(whole))),
         warnings=tuple(map(shorten_paths, whole.warnings)),
+        contents=build_contents(submitted, project, conversion, directory) if submitted.is_deployment else None,
     )
 
 
@@ -91,7 +96,7 @@ def _complete_facts(
 
 
 def _find_value_problems(
-    conversion: Conversion, inventory: Inventory, directory: VirtualDirectory
+    conversion: Conversion, inventory: Inventory, directory: VirtualDirectory, is_deployment: bool
 ) -> Iterator[SourceProblem]:
     """Find the secrets and configs that are missing from the cluster or that the cluster could not store."""
     rejected = {result.path[:2] for result in conversion.rejected}
@@ -99,8 +104,10 @@ def _find_value_problems(
         path, bytes_max = (f"{kind.value}s", content.name), LIMITS[kind].value_bytes_max
         if content.external and not inventory.has_value(kind, content.name):
             hint = f"run `cloudless {kind.value} set {content.name} -n {conversion.namespace} -f FILE`"
+            if is_deployment:
+                hint = "replace `external: true` with `environment: NAME`, and set the variable NAME"
             yield SourceProblem(f"the external {kind.value} does not exist in the cluster", content.place, path, hint)
-        elif not content.external and content.name == RECORD_CONFIG:
+        elif not content.external and content.name in (RECORD_CONFIG, SOURCE_CONFIG):
             message = "this name is reserved for the record of the project"
             yield SourceProblem(message, content.place, path, "choose another name")
         elif not content.external and path not in rejected and not 0 < len(read_value(content, directory)) <= bytes_max:

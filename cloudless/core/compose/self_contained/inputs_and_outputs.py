@@ -9,18 +9,24 @@ from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.inventory import Inventory
 from cloudless.core.compose.project import KeyPath, SourceLocation
+from cloudless.core.keys import Kind
 
 MAIN_FILE = "compose.yaml"
+ENV_FILE = ".env"
 _NO_LOCATION = SourceLocation("", 0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SubmittedProject:
-    """A project from a request. `files` is keyed by the path relative to the project directory."""
+    """A project from a request. `files` is keyed by the path relative to the project directory.
+
+    If `is_deployment` is true, the coordinator deploys the project itself, so nothing can be built or uploaded.
+    """
 
     name: str
     files: Mapping[str, bytes] = field(repr=False)
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
+    is_deployment: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,8 +77,28 @@ class Requirement:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SubmittedValue:
+    """The value of a secret or config, and the location of its declaration."""
+
+    kind: Kind
+    name: str
+    place: SourceLocation
+    value: bytes = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeploymentContents:
+    """What a deployment stores in addition to the workloads. The two files contain no values of secrets."""
+
+    values: tuple[SubmittedValue, ...]
+    images: Mapping[str, str]
+    compose_file: str = field(repr=False)
+    env_file: str = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ConvertedProject:
-    """The result of a conversion. It contains no value of a secret or config, and no variables.
+    """The result of a conversion. Only `contents`, which is set for a deployment, has secrets, configs or variables.
 
     `desired` covers the services that have no problems, and is None if the files could not be resolved. `manifests` is
     the YAML of these services. `checked_manifests` omits the references to objects that are not uploaded yet.
@@ -87,3 +113,4 @@ class ConvertedProject:
     claims: Mapping[str, str] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+    contents: DeploymentContents | None = None

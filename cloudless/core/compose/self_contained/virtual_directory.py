@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import errno
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from posixpath import dirname, join, normpath, relpath
 
 from cloudless.core.compose.convert.inputs_and_outputs import PathKind
-from cloudless.core.compose.self_contained.inputs_and_outputs import MAIN_FILE
+from cloudless.core.compose.self_contained.inputs_and_outputs import MAIN_FILE, SubmittedProject
 from cloudless.errors import Problem
 
 FILES_MAX = 1000
@@ -41,8 +41,13 @@ def find_path_problems(paths: Iterable[str]) -> Iterator[Problem]:
 
 
 class VirtualDirectory:
-    def __init__(self, files: Mapping[str, bytes]) -> None:
-        self._files = {join(DIRECTORY, name): content for name, content in files.items()}
+    def __init__(self, submitted: SubmittedProject) -> None:
+        self._missing_reason = (
+            "only the variables (.env) are available; move the content of the file into the variables or compose.yaml"
+            if submitted.is_deployment
+            else "it is not in the request; add it to `files`, and use a relative path"
+        )
+        self._files = {join(DIRECTORY, name): content for name, content in submitted.files.items()}
         self.kinds = {parent: PathKind.DIRECTORY for path in self._files for parent in _list_parents(path)}
         self.kinds |= dict.fromkeys(self._files, PathKind.FILE)
 
@@ -51,7 +56,7 @@ class VirtualDirectory:
 
     def read(self, path: str) -> bytes:
         if not self.is_file(path):
-            raise OSError(errno.ENODATA, "it is not in the request; add it to `files`, and use a relative path")
+            raise OSError(errno.ENODATA, self._missing_reason)
         return self._files[normpath(path)]
 
 

@@ -1,0 +1,71 @@
+"""The stored copy of a Compose file and its variables, which users can edit and deploy again.
+
+The values of secrets are replaced with a placeholder before the copy is stored. In a later deployment, the placeholder
+selects the current value of the same secret. The converter never receives that value, so a Compose file cannot copy it
+into a plan.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from cloudless.core.compose.project import Project
+from cloudless.core.compose.resolve.dotenv import replace_values
+from cloudless.core.network.basic_auth import read_logins
+from cloudless.core.redaction import REDACTED
+
+PLACEHOLDER = REDACTED.encode()
+
+
+@dataclass(frozen=True, slots=True)
+class StoredSource:
+    """`release` is the number of the project's newest release after the files were deployed."""
+
+    compose_file: str = field(repr=False)
+    env_file: str = field(repr=False)
+    release: int
+
+
+def encode_source(source: StoredSource) -> bytes:
+    document = {"composeFile": source.compose_file, "envFile": source.env_file, "release": source.release}
+    return json.dumps(document, ensure_ascii=False).encode()
+
+
+def decode_source(value: bytes) -> StoredSource | None:
+    """Return the source that a config contains, or None if the config has another format."""
+    try:
+        document = json.loads(value)
+        compose_file, env_file = (document[key].encode().decode() for key in ("composeFile", "envFile"))
+        return StoredSource(compose_file, env_file, int(document["release"]))
+    except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
+        return None
+
+
+def redact_files(compose_file: str, env_file: str, project: Project, secrets: Sequence[str]) -> tuple[str, str]:
+    """Remove the values of secrets. A value comes from a variable, or from the basic auth label of a Traefik route."""
+    declarations = project.document.get("secrets", {}).values()
+    names = {declaration["environment"] for declaration in declarations if "environment" in (declaration or {})}
+    values = {project.variables.get(name) for name in names}
+    logins = [login for text in secrets if text not in values for login in read_logins(text.encode())[0]]
+    values.update(login.password for login in logins)
+    names.update(name for name, value in project.variables.items() if value in values)
+    env_file = replace_values(env_file.removeprefix("\ufeff"), names, REDACTED)
+    for login in logins:
+        password = r"[$\\]?\$".join(map(re.escape, login.password.split("$")))
+        pattern = re.compile(password if login.hashed else rf"(?<={re.escape(login.user)}:){password}(?![^\s,'\"\]}}])")
+        compose_file, env_file = pattern.sub(REDACTED, compose_file), pattern.sub(REDACTED, env_file)
+    return compose_file, env_file
+
+
+def restore_secret(value: bytes, stored: bytes) -> bytes:
+    """Replace a placeholder with the stored value of the secret, or with the stored password of the same login."""
+    if value == PLACEHOLDER:
+        return stored
+    logins = {f"{login.user}:{REDACTED}".encode(): login for login in read_logins(stored)[0]}
+    return b"\n".join(
+        f"{logins[line].user}:{logins[line].password}".encode() if line in logins else line
+        for line in value.split(b"\n")
+    )
