@@ -277,3 +277,305 @@ class ComposeRequirement(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ComposeRequirement: _TypeAlias = ComposeRequirement  # noqa: Y015
+
+@_typing.final
+class DeployComposeRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    COMPOSE_FILE_FIELD_NUMBER: _builtins.int
+    ENV_FILE_FIELD_NUMBER: _builtins.int
+    REMOVE_ORPHANS_FIELD_NUMBER: _builtins.int
+    SOURCE_VERSION_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
+    PLAN_TOKEN_FIELD_NUMBER: _builtins.int
+    CONFIRMED_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    """A new project is named after its namespace. An existing project keeps its name."""
+    compose_file: _builtins.str
+    """Required. The text of the file compose.yaml."""
+    env_file: _builtins.str
+    """The text of the file .env. If the variable of a secret is "[redacted]", the secret keeps its stored value."""
+    remove_orphans: _builtins.bool
+    """Delete the deployed services that are not in the file. Their volumes are kept."""
+    source_version: _builtins.int
+    """The `version` of the source that the user has edited. If another version is stored, the plan needs a confirmation."""
+    dry_run: _builtins.bool
+    """Return the plan without changing anything."""
+    plan_token: _builtins.str
+    """Required without `dry_run`. The request fails with a conflict if the project has changed since this plan."""
+    confirmed: _builtins.bool
+    """Accept the `confirmations` of the plan."""
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        namespace: _builtins.str = ...,
+        compose_file: _builtins.str = ...,
+        env_file: _builtins.str = ...,
+        remove_orphans: _builtins.bool = ...,
+        source_version: _builtins.int | None = ...,
+        dry_run: _builtins.bool = ...,
+        plan_token: _builtins.str = ...,
+        confirmed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_source_version", b"_source_version", "options", b"options", "source_version", b"source_version"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_source_version", b"_source_version", "compose_file", b"compose_file", "confirmed", b"confirmed", "dry_run", b"dry_run", "env_file", b"env_file", "namespace", b"namespace", "options", b"options", "plan_token", b"plan_token", "remove_orphans", b"remove_orphans", "source_version", b"source_version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__source_version: _TypeAlias = _typing.Literal["source_version"]  # noqa: Y015
+    _WhichOneofArgType__source_version: _TypeAlias = _typing.Literal["_source_version", b"_source_version"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__source_version) -> _WhichOneofReturnType__source_version | None: ...
+
+Global___DeployComposeRequest: _TypeAlias = DeployComposeRequest  # noqa: Y015
+
+@_typing.final
+class DeployComposeResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    PLAN_FIELD_NUMBER: _builtins.int
+    PLAN_TOKEN_FIELD_NUMBER: _builtins.int
+    CONFIRMATIONS_FIELD_NUMBER: _builtins.int
+    RELEASE_FIELD_NUMBER: _builtins.int
+    RELEASE_TOO_LARGE_FIELD_NUMBER: _builtins.int
+    WORKLOADS_FIELD_NUMBER: _builtins.int
+    SOURCE_VERSION_FIELD_NUMBER: _builtins.int
+    plan_token: _builtins.str
+    """Set in a dry run that found no problems."""
+    release: _builtins.int
+    """The number of the new release, or 0 if no service has changed."""
+    release_too_large: _builtins.bool
+    """True if the release was too large to store, so that a rollback cannot restore it."""
+    source_version: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    @_builtins.property
+    def plan(self) -> Global___PlanComposeResponse:
+        """Set in a dry run. Its `requirements` are the secrets and configs that get a new value."""
+
+    @_builtins.property
+    def confirmations(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Set in a dry run. The effects that the user must accept, such as replacing a secret or unmounting a volume."""
+
+    @_builtins.property
+    def workloads(self) -> _containers.RepeatedCompositeFieldContainer[Global___DeployedWorkload]:
+        """The deployed and the removed workloads."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        plan: Global___PlanComposeResponse | None = ...,
+        plan_token: _builtins.str = ...,
+        confirmations: _abc.Iterable[_builtins.str] | None = ...,
+        release: _builtins.int = ...,
+        release_too_large: _builtins.bool = ...,
+        workloads: _abc.Iterable[Global___DeployedWorkload] | None = ...,
+        source_version: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "plan", b"plan"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirmations", b"confirmations", "header", b"header", "plan", b"plan", "plan_token", b"plan_token", "release", b"release", "release_too_large", b"release_too_large", "source_version", b"source_version", "workloads", b"workloads"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeployComposeResponse: _TypeAlias = DeployComposeResponse  # noqa: Y015
+
+@_typing.final
+class DeployedWorkload(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    generation: _builtins.int
+    removed: _builtins.bool
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        generation: _builtins.int = ...,
+        removed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["generation", b"generation", "name", b"name", "removed", b"removed"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeployedWorkload: _TypeAlias = DeployedWorkload  # noqa: Y015
+
+@_typing.final
+class GetComposeSourceRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    READ_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    @_builtins.property
+    def read(self) -> _common_pb2.ReadOptions: ...
+    def __init__(
+        self,
+        *,
+        read: _common_pb2.ReadOptions | None = ...,
+        namespace: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "read", b"read"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetComposeSourceRequest: _TypeAlias = GetComposeSourceRequest  # noqa: Y015
+
+@_typing.final
+class GetComposeSourceResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    COMPOSE_FILE_FIELD_NUMBER: _builtins.int
+    ENV_FILE_FIELD_NUMBER: _builtins.int
+    UPDATED_BY_FIELD_NUMBER: _builtins.int
+    UPDATED_AT_MS_FIELD_NUMBER: _builtins.int
+    OUTDATED_FIELD_NUMBER: _builtins.int
+    CHECKOUT_FIELD_NUMBER: _builtins.int
+    PROJECT_EXISTS_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    """0 if no files are stored."""
+    compose_file: _builtins.str
+    env_file: _builtins.str
+    updated_by: _builtins.str
+    updated_at_ms: _builtins.int
+    outdated: _builtins.bool
+    """True if the project has a newer release than the files, for example after a rollback or `compose up`."""
+    checkout: _builtins.str
+    """The repository or directory of the last deployment. Empty if the last deployment did not come from a checkout."""
+    project_exists: _builtins.bool
+    """Whether the namespace has the services or the metadata of a Compose project."""
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        version: _builtins.int = ...,
+        compose_file: _builtins.str = ...,
+        env_file: _builtins.str = ...,
+        updated_by: _builtins.str = ...,
+        updated_at_ms: _builtins.int = ...,
+        outdated: _builtins.bool = ...,
+        checkout: _builtins.str = ...,
+        project_exists: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["checkout", b"checkout", "compose_file", b"compose_file", "env_file", b"env_file", "header", b"header", "outdated", b"outdated", "project_exists", b"project_exists", "updated_at_ms", b"updated_at_ms", "updated_by", b"updated_by", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetComposeSourceResponse: _TypeAlias = GetComposeSourceResponse  # noqa: Y015
+
+@_typing.final
+class RemoveComposeRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
+    PLAN_REVISION_FIELD_NUMBER: _builtins.int
+    DELETE_SOURCE_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    dry_run: _builtins.bool
+    """Only list the workloads and volumes."""
+    plan_revision: _builtins.int
+    """Required without `dry_run`. The revision in the header of the dry run. The request fails with a conflict if a
+    service was created or changed after this revision.
+    """
+    delete_source: _builtins.bool
+    """If no workloads remain, delete the stored Compose file, and remove deleted volumes from the project metadata."""
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        namespace: _builtins.str = ...,
+        dry_run: _builtins.bool = ...,
+        plan_revision: _builtins.int = ...,
+        delete_source: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["delete_source", b"delete_source", "dry_run", b"dry_run", "namespace", b"namespace", "options", b"options", "plan_revision", b"plan_revision"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RemoveComposeRequest: _TypeAlias = RemoveComposeRequest  # noqa: Y015
+
+@_typing.final
+class RemoveComposeResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class VolumesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    WORKLOADS_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
+    OTHER_VOLUMES_FIELD_NUMBER: _builtins.int
+    CAN_CONTINUE_FIELD_NUMBER: _builtins.int
+    can_continue: _builtins.bool
+    """Whether a call without `dry_run` would now delete a workload."""
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    @_builtins.property
+    def workloads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The project's workloads that still exist, including workloads whose tasks are stopping."""
+
+    @_builtins.property
+    def volumes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The ID of each volume that `compose down -v` would delete, by name."""
+
+    @_builtins.property
+    def other_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The other volumes in the namespace."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        workloads: _abc.Iterable[_builtins.str] | None = ...,
+        volumes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        other_volumes: _abc.Iterable[_builtins.str] | None = ...,
+        can_continue: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["can_continue", b"can_continue", "header", b"header", "other_volumes", b"other_volumes", "volumes", b"volumes", "workloads", b"workloads"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RemoveComposeResponse: _TypeAlias = RemoveComposeResponse  # noqa: Y015

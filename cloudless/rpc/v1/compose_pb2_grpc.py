@@ -39,6 +39,21 @@ class ComposeServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.PlanComposeRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.PlanComposeResponse.FromString,
                 _registered_method=True)
+        self.DeployCompose = channel.unary_unary(
+                '/cloudless.rpc.v1.ComposeService/DeployCompose',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.DeployComposeRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.DeployComposeResponse.FromString,
+                _registered_method=True)
+        self.GetComposeSource = channel.unary_unary(
+                '/cloudless.rpc.v1.ComposeService/GetComposeSource',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.GetComposeSourceRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.GetComposeSourceResponse.FromString,
+                _registered_method=True)
+        self.RemoveCompose = channel.unary_unary(
+                '/cloudless.rpc.v1.ComposeService/RemoveCompose',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.RemoveComposeRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.RemoveComposeResponse.FromString,
+                _registered_method=True)
 
 
 class ComposeServiceServicer:
@@ -52,6 +67,29 @@ class ComposeServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DeployCompose(self, request, context):
+        """Deploy a Compose file that needs no local files, in one transaction. Call it with `dry_run` first, and then again
+        with the returned `plan_token`. Since 0.11.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetComposeSource(self, request, context):
+        """Return the files that DeployCompose has stored, without the values of secrets. Since 0.11.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RemoveCompose(self, request, context):
+        """Remove the services of a project in reverse dependency order. Each call deletes the services that no remaining
+        service depends on, so repeat the call until `workloads` is empty. No volume is deleted. Since 0.11.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ComposeServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -59,6 +97,21 @@ def add_ComposeServiceServicer_to_server(servicer, server):
                     servicer.PlanCompose,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.PlanComposeRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.PlanComposeResponse.SerializeToString,
+            ),
+            'DeployCompose': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeployCompose,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.DeployComposeRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.DeployComposeResponse.SerializeToString,
+            ),
+            'GetComposeSource': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetComposeSource,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.GetComposeSourceRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.GetComposeSourceResponse.SerializeToString,
+            ),
+            'RemoveCompose': grpc.unary_unary_rpc_method_handler(
+                    servicer.RemoveCompose,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.RemoveComposeRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_compose__pb2.RemoveComposeResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -88,6 +141,87 @@ class ComposeService:
             '/cloudless.rpc.v1.ComposeService/PlanCompose',
             cloudless_dot_rpc_dot_v1_dot_compose__pb2.PlanComposeRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_compose__pb2.PlanComposeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeployCompose(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.ComposeService/DeployCompose',
+            cloudless_dot_rpc_dot_v1_dot_compose__pb2.DeployComposeRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_compose__pb2.DeployComposeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetComposeSource(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.ComposeService/GetComposeSource',
+            cloudless_dot_rpc_dot_v1_dot_compose__pb2.GetComposeSourceRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_compose__pb2.GetComposeSourceResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RemoveCompose(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.ComposeService/RemoveCompose',
+            cloudless_dot_rpc_dot_v1_dot_compose__pb2.RemoveComposeRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_compose__pb2.RemoveComposeResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -216,11 +216,32 @@ Global___Task: _TypeAlias = Task  # noqa: Y015
 class ApplyWorkloadRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class PlannedRevisionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     OPTIONS_FIELD_NUMBER: _builtins.int
     MANIFEST_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
     NEW_DEFAULTS_FIELD_NUMBER: _builtins.int
     COMPOSE_FIELD_NUMBER: _builtins.int
+    PLANNED_REVISIONS_FIELD_NUMBER: _builtins.int
     RECORD_EDITS_FIELD_NUMBER: _builtins.int
     manifest: _builtins.str
     """One or more YAML or JSON documents, up to 1 MiB in total."""
@@ -238,6 +259,12 @@ class ApplyWorkloadRequest(_message.Message):
     def compose(self) -> Global___ComposeStartup:
         """Set by `compose up`. Requires feature level 0.6, and all manifests must be in one namespace."""
 
+    @_builtins.property
+    def planned_revisions(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The `revision` of each PlannedWorkload, keyed by "NAMESPACE/NAME". The request fails with a conflict if one of these
+        workloads was created, changed or deleted since the plan. Since 0.11.
+        """
+
     def __init__(
         self,
         *,
@@ -246,11 +273,12 @@ class ApplyWorkloadRequest(_message.Message):
         dry_run: _builtins.bool = ...,
         new_defaults: _builtins.bool = ...,
         compose: Global___ComposeStartup | None = ...,
+        planned_revisions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         record_edits: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose", "dry_run", b"dry_run", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options", "record_edits", b"record_edits"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose", "dry_run", b"dry_run", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options", "planned_revisions", b"planned_revisions", "record_edits", b"record_edits"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -938,6 +966,7 @@ class PlannedWorkload(_message.Message):
     KEPT_DEFAULTS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     CHANGES_TEMPLATE_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
     OVERWRITTEN_EDITS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
@@ -945,6 +974,8 @@ class PlannedWorkload(_message.Message):
     """"created", "changed" or "unchanged"."""
     changes_template: _builtins.bool
     """Whether the task template of an existing workload would change, which replaces all of its tasks. Since 0.6."""
+    revision: _builtins.int
+    """The revision of the stored workload, or 0 if the workload does not exist. Since 0.11."""
     @_builtins.property
     def fields(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlannedField]: ...
     @_builtins.property
@@ -987,11 +1018,12 @@ class PlannedWorkload(_message.Message):
         kept_defaults: _abc.Iterable[Global___PlannedField] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         changes_template: _builtins.bool = ...,
+        revision: _builtins.int = ...,
         overwritten_edits: _abc.Iterable[Global___ConsoleEdit] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "changes_template", b"changes_template", "fields", b"fields", "kept_defaults", b"kept_defaults", "name", b"name", "namespace", b"namespace", "overwritten_edits", b"overwritten_edits", "starts", b"starts", "stops", b"stops", "unplaced", b"unplaced", "waiting", b"waiting", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "changes_template", b"changes_template", "fields", b"fields", "kept_defaults", b"kept_defaults", "name", b"name", "namespace", b"namespace", "overwritten_edits", b"overwritten_edits", "revision", b"revision", "starts", b"starts", "stops", b"stops", "unplaced", b"unplaced", "waiting", b"waiting", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
