@@ -43,7 +43,7 @@ class Shop:
         self._handler, self._removal = handler.ComposeDeployHandler(parts), ComposeRemovalHandler(parts)
 
     def sign_in(self, role):
-        set_current_caller(AuthenticatedCaller(Caller("ann", role), None))
+        set_current_caller(AuthenticatedCaller(Caller("ann", role, ("shop",)), None))
 
     async def send(self, text, env="", **fields):
         request = pb.DeployComposeRequest(namespace="shop", compose_file=text, env_file=env, **fields)
