@@ -88,3 +88,12 @@ def test_the_summary_names_the_services_whose_tasks_are_replaced(coordinator, st
     proxy = {"namespace": "shop", "name": "proxy", "action": "changed", "changes_template": True, "starts": starts}
     coordinator.answer(rpc_catalog.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse(workloads=[proxy]))
     assert f"(all tasks of proxy would be replaced{first_step})" in run(coordinator, "compose", "plan", "proxy").stdout
+
+
+def test_overwritten_console_edits_are_reported(coordinator):
+    edits = [{"field": "env.MODE", "edited_by": "person/ann"}]
+    plan = {"namespace": "shop", "name": "web", "action": "changed", "overwritten_edits": edits}
+    coordinator.answer(rpc_catalog.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse(workloads=[plan]))
+    assert "env.MODE was edited in the console by person/ann" in run(coordinator, "compose", "plan", "web").stdout
+    (document,) = json.loads(run(coordinator, "compose", "plan", "web", "-o", "json").stdout)
+    assert document["overwrittenEdits"] == [{"field": "env.MODE", "editedBy": "person/ann"}]

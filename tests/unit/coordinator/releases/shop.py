@@ -66,6 +66,7 @@ class Shop:
         self.workloads, self.rollouts = WorkloadHandlers(access), RolloutHandlers(access)
         self.secrets, self.configs = SecretHandlers(access, service.issuer), ConfigHandlers(access)
         self.releases = ReleaseHandlers(SimpleNamespace(access=access))
+        self.access = access
         self.started = []
 
     @property
