@@ -141,7 +141,7 @@ def test_a_workload_is_scaled_by_keyboard_alone(page: Any, cluster: LocalCluster
         if page.evaluate("document.activeElement.dataset.action") == "scale":
             break
     press("Enter")
-    page.wait_for_selector("dialog[open]")
+    page.wait_for_selector("dialog[open] input:focus")
     for _ in range(6):  # the focus goes round within the question
         press("Tab")
         assert page.evaluate(
@@ -151,9 +151,14 @@ def test_a_workload_is_scaled_by_keyboard_alone(page: Any, cluster: LocalCluster
     page.wait_for_selector("dialog[open]", state="detached")
     assert page.evaluate("document.activeElement.dataset.action") == "scale"
     press("Enter")
-    page.wait_for_selector("dialog[open]")
+    page.wait_for_selector("dialog[open] input:focus")
     page.keyboard.type("3")
     press("Enter")
+    page.wait_for_selector("[data-step=plan]:focus")
+    for key in ("Tab", "Tab", "Tab", "Enter"):  # Back, Cancel, Apply
+        press(key)
+    page.wait_for_selector("[data-outcome]")
+    press("Escape")
     page.wait_for_selector("dialog[open]", state="detached")
     page.wait_for_selector("text=3 of 3 running")
     assert len([task for task in cluster.tasks("web") if task.state == "RUNNING"]) == 3

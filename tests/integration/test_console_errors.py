@@ -40,27 +40,27 @@ def browser() -> Iterator[Any]:
         yield browser
 
 
-def begin_scaling(page: Any) -> None:
-    page.locator("[data-action=scale]").click()
-    page.wait_for_selector("dialog[open] input")
+def open_cordon(page: Any) -> None:
+    page.locator("[data-action=cordon]").click()
+    page.wait_for_selector("dialog[open] form")
 
 
 def test_a_dismissed_dialog_reports_its_failure_and_closes_no_other_dialog(browser: Any) -> None:
     with crowd(tasks_count=FEW) as (_, address):
         page = open_page(browser, address)
         held: list[Any] = []
-        page.route("**/scale", held.append)
-        go(page, "workloads/default/work-1")
-        begin_scaling(page)
-        page.keyboard.press("Enter")
-        page.wait_for_selector("dialog [type=submit]:disabled >> text=Scale …")
+        page.route("**/cordon", held.append)
+        go(page, "nodes/node-1")
+        open_cordon(page)
+        page.locator("dialog [type=submit]").click()
+        page.wait_for_selector("dialog [type=submit]:disabled >> text=Cordon …")
         page.keyboard.press("Escape")
-        begin_scaling(page)
+        open_cordon(page)
         page.evaluate(KEEP_ANNOUNCED)
         held[0].fulfill(status=200, body="{}")
         page.wait_for_function("() => announced.some(text => text.endsWith('done'))")
-        assert page.locator("dialog[open] input").count() == 1
-        page.keyboard.press("Enter")
+        assert page.locator("dialog[open] form").count() == 1
+        page.locator("dialog [type=submit]").click()
         page.wait_for_selector("dialog [type=submit]:disabled")
         page.keyboard.press("Escape")
         page.wait_for_selector("dialog[open]", state="detached")
@@ -72,17 +72,17 @@ def test_a_dismissed_dialog_reports_its_failure_and_closes_no_other_dialog(brows
 def test_a_dialog_that_is_reopened_immediately_keeps_its_form(browser: Any) -> None:
     with crowd(tasks_count=FEW) as (_, address):
         page = open_page(browser, address)
-        go(page, "workloads/default/work-1")
-        begin_scaling(page)
+        go(page, "nodes/node-1")
+        open_cordon(page)
         page.evaluate(
             """() => new Promise((resolve) => {
               const dialog = document.querySelector('dialog');
               dialog.addEventListener('close', () => resolve(), {once: true});
               dialog.close();
-              document.querySelector('[data-action=scale]').click();
+              document.querySelector('[data-action=cordon]').click();
             })"""
         )
-        assert page.locator("dialog[open] input:focus").count() == 1
+        assert page.locator("dialog[open] form button:focus").count() == 1
         page.context.close()
 
 

@@ -89,6 +89,13 @@ def test_a_plan_lists_the_steps_and_writes_nothing(compose, fake):
     assert (result.steps, result.has_changes, has_written(fake[0])) == (("image shop-web would be built",), True, False)
 
 
+def test_a_plan_lists_the_console_edits_that_would_be_overwritten(compose, fake):
+    plan = {"namespace": "shop", "name": "web", "action": "changed", "overwritten_edits": [{"field": "image"}]}
+    fake[0].answer(rpc_catalog.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse(workloads=[plan]))
+    write({"web": {"image": "x"}})
+    assert compose.plan().changes[0].overwritten_edits == ("image",)
+
+
 def test_a_secret_is_replaced_only_with_assume_yes(compose, fake):
     write({"web": {"image": "x", "secrets": ["key"]}}, secrets={"key": {"environment": "KEY"}})
     compose.up(variables={"KEY": "production"})
