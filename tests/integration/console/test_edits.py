@@ -12,7 +12,6 @@ SERVICE = {
     "command": ["sh", "-c", 'test "$$MODE" = good && exec sleep 999'],
     "environment": {"MODE": "good", "LINES": "one\r\ntwo", "OLD": "1"},
     "init": True,
-    "restart": "always",
     "x-cloudless": {"rollout": {"minReady": "1s"}},
 }
 
@@ -92,7 +91,9 @@ def test_a_secret_and_a_workload_are_changed_and_deleted(team, tmp_path):
     page = team.open("projects/default/secrets")
     click(page, "Add secret")
     page.get_by_label("Name", exact=True).fill("key")
-    page.get_by_label("Or upload a file").set_input_files({"name": "key", "mimeType": "text/plain", "buffer": b"\xff\0"})
+    page.get_by_label("Or upload a file").set_input_files(
+        {"name": "key", "mimeType": "text/plain", "buffer": b"\xff\0"}
+    )
     click(page, "Review changes")
     confirm(page, "Save secret")
 

@@ -37,7 +37,9 @@ async def deploy(directory, manifest=WEB, level="0.11"):
 
 
 async def edit(shop, **fields):
-    return await shop.edits.EditWorkload(edit_pb2.EditWorkloadRequest(namespace="shop", name="web", **fields), context())
+    return await shop.edits.EditWorkload(
+        edit_pb2.EditWorkloadRequest(namespace="shop", name="web", **fields), context()
+    )
 
 
 async def plan_rollout(shop, action):
