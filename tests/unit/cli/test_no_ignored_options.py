@@ -31,7 +31,7 @@ WITHOUT_NAMESPACE = {
     "cluster maintenance", "cluster members", "cluster promote", "cluster remove", "cluster replace", "cluster status",
     "cluster scheduler get", "cluster snapshot list", "cluster transfer-leader", "cluster update-member",
     "cluster upgrade", "certificate root", "completion", "compose config",
-    "compose version", "context delete", "context list",
+    "compose version", "context delete", "context list", "console status",
     "ingress explain", "logout", "namespace set", "network get", "node get", "node label", "node list", "node top",
     "status", "version", "whoami", "workload example",
 }  # fmt: skip

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 from cloudless.adapters.pki.certificate_files import ServerCertificate
@@ -87,7 +88,9 @@ class ConsoleAddressHandlers:
                 return WriteDecision(None, {"changed": False})
             message = f"the console is no longer published at {find_console_origin(view)}"
             event = self._access.event("ConsoleUnpublished", "cluster", message)
-            return WriteDecision(with_puts(change, event), {"changed": True})
+            # A full store accepts only deletions, so the certificate's record is then deleted instead of emptied.
+            deletes_only = replace(change, puts=(), deletes=(*change.deletes, *(put.key for put in change.puts)))
+            return WriteDecision(with_puts(change, event), {"changed": True}, deletes_only=deletes_only)
 
         content = serialize_request(request)
         written = await self._access.write(request.options, content, decide, context, allow_low_space=True)

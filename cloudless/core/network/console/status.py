@@ -115,7 +115,7 @@ def _list_problems(servers: tuple[ServerStatus, ...], certificate: CertificateSt
     if not servers:
         yield (
             "no coordinator host runs an agent, so no proxy can serve the console",
-            "run `cloudless install agent` on a coordinator host, and give the agent the coordinator's name",
+            "run `cloudless agent install` on a coordinator host, and give the agent the coordinator's name",
         )
     if certificate.state not in _HEALTHY_STATES:
         yield certificate.problem, certificate.hint or "wait for the renewal of the certificate"
