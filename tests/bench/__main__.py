@@ -28,7 +28,7 @@ from tests.bench.headlines import update_readme
 from tests.bench.hotspots import show_hotspots
 from tests.bench.machine import machine_facts, versions
 from tests.bench.plots import draw
-from tests.bench.results import Result, merge, section_name, select_current
+from tests.bench.results import Result, merge, section_name
 from tests.bench.table import table_of
 
 SECTIONS = {
@@ -135,7 +135,7 @@ def _write_json(file: Path, result: dict[str, Any]) -> None:
 def _write_docs(result: dict[str, Any]) -> None:
     PAGE.write_text(page_of(result), encoding="utf-8")
     README.write_text(update_readme(README.read_text(encoding="utf-8"), result), encoding="utf-8")
-    draw(select_current(result), PLOTS)
+    draw(result, PLOTS)
 
 
 def _profile(options: argparse.Namespace) -> int:

@@ -9,13 +9,13 @@ from __future__ import annotations
 import json
 import sys
 import textwrap
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from tests.architecture.tree import ROOT
 from tests.bench.layout import LAYOUTS, Layout, Table, figure_name
 from tests.bench.plots import PLOTS
-from tests.bench.results import Result, section_name, select_current
+from tests.bench.results import Result, section_name
 from tests.bench.table import number
 
 RESULT = ROOT / "docs/results/bench.json"
@@ -26,7 +26,8 @@ _INTRODUCTION = """\
 # Performance
 
 This page shows how fast cloudless is, how much memory it uses, and how it compares with Docker Compose, Docker Swarm
-and plain etcd. If a measurement was repeated, the page shows the median.
+and plain etcd. If a measurement was repeated, the page shows the median. Each figure comes from the most recent run of
+its benchmark, which can predate this release. [Test environment](#test-environment) lists the measured versions.
 
 All processes run on [one machine](#test-environment) and compete for its CPUs. Absolute times are therefore less
 meaningful than ratios to a baseline that was measured in the same run. The project's performance goals are listed under
@@ -49,9 +50,8 @@ _UNIT_FORMATS = {"": "{}", "1/s": "{} per second", "ratio": "{}", "% of a proces
 """Display formats for units in the stored results. Any other unit is printed unchanged after the number."""
 
 
-def page_of(stored: Result) -> str:
-    """Return the page as Markdown. It omits the figures of outdated versions."""
-    result = select_current(stored)
+def page_of(result: Result) -> str:
+    """Return the page as Markdown."""
     placed = {name for layout in LAYOUTS for name in layout.sections}
     unplaced = sorted({section_name(key) for key in result["sections"]} - placed)
     first, *others = layouts = (*LAYOUTS, *(Layout((name,), name) for name in unplaced))
@@ -61,7 +61,7 @@ def page_of(stored: Result) -> str:
         *_goals("Missed goals", layouts, result, met=False),
         *(line for layout in others for line in _section(layout, result)),
         *_goals("Goals that are met", layouts, result, met=True),
-        *_environment(result, sorted(stored["sections"].keys() - result["sections"].keys())),
+        *_environment(result),
         _REPRODUCING,
     ]
     return "\n".join(lines)
@@ -103,7 +103,7 @@ def _capitalize(text: str) -> str:
     return text if text.startswith(("etcd", "cloudless", "gRPC")) else text[0].upper() + text[1:]
 
 
-def _environment(result: Result, outdated: Sequence[str]) -> Iterator[str]:
+def _environment(result: Result) -> Iterator[str]:
     """Describe when, where and on which version each section was measured."""
     yield from ("## Test environment", "")
     by_machine: dict[str, list[str]] = {}
@@ -121,13 +121,6 @@ def _environment(result: Result, outdated: Sequence[str]) -> Iterator[str]:
             yield from _paragraph(f"The benchmark `{key}` also used {', '.join(tools)}.")
         if "failed" in section:
             yield from _paragraph(f"The benchmark `{key}` could not be measured: {section['failed']}")
-    if outdated:
-        current = {section_name(key) for key in result["sections"]}
-        names = dict.fromkeys(f"{'parts of ' * (name in current)}`{name}`" for name in map(section_name, outdated))
-        yield from _paragraph(
-            "The following benchmarks have not been run on this version, so this page shows neither their results nor "
-            f"their goals: {', '.join(names)}."
-        )
 
 
 def _describe_machine(section: dict[str, Any]) -> str:

@@ -6,7 +6,7 @@ import re
 import textwrap
 
 from tests.bench.docs import WIDTH, format_quantity
-from tests.bench.results import Result, section_name, select_current
+from tests.bench.results import Result, section_name
 
 _START = "<!-- `scripts/bench --write-docs` generates this list. -->\n"
 _END = "<!-- End of the generated list. -->\n"
@@ -35,8 +35,8 @@ _HEADLINES = (
 
 
 def update_readme(readme: str, result: Result) -> str:
-    """Return the README with a list item for each headline whose figures are current."""
-    sections, items = select_current(result)["sections"], []
+    """Return the README with a list item for each headline whose figures were measured."""
+    sections, items = result["sections"], []
     for name, template in _HEADLINES:
         figures = (figure for key in sections if section_name(key) == name for figure in sections[key]["figures"])
         values = {figure["name"]: format_quantity(figure["median"], figure["unit"]) for figure in figures}

@@ -1,4 +1,4 @@
-"""Merge benchmark results, and select the results that describe the current version.
+"""Merge benchmark results.
 
 The keys of `sections` are section names, or `SECTION:STEP,STEP` if only some steps were measured.
 """
@@ -31,18 +31,3 @@ def merge(stored: Result, fresh: Result) -> Result:
                 del sections[other]
         sections[key] = section
     return {**fresh, "sections": dict(sorted(sections.items()))}
-
-
-def select_current(result: Result) -> Result:
-    """Return the result without the sections that are more than two minor versions older than the newest one.
-
-    A release measures the sections that it affects. The page states the version of each section.
-    """
-    versions = {key: _minor_version(section) for key, section in result["sections"].items()}
-    major, minor = max(versions.values(), default=(0, 0))
-    oldest = (major, minor - 2)
-    return {**result, "sections": {key: result["sections"][key] for key in versions if versions[key] >= oldest}}
-
-
-def _minor_version(section: dict[str, Any]) -> tuple[int, ...]:
-    return tuple(map(int, section["versions"]["cloudless"].split(".")[:2]))

@@ -140,13 +140,11 @@ def test_steps_replace_only_their_own_figures() -> None:
     assert list_figures(merge(merged, complete)) == {"peers": {"one": 1.0, "list": 1.0}}
 
 
-def test_figures_of_an_older_version_are_omitted() -> None:
+def test_figures_of_an_older_version_are_shown_with_that_version() -> None:
     old = build_result(Figure("old", "old", "s", (1.0,), at_most(0)), version="0.9.0")
     page = page_of(merge(old, build_result(key="writes", version="0.12.0")))
-    assert "| Old |" in page_of(merge(old, build_result(key="writes", version="0.11.0")))
-    assert "| Old |" not in page
-    assert "0.9.0" not in page
-    assert "neither their results nor their goals: `reads`." in " ".join(page.split())
+    assert "| Old |" in page
+    assert "| 0.9.0 |" in next(line for line in page.splitlines() if line.startswith("| `reads` |"))
 
 
 def test_the_page_in_the_repository_is_what_the_stored_result_gives() -> None:
