@@ -40,7 +40,7 @@ def find_overwritten_edits(before: WorkloadRecord, after: WorkloadRecord) -> Edi
     if EDITS_ANNOTATION in after.annotations:
         return {}
     changed = _list_changed_fields(before, after)
-    changed |= set(map(_without_variable_name, changed))
+    changed |= set(map(_without_variable_name, sorted(changed)))
     return {field: escape_controls(user) for field, user in sorted(_read_edits(before).items()) if field in changed}
 
 

@@ -1,10 +1,10 @@
 // Show the live progress and the outcome of a change, with links to the logs and a way to roll back.
 
-import { query } from "../api.js";
+import { get, query } from "../api.js";
 import { h, say } from "../dom.js";
 import { to } from "../router.js";
 import { badge, button, buttonRow, linkButton } from "../ui/components.js";
-import { live } from "../ui/live.js";
+import { live, redraw } from "../ui/live.js";
 import { openLazily } from "./lazy_dialog.js";
 import { formatMessage } from "./plan.js";
 import { RolloutTracker } from "./rollout_tracker.js";
@@ -21,9 +21,11 @@ export function liveRollout(context, { workloads, namespace, release = 0, revers
   const change = { namespace: namespace ?? workloads[0]?.namespace, release: Number(release), reversible };
   const trackers = workloads.map((workload) => new RolloutTracker(workload));
   const headline = h("p", { role: "status" });
-  const readAll = (signal) => Promise.all(trackers.map((tracker) => tracker.read(signal)));
+  const controls = buttonRow();
+  const readAll = (signal) =>
+    Promise.all([findReleaseFailure(change, signal), ...trackers.map((tracker) => tracker.read(signal))]);
   const progress = live(readAll, render, { everyMs: POLL_MS });
-  const element = h("div", { class: "stack change-rollout" }, headline, progress.element);
+  const element = h("div", { class: "stack change-rollout" }, headline, progress.element, controls);
   showState("pending");
 
   function showState(state) {
@@ -34,16 +36,25 @@ export function liveRollout(context, { workloads, namespace, release = 0, revers
     if (state !== "pending") onOutcome?.(state);
   }
 
-  function render(statuses) {
-    const states = statuses.map((status) => status.state);
+  function render([releaseFailure, ...statuses]) {
+    const states = releaseFailure ? ["failed"] : statuses.map((status) => status.state);
     showState(["failed", "pending"].find((state) => states.includes(state)) ?? "succeeded");
+    redraw(controls, (releaseFailure || statuses.some(isBlocked)) && releaseRollbackButton(context, change));
     return [
+      releaseFailure && h("p", {}, `The service ${releaseFailure}.`),
       statuses.map((status) => statusCard(context, change, status)),
-      buttonRow(statuses.some(isBlocked) && releaseRollbackButton(context, change)),
     ];
   }
 
   return { element, end: progress.end };
+}
+
+// A release fails after fewer crashes than a rollout, and also if a service fails that the release did not change.
+async function findReleaseFailure({ namespace, release }, signal) {
+  if (!release) return null;
+  const { releases } = await get(`/v1/releases/${encodeURIComponent(namespace)}`, {}, { signal });
+  const summary = releases.find(({ number }) => Number(number) === release);
+  return summary?.status === "RELEASE_STATUS_FAILED" ? summary.reason : null;
 }
 
 function isBlocked({ state, response }) {
@@ -59,7 +70,6 @@ function statusCard(context, change, status) {
       badge(reason.replaceAll("-", " "), TONES[state])),
     reason === "progressing" && progressBar(name, response),
     h("p", {}, formatMessage(message)),
-    state === "pending" && response.lastCrash ? h("p", {}, `A new task has crashed: ${response.lastCrash}`) : null,
     buttonRow(
       response && linkButton("View logs", logs, { label: `View logs of ${name}` }),
       isBlocked(status) && workloadRollbackButton(context, change, status)));

@@ -40,7 +40,10 @@ export class RolloutTracker {
       return { state: "pending", reason: "not-started", message: "Waiting for the services that it depends on." };
     }
     this._generation = Number(response.outcome.generation);
-    return response.outcome;
+    const { outcome, lastCrash } = response;
+    return outcome.state === "pending" && lastCrash
+      ? { ...outcome, reason: "restarting", message: `A new task has crashed: ${lastCrash}` }
+      : outcome;
   }
 }
 

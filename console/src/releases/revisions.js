@@ -49,8 +49,8 @@ function revisionList(context, target) {
     { title: "Changes", cell: ({ changes }) => changes.join(", ") },
     { title: "Replaced", cell: ({ replacedAtMs, reason }) => [timeAgo(replacedAtMs), reason && ` (${reason})`] },
   ];
-  const rollbackButton = ({ generation, current }) => !current && button("Roll back",
-    () => openUndo(context, { ...target, generation }), { label: `Roll back to generation ${generation}` });
+  const rollbackButton = ({ generation, current }) =>
+    !current && button(`Roll back to generation ${generation}`, () => openUndo(context, { ...target, generation }));
   if (context.access.may("POST /v1/workloads/{namespace}/{name}/rollout/undo", target.namespace)) {
     columns.push({ title: "Actions", kind: "controls", cell: rollbackButton });
   }

@@ -37,7 +37,7 @@ function releaseTable(context, namespace, releases) {
   const restoreButton = (release) => {
     const { number, kind } = release;
     const open = () => openRollback(context, { namespace, number });
-    if (!isNewest(release)) return button("Roll back", open, { label: `Roll back to release ${number}` });
+    if (!isNewest(release)) return button(`Roll back to release ${number}`, open);
     return kind !== "RELEASE_KIND_ADOPTION" && button("Reapply", open, { label: `Reapply release ${number}` });
   };
   if (context.access.may("POST /v1/releases/{namespace}/restore", namespace)) {

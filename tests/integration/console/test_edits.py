@@ -2,6 +2,7 @@
 
 import json
 
+from cloudless.rpc.v1.objects_pb2 import ROLE_OPERATOR
 from tests.docker_engine import IMAGE
 from tests.integration.cloudless_cli import run_cli
 from tests.integration.console_page import go
@@ -12,6 +13,7 @@ SERVICE = {
     "command": ["sh", "-c", 'test "$$MODE" = good && exec sleep 999'],
     "environment": {"MODE": "good", "LINES": "one\r\ntwo", "OLD": "1"},
     "init": True,
+    "restart": "always",
     "x-cloudless": {"rollout": {"minReady": "1s"}},
 }
 
@@ -87,8 +89,11 @@ def test_a_compose_service_is_edited_and_a_failed_release_is_rolled_back(team, t
     assert page.complaints == []
 
 
-def test_a_secret_and_a_workload_are_changed_and_deleted(team, tmp_path):
-    page = team.open("projects/default/secrets")
+def test_an_operator_of_one_namespace_changes_and_deletes_a_secret_and_a_workload(team, tmp_path):
+    token = team.cluster.trust.create_token(ROLE_OPERATOR, "ann", namespaces=["default"])
+    address = team.cluster.coordinators[0].address("enrol")
+    team.run(f"login --token {token} --name ann --as ann --join-address {address}", CONFIG=tmp_path, CONTEXT="")
+    page = team.open("projects/default/secrets", CONFIG=tmp_path, CONTEXT="ann")
     click(page, "Add secret")
     page.get_by_label("Name", exact=True).fill("key")
     page.get_by_label("Or upload a file").set_input_files(
@@ -99,7 +104,7 @@ def test_a_secret_and_a_workload_are_changed_and_deleted(team, tmp_path):
 
     volumes = [{"name": "cache", "mountPath": "/cache"}, {"name": "data", "mountPath": "/data", "persistent": True}]
     spec = {"executor": "docker", "image": IMAGE, "command": ["sleep", "999"], "rollout": {"minReady": "0s"}}
-    spec |= {"volumes": volumes, "secrets": [{"name": "key"}]}
+    spec |= {"volumes": volumes, "secrets": [{"name": "key"}], "securityContext": {"runAsUser": 1000}}
     file = tmp_path / "app.json"
     manifest = {"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": {"name": "app"}, "spec": spec}
     file.write_text(json.dumps(manifest))
