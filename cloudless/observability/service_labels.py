@@ -25,6 +25,7 @@ COORDINATOR_SERVICES = (
     "NodeStorageService",
     "NotificationService",
     "PeerService",
+    "ProjectService",
     "RecoveryService",
     "RegistryService",
     "ReleaseService",

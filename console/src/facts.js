@@ -3,6 +3,7 @@
 import { ApiError } from "./api.js";
 import { fill, h, say } from "./dom.js";
 import { tone as toneOf } from "./format.js";
+import { redraw } from "./ui/live.js";
 
 const AGAIN_MS = 500;
 const LATER_MS = 2000;
@@ -23,7 +24,7 @@ export class Facts {
     for (const { get, kind, value, line } of this._rows) {
       const found = object ? get(object) : "";
       line.hidden = found === "" || found === false || found === null || found === undefined;
-      if (found instanceof Node) fill(value, found);
+      if (found instanceof Node) redraw(value, found);
       else if (kind === "state") {
         if (value.dataset.text !== String(found)) fill(value, mark(found));
         value.dataset.text = String(found ?? "");
@@ -93,12 +94,12 @@ export class Loaded {
     const made = h("div", {}, content);
     if (this._body.dataset.full && made.textContent === this._body.textContent) return;
     this._body.dataset.full = "1";
-    fill(this._body, ...made.childNodes);
+    redraw(this._body, ...made.childNodes);
   }
 }
 
 export function plainTable(titles, rows, caption) {
-  return h("div", { class: "plainbox" }, h("table", { class: "plain" }, h("caption", { class: "unseen" }, caption),
+  return h("div", { class: "plainbox", tabindex: "0" }, h("table", { class: "plain" }, h("caption", { class: "unseen" }, caption),
     h("thead", {}, h("tr", {}, titles.map((title) => h("th", { scope: "col" }, title)))),
     h("tbody", {}, rows.map((cells) => h("tr", {}, cells.map((cell) => h("td", {}, cell)))))));
 }

@@ -54,20 +54,24 @@ export function count(number, one, many = `${one}s`) {
   return `${number} ${number === 1 ? one : many}`;
 }
 
-// Return the state of a workload for display. This is the same rule as in core/text/workload_state.py.
-export function workloadState({ state = "", running = 0, restarting = 0 } = {}) {
-  if (!Number(restarting) || !["PENDING", "STARTING", "DEGRADED"].includes(state)) return state;
-  return Number(running) ? "DEGRADED" : "RESTARTING";
+// Return the state of a workload for display. This extends the rule in core/text/workload_state.py: a degraded workload
+// without any ready task is shown as an outage.
+export function workloadState({ state = "", running = 0, ready = 0, unknown = 0, restarting = 0 } = {}) {
+  const isRestarting = Number(restarting) && ["PENDING", "STARTING", "DEGRADED"].includes(state);
+  if (isRestarting && !Number(running)) return "RESTARTING";
+  if (!isRestarting && state !== "DEGRADED") return state;
+  if (Number(ready)) return "DEGRADED";
+  return Number(unknown) ? "UNREACHABLE" : "DOWN";
 }
 
 // States grouped by category. The category determines the color and shape of the status indicator.
 const TONES = {
-  good: ["running", "ready", "ok", "healthy", "completed", "leader", "linked", "stable", "available", "done"],
+  good: ["running", "ready", "ok", "healthy", "completed", "leader", "linked", "stable", "available", "done", "scheduled"],
   busy: [
     "pending", "accepted", "starting", "stopping", "updating", "enrolling", "draining", "progressing", "catching-up",
-    "scaling", "deleting", "joining", "rolling", "paused", "awaiting promotion", "cordoned",
+    "scaling", "deleting", "joining", "rolling", "paused", "awaiting promotion", "cordoned", "deploying",
   ],
-  bad: ["failed", "offline", "dead", "silent", "unavailable", "error", "unreachable", "critical", "restarting"],
+  bad: ["failed", "offline", "dead", "silent", "unavailable", "error", "unreachable", "critical", "restarting", "down"],
   odd: ["stale", "backoff", "unknown", "degraded", "ailing", "warning"],
 };
 

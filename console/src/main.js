@@ -7,6 +7,8 @@ import { showInfo } from "./dialog.js";
 import { add, fill, h, say } from "./dom.js";
 import { Feed } from "./feed.js";
 import { clock, duration } from "./format.js";
+// Load the home page together with the shell, so that it does not wait for the permissions.
+import "./projects/home.js";
 import { Refresh } from "./refresh.js";
 import { Router } from "./router.js";
 import { CLUSTER_TABS, ROUTES } from "./routes.js";
@@ -31,13 +33,13 @@ const context = { store, access, announce };
 const router = new Router($("main"), ROUTES, context, (route) => showNavigation(access, route));
 
 function showLink() {
-  const { phase, since, coordinator, cluster, leader, term, reason, staleness } = store.link;
+  const { phase, since, coordinator, cluster, leader, reason, staleness } = store.link;
   const line = $("link");
   const late = phase === "live" && isLate(store.link);
   const shown = late ? "late" : phase;
   if (line.dataset.phase !== shown) {
     line.dataset.phase = shown;
-    document.body.classList.toggle("old", shown !== "live");
+    document.body.classList.toggle("old", !["live", "connecting"].includes(shown));
     announce({ live: "Connected", lost: "Connection lost", late: "Data is out of date", denied: "Access denied", paused: "Paused" }[shown] ?? "");
   }
   say($("link-text"), {
@@ -47,7 +49,7 @@ function showLink() {
     denied: "Access denied",
   }[shown]);
   const facts = phase === "live"
-    ? [coordinator && `via ${coordinator}`, leader ? `${late ? "last known leader" : "leader"} ${leader}` : "no leader", `term ${term}`, cluster && `cluster ${cluster.slice(0, 8)}`]
+    ? [coordinator && `via ${coordinator}`, !leader && "no leader", cluster && `cluster ${cluster.slice(0, 8)}`]
     : [phase === "lost" && coordinator && !proxied() ? `${coordinator} is unreachable` : "", reason];
   const text = facts.filter(Boolean).join(" · ");
   if (text !== $("link-facts").dataset.text) {

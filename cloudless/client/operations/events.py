@@ -42,7 +42,7 @@ class EventFeed:
         read: ReadOptions | None = None,
     ) -> None:
         self._client, self._subject, self._read = client, subject, read
-        namespace = "" if subject else namespace
+        self._namespace = namespace = "" if subject else namespace
         self._listed = self._list(max(limit, _LIMIT_MAX) if namespace else limit)
         self._filter = _NamespaceFilter(client, namespace, read) if namespace else None
         matches = [event for event in self._listed.events if self._filter is None or self._filter.matches(event)]
@@ -60,7 +60,9 @@ class EventFeed:
         return filter(self._filter.matches_new, events) if self._filter else events
 
     def _list(self, limit: int) -> ListEventsResponse:
-        return self._client.call(LIST_EVENTS, ListEventsRequest(read=self._read, subject=self._subject, limit=limit))
+        # Coordinators older than 0.11 ignore the namespace, so the events are also filtered in this class.
+        request = ListEventsRequest(read=self._read, subject=self._subject, namespace=self._namespace, limit=limit)
+        return self._client.call(LIST_EVENTS, request)
 
     def _stream(self) -> Iterator[EventRecord]:
         """Watch the store. If its history was compacted, list the events again and continue from that revision."""

@@ -44,6 +44,8 @@ class EventHandlers:
         matching = [event for event in view.events.values() if request.subject in ("", event.subject)]
         if namespaces := allowed_namespaces():
             matching = [event for event in matching if _find_namespace(view, event.subject) in namespaces]
+        if request.namespace:
+            matching = [event for event in matching if _find_namespace(view, event.subject) == request.namespace]
         matching.sort(key=lambda event: event.id)
         latest = matching[-(request.limit or EVENTS_SHOWN) :]
         return pb.ListEventsResponse(

@@ -265,7 +265,8 @@ def _remove_dead(case: _PlanInputs) -> list[MembershipDecision]:
             continue
         blocker = blocker if blocker != "" else check_removal(case.observed.members, voter.id)
         if blocker:
-            decisions.append(_wait(voter.label, f"the member {ReasonCode.MEMBER_REMOVAL_BLOCKED}: {blocker}"))
+            subject = "the member" if voter.alive else "the member is down, but"
+            decisions.append(_wait(voter.label, f"{subject} {ReasonCode.MEMBER_REMOVAL_BLOCKED}: {blocker}"))
         elif blocker is not None:
             decisions.append(MembershipDecision(MembershipStep.REMOVE, voter.id, voter.label, reason))
     return decisions
@@ -277,7 +278,7 @@ def _find_removal_blocker(case: _PlanInputs, voter: MemberView) -> str:
     if not settings.cleanup_dead_voters:
         return "automatic cleanup of dead voters is disabled"
     if case.history.silent_s(voter.id) < settings.dead_after_s:
-        return f"the etcd member has been unresponsive for less than {settings.dead_after_s:g} s"
+        return f"autopilot waits {settings.dead_after_s:g} s for it to return"
     if case.history.stable_s() < settings.stabilization_s:
         return f"the set of voters changed less than {settings.stabilization_s:g} s ago"
     replaced = any(case.is_ready(learner) for learner in case.observed.learners) or (

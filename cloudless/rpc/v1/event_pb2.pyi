@@ -27,10 +27,13 @@ class ListEventsRequest(_message.Message):
     READ_FIELD_NUMBER: _builtins.int
     SUBJECT_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
     subject: _builtins.str
     """Return only the events for this subject, such as "node/agent-1"."""
     limit: _builtins.int
     """The number of most recent events to return, up to 1000. 0 selects the default of 100."""
+    namespace: _builtins.str
+    """Return only the events of the objects in this namespace. Events of deleted tasks are omitted. Since 0.11."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(
@@ -39,10 +42,11 @@ class ListEventsRequest(_message.Message):
         read: _common_pb2.ReadOptions | None = ...,
         subject: _builtins.str = ...,
         limit: _builtins.int = ...,
+        namespace: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["limit", b"limit", "read", b"read", "subject", b"subject"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["limit", b"limit", "namespace", b"namespace", "read", b"read", "subject", b"subject"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

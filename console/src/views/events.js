@@ -7,7 +7,13 @@ import { to } from "../router.js";
 import { Table } from "../table.js";
 
 const OF_ONE_MAX = 12;
-const PLACES = { node: "nodes", workload: "workloads", task: "tasks", coordinator: "members", member: "members" };
+const PLACES = {
+  node: "nodes", workload: "workloads", task: "tasks", coordinator: "members", member: "members", volume: "volumes",
+  namespace: "projects",
+};
+const PROJECT_TABS = {
+  secret: "secrets", certificate: "routes", config: "services", image: "services", folder: "services",
+};
 
 export function events({ store, access }, parts, values) {
   const severity = (event) => word(event.severity, "SEVERITY_") || "info";
@@ -29,8 +35,9 @@ export function events({ store, access }, parts, values) {
 }
 
 // Return the link to an event's subject. For example, "workload/default/web" links to #/workloads/default/web.
-function hrefOf(event) {
+export function hrefOf(event) {
   const [kind, ...rest] = (event.subject ?? "").split("/");
+  if (PROJECT_TABS[kind] && rest.length > 1) return to("projects", rest[0], PROJECT_TABS[kind]);
   return PLACES[kind] && rest.length ? to(PLACES[kind], ...rest) : "#/events";
 }
 

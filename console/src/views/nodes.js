@@ -10,7 +10,7 @@ import { to } from "../router.js";
 import { Table } from "../table.js";
 import { LazyView } from "../ui/lazy.js";
 import { eventsOf } from "./events.js";
-import { ProblemList, plain, problemsOf } from "./problems.js";
+import { ProblemList, plain, problemsOf } from "../problems/list.js";
 import { taskTable } from "./tasks.js";
 
 const USAGE_MS = 5000;
@@ -65,7 +65,7 @@ export function node({ store, access, announce }, { id }) {
     ["Enrolled", (one) => moment(one.info?.enrolledAtMs)],
   ]);
   const absent = h("p", { class: "dim" }, "There is no node with this name.");
-  const problems = new ProblemList();
+  const problems = new ProblemList({ store, access, announce });
   const update = () => {
     const one = store.nodes.get(id);
     problems.update(problemsOf(one));

@@ -5,7 +5,7 @@ import { fill, h, say } from "../dom.js";
 import { ended, stateOf } from "../fold.js";
 import { count, tone as toneOf } from "../format.js";
 import { to } from "../router.js";
-import { problemsOf } from "./problems.js";
+import { problemsOf } from "../problems/list.js";
 
 const OPEN_MAX = 150;
 const SQUARES_MAX = 24;
@@ -150,11 +150,11 @@ export class Places {
 // Return the link to a task for a node tile. The link shows the task's name if `named` is true. Otherwise, it is a
 // small square with a tooltip.
 function taskLink(task, state, named) {
-  const { id, workload, slot } = task.desired;
-  const title = `${workload}, slot ${slot}: ${state.toLowerCase()}`;
+  const { id, namespace, workload, slot } = task.desired;
+  const title = `${namespace}/${workload}, slot ${slot}: ${state.toLowerCase()}`;
   const square = (attributes, ...inside) => h(named ? "span" : "a", { class: `square ${toneOf(state)}`, ...attributes }, ...inside);
   if (!named) return square({ href: to("tasks", id), tabindex: "-1", title }, h("span", { class: "unseen" }, title));
-  return h("a", { class: "chip", href: to("tasks", id), title }, square({ "aria-hidden": "true" }), `${workload}/${slot}`,
+  return h("a", { class: "chip", href: to("tasks", id), title }, square({ "aria-hidden": "true" }), `${namespace}/${workload}/${slot}`,
     h("span", { class: "unseen" }, state.toLowerCase()));
 }
 

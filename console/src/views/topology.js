@@ -1,14 +1,14 @@
 // The cluster overview. It shows a health summary, the cluster's problems, the coordinators with the leader and term,
 // the workloads that are not running as specified, and the nodes by region and zone.
 
-import { coordinatorsOf, late } from "../coordinators.js";
+import { coordinatorsOf } from "../coordinators.js";
 import { fill, h, say } from "../dom.js";
 import { Page, mark, section } from "../facts.js";
 import { clock, count, tone as toneOf, word, workloadState } from "../format.js";
 import { workloadId } from "../refresh.js";
 import { to } from "../router.js";
 import { Places } from "./places.js";
-import { ProblemList, plain, problemsOf } from "./problems.js";
+import { ProblemList, plain, problemsOf } from "../problems/list.js";
 import { askForOpen } from "./rollouts.js";
 
 const CALM = new Set(["RUNNING", "COMPLETED", "SCALED_TO_ZERO", "SCHEDULED"]);
@@ -18,9 +18,10 @@ const BY_NEED = ["FAILED", "DEGRADED", "PENDING", "UPDATING", "STARTING", "DELET
 const FAILED = "rollout failed";
 const FAILING = new Set(["TASK_STATE_BACKOFF", "TASK_STATE_FAILED"]);
 
-export function topology({ store }) {
+export function topology(context) {
+  const { store } = context;
   const health = h("p", { class: "health", id: "health" });
-  const problems = new ProblemList();
+  const problems = new ProblemList(context);
   const cards = h("ol", { class: "coordinators", id: "coordinators" });
   const places = new Places(store);
   const wanting = new Wanting(store);
@@ -29,7 +30,8 @@ export function topology({ store }) {
   const shown = new Map();
   const above = () => {
     say(health, sentence(store));
-    health.className = `health ${toneOf(store.status?.health ?? "")}`;
+    const isCritical = problemsOf(store.status).some((problem) => problem.severity === "critical");
+    health.className = `health ${isCritical ? "bad" : toneOf(store.status?.health)}`;
     problems.update(listProblems(store.status), store.status?.clusterProblemsOmitted);
     showCards(cards, shown, coordinatorsOf(store), store.link);
   };
@@ -57,20 +59,14 @@ function sentence({ status, statusAt, link, workloads }) {
   if (!status) return "Loading the cluster status.";
   const then = link.phase === "live" ? "" : `As of ${clock(statusAt)}: `;
   const health = { ok: "Healthy", degraded: "Degraded", unavailable: "Unavailable" }[status.health] ?? status.health;
-  const lead = leading(link);
+  const lead = link.phase === "live" && !link.leader ? "no leader; " : "";
   const nodes = `${status.nodesReady ?? 0} of ${count(Number(status.nodesTotal ?? 0), "node")} ready`;
   const tasks = `${status.tasksRunning ?? 0} of ${count(Number(status.tasksTotal ?? 0), "task")} running`;
   const wanting = [...workloads.values()].filter(isWanting).length;
   const other = wanting ? `; ${count(wanting, "workload")} not running as specified` : "";
   // Node and task states are not updated without a quorum, so show the time at which they were last current.
   const known = status.health === "unavailable" ? `as of ${clock(statusAt - 1000 * Number(status.header?.stalenessS ?? 0))}, ` : "";
-  return `${then}${health}: ${lead}; ${known}${nodes}, ${tasks}${other}.`;
-}
-
-function leading(link) {
-  if (!link.leader) return "no leader";
-  if (late(link)) return `last known leader ${link.leader}, term ${link.term}`;
-  return `leader ${link.leader}, term ${link.term}`;
+  return `${then}${health}: ${lead}${known}${nodes}, ${tasks}${other}.`;
 }
 
 function showCards(list, shown, coordinators, link) {

@@ -9,13 +9,14 @@ import { ended } from "../fold.js";
 import { cores, megabytes, moment, word, workloadState } from "../format.js";
 import { workloadPath } from "../refresh.js";
 import { LazyView } from "../ui/lazy.js";
+import { to } from "../router.js";
 import { eventsOf } from "./events.js";
 import { Logs } from "./logs.js";
-import { ProblemList, problemsOfWorkload } from "./problems.js";
+import { ProblemList, problemsOfWorkload } from "../problems/list.js";
 import { fetchRollout, rolloutFacts } from "./rollouts.js";
 import { taskTable } from "./tasks.js";
 import { endpoints, explanation, exposure, revisions, usage, volumes } from "./workload_parts.js";
-import { progress, runs } from "./workloads.js";
+import { progress } from "./workloads.js";
 
 const USAGE_MS = 5000;
 const EXPLAIN_MS = 4000;
@@ -28,7 +29,7 @@ export function workload({ store, access, announce }, { namespace, name }) {
   const facts = workloadFacts();
   const hidden = access.namespaces.length && !access.namespaces.includes(namespace);
   const absent = h("p", { class: "dim" }, hidden ? `You can only access workloads in these namespaces: ${access.namespaces.join(", ")}.` : "There is no workload with this name.");
-  const problems = new ProblemList();
+  const problems = new ProblemList({ store, access, announce });
   let explained = null;
   const showProblems = () => problems.update(problemsOfWorkload(store.status, id, explained));
   const why = new Loaded("Explanation", async () => {
@@ -73,7 +74,8 @@ export function workload({ store, access, announce }, { namespace, name }) {
   update();
   showProblems();
   const parts = [why, exposed, reached, kept, uses, graphs, history, manifest, tasks, logs, events];
-  return new Page(name, heading(name, h("a", { href: "#/workloads" }, "Workloads"), namespace), bar.element, absent, body, events.element)
+  const trail = [h("a", { href: "#/" }, "Projects"), h("a", { href: to("projects", namespace) }, namespace)];
+  return new Page(name, heading(name, ...trail), bar.element, absent, body, events.element)
     .also(store.on(["workloads", "rollouts"], (changes) => [...changes.values()].some((ids) => ids.has(id)) && changed()),
       store.on("status", showProblems),
       store.on("listed", () => { fetchRollout(store, id, path); changed(); }),
@@ -99,7 +101,8 @@ function workloadFacts() {
     ["Completed", (one) => Number(sum(one).completed ?? 0) || ""],
     ["Failed", (one) => Number(sum(one).failed ?? 0) || ""],
     ["Updated", (one) => Number(sum(one).active ?? 0) > 0 && `${sum(one).updated ?? 0} of ${sum(one).active ?? 0} tasks use the latest template`],
-    ["Command", runs, "id"],
+    ["Image", ({ record }) => record.spec?.image, "id"],
+    ["Command", ({ record }) => [...(record.spec?.command ?? []), ...(record.spec?.args ?? [])].join(" "), "id"],
     ["Executor", (one) => word(one.record.spec?.executor, "EXECUTOR_KIND_")],
     ["Requests", (one) => `${cores(one.record.spec?.requests?.cpuMillicores)} cores, ${megabytes(one.record.spec?.requests?.memoryMb)} per task`],
     ["Labels", (one) => Object.entries(one.record.labels ?? {}).map(([key, value]) => `${key}=${value}`).join(", ")],

@@ -5,7 +5,7 @@ import { h } from "../dom.js";
 import { none, plainTable } from "../facts.js";
 import { bytes, cores, moment, word } from "../format.js";
 import { to } from "../router.js";
-import { problemsOf, withCode } from "./problems.js";
+import { problemsOf, withCode } from "../problems/list.js";
 
 const SHOWN_MAX = 50;
 
@@ -51,7 +51,7 @@ export function exposure({ address, entries = [], faults = [] }) {
   const rows = shown.map((one) => [one.kind, place(one), one.port ?? "", one.note ?? ""]);
   return [
     rows.length ? plainTable(["Kind", "Address", "Port", "Note"], rows, "Addresses") : none("This workload has no service ports, published ports or routes."),
-    faults.map((fault) => h("p", {}, h("strong", {}, "Warning: "), fault)),
+    faults.map((fault) => h("p", {}, h("strong", {}, "Warning: "), withCode(fault))),
   ];
 }
 
@@ -66,7 +66,7 @@ export function endpoints({ endpoints: found = [] }) {
 export function volumes({ volumes: found = [] }) {
   if (!found.length) return none("No persistent volumes.");
   return plainTable(["Name", "State", "Node", "Task", "Created"], found.slice(0, SHOWN_MAX).map((one) => [
-    h("code", {}, one.name), word(one.state), one.nodeId ? h("a", { href: to("nodes", one.nodeId) }, one.nodeId) : "",
+    h("a", { href: to("volumes", one.namespace, one.name) }, one.name), word(one.state), one.nodeId ? h("a", { href: to("nodes", one.nodeId) }, one.nodeId) : "",
     (one.taskIds ?? []).join(", "), moment(one.createdAtMs)]), "Volumes");
 }
 

@@ -12,7 +12,7 @@ const summary = (workload) => workload.summary ?? {};
 export function workloads({ store }, parts, values) {
   const table = new Table({
     name: "Workloads", values, items: () => [...store.workloads.values()], idOf: workloadId,
-    empty: "No workloads yet. To create a workload, run: cloudless workload apply -f FILE",
+    empty: "No workloads yet. You can deploy an application on the Projects page.",
     columns: [
       { key: "name", title: "Name", text: (one) => one.record.name, href: (one) => to("workloads", one.record.namespace, one.record.name) },
       { key: "state", title: "State", text: (one) => word(workloadState(one.summary)), tone: (one) => workloadState(one.summary) },
@@ -23,7 +23,7 @@ export function workloads({ store }, parts, values) {
       { key: "failed", title: "Failed", kind: "number", text: (one) => Number(summary(one).failed ?? 0) || "", sort: (one) => Number(summary(one).failed ?? 0) },
       { key: "updated", title: "Updated", kind: "number", text: (one) => summary(one).updated ?? 0, sort: (one) => Number(summary(one).updated ?? 0) },
       { key: "age", title: "Age", text: (one) => age(one.record.createdAtMs), sort: (one) => -Number(one.record.createdAtMs ?? 0) },
-      { key: "runs", title: "Command", kind: "wide", text: runs },
+      { key: "runs", title: "Image or command", kind: "wide", text: runs },
     ],
   });
   const page = new Page("Workloads", h("h1", {}, "Workloads"), table.element);
@@ -45,7 +45,7 @@ export function missing(one) {
   return Math.max(0, Number(desired) - Number(running) - Number(completed) - Number(unknown));
 }
 
-export function runs(one) {
+function runs(one) {
   const spec = one.record.spec ?? {};
   return spec.image || (spec.command ?? []).join(" ");
 }

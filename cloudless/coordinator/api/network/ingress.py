@@ -66,7 +66,7 @@ class IngressHandlers:
         nodes = list_nodes(view, restricted=bool(allowed_namespaces()))
         certificates = {status.host: status for status in list_certificate_statuses(view, self._access.clock.wall_ms())}
         routes = [
-            _to_route(view, routes_by_url[name], nodes, certificates.get(routes_by_url[name].host)) for name in page
+            to_route_message(view, routes_by_url[name], nodes, certificates.get(routes_by_url[name].host)) for name in page
         ]
         return pb.ListRoutesResponse(header=self._access.header(), routes=routes, next_token=token)
 
@@ -93,7 +93,7 @@ class IngressHandlers:
         return pb.ExplainRouteResponse(
             header=self._access.header(),
             host=host,
-            routes=[_to_route(view, host_path, nodes, certificate) for host_path in routes],
+            routes=[to_route_message(view, host_path, nodes, certificate) for host_path in routes],
             proxies=[_to_proxy(node) for node in nodes if node.proxy],
             checks=[
                 pb.RouteCheck(subject=check.subject, verdict=check.verdict.value, text=check.text, hint=check.hint)
@@ -138,7 +138,7 @@ def _get_routes(view: View, host: str, path: str) -> list[HostPath]:
     )
 
 
-def _to_route(
+def to_route_message(
     view: View, host_path: HostPath, nodes: Sequence[NetworkNode], certificate: CertificateStatus | None
 ) -> pb.IngressRoute:
     route = host_path.route

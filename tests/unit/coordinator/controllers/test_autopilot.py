@@ -133,7 +133,7 @@ async def test_a_fourth_stands_by_and_takes_the_place_of_a_voter_that_dies() -> 
 async def test_a_dead_voter_without_a_replacement_stays_and_the_reason_is_reported() -> None:
     async with stage("c1", "c2", "c3") as at:
         await at.die("c2")
-        await at.said("c2", "unresponsive for less than 30 s")
+        await at.said("c2", "is down, but is not removed: autopilot waits 30 s for it to return")
         await at.said("c2", "no other coordinator is waiting")
         assert at.etcd.changes == []
 

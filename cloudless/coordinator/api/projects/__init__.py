@@ -1,0 +1,1 @@
+"""The project summaries that the home page of the web console shows."""

@@ -1,0 +1,121 @@
+"""Handle ListProjects. A response reflects one revision of the cluster state and contains no workload specs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.network.ingress import to_route_message
+from cloudless.coordinator.api.state_access import paginate
+from cloudless.coordinator.api.storage.standby_messages import add_standbys
+from cloudless.coordinator.api.storage.volumes import to_volume_message
+from cloudless.coordinator.api.volume_backups.volume_ages import add_backup_times
+from cloudless.coordinator.api.workload_cache import WorkloadMessageCache
+from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
+from cloudless.core.compose.releases.status import evaluate_release
+from cloudless.core.external_access.node_network_status import list_nodes
+from cloudless.core.external_access.routes import list_routes
+from cloudless.core.keys import Kind
+from cloudless.core.model import RolloutPhase, RolloutRecord, WorkloadRecord
+from cloudless.core.network.certificates.status import list_certificate_statuses
+from cloudless.core.state import View
+from cloudless.core.state.releases import find_project, list_projects
+from cloudless.core.volume_backups.catalog import is_paused, resolve_policy
+from cloudless.core.volumes.status import VolumeStatus, list_volumes
+from cloudless.rpc import codec
+from cloudless.rpc.v1 import project_pb2 as pb
+
+Projects = Mapping[str, pb.ProjectOverview]
+"""The projects of one response, keyed by namespace."""
+
+
+class ProjectHandler:
+    def __init__(self, context: HandlerContext) -> None:
+        self._access = context.access
+        self._workloads = WorkloadMessageCache(context.access.replica)
+
+    async def ListProjects(self, request: pb.ListProjectsRequest, context: Any) -> pb.ListProjectsResponse:
+        view = await self._access.read_view(request.read, context)
+        volumes, now_ms = list_volumes(view), self._access.clock.wall_ms()
+        namespaces = {namespace for namespace, _ in view.workloads}
+        namespaces.update(volume.namespace for volume in volumes)
+        namespaces.update(project.namespace for project in list_projects(view))
+        visible = [namespace for namespace in namespaces if request.namespace in ("", namespace) and may_see(namespace)]
+        page, token = paginate(visible, request.page_token, request.limit)
+        response = pb.ListProjectsResponse(header=self._access.header(), next_token=token)
+        projects = {namespace: response.projects.add(namespace=namespace) for namespace in page}
+        self._add_services(view, projects)
+        _add_routes(view, projects, now_ms)
+        _add_volumes(view, projects, volumes, now_ms)
+        _add_releases(view, projects, now_ms)
+        return response
+
+    def _add_services(self, view: View, projects: Projects) -> None:
+        for namespace, name in sorted(ref for ref in view.workloads if ref[0] in projects):
+            project, workload = projects[namespace], view.workloads[namespace, name]
+            record, summary = workload.record, self._workloads.get_message(workload).summary
+            project.updated_at_ms = max(project.updated_at_ms, record.updated_at_ms)
+            project.uses_external_storage |= _uses_external_storage(record)
+            project.services.add(
+                name=name,
+                state=summary.state,
+                desired=summary.desired,
+                running=summary.running,
+                ready=summary.ready,
+                unknown=summary.unknown,
+                restarting=summary.restarting,
+                image=record.spec.image,
+                rollout_failure=_find_rollout_failure(view, record),
+            )
+
+
+def _uses_external_storage(record: WorkloadRecord) -> bool:
+    return any((mount.host_path or mount.driver) and not mount.read_only for mount in record.spec.volumes)
+
+
+def _find_rollout_failure(view: View, record: WorkloadRecord) -> str | None:
+    entry = view.entries_of(Kind.ROLLOUT).get((record.namespace, record.name))
+    if entry is None or not isinstance(rollout := entry.record, RolloutRecord):
+        return None
+    has_failed = rollout.phase is RolloutPhase.FAILED and rollout.rollout == record.rollout_generation
+    return rollout.reason if has_failed else None
+
+
+def _add_routes(view: View, projects: Projects, now_ms: int) -> None:
+    proxies = [node for node in list_nodes(view, restricted=bool(allowed_namespaces())) if node.proxy]
+    certificates = {status.host: status for status in list_certificate_statuses(view, now_ms)}
+    for host_path in list_routes(view):
+        if host_path.workload.namespace in projects:
+            route = to_route_message(view, host_path, proxies, certificates.get(host_path.host))
+            projects[route.namespace].routes.add(
+                url=route.url, workload=route.workload, state=route.state, certificate_state=route.certificate_state
+            )
+
+
+def _add_volumes(view: View, projects: Projects, volumes: Sequence[VolumeStatus], now_ms: int) -> None:
+    messages = []
+    for status in volumes:
+        if status.namespace not in projects:
+            continue
+        if status.drive:
+            projects[status.namespace].uses_external_storage = True
+        elif status.state not in ("COPY", "RELEASED"):
+            messages.append(to_volume_message(status))
+    add_backup_times(view, messages)
+    add_standbys(view, messages, now_ms)
+    for volume in messages:
+        projects[volume.namespace].volumes.add(
+            name=volume.name,
+            last_backup_at_ms=volume.last_backup_at_ms,
+            backups_scheduled=resolve_policy(view, volume.namespace, volume.name).enabled and not is_paused(view),
+            standby_state=volume.standby.state,
+        )
+
+
+def _add_releases(view: View, projects: Projects, now_ms: int) -> None:
+    for namespace, project in projects.items():
+        if (stored := find_project(view, namespace)) is not None:
+            release = evaluate_release(view, namespace, stored.releases[-1], now_ms)
+            codec.write_into(replace(release, changes=()), project.last_release)

@@ -1,0 +1,111 @@
+// Turn the CLI commands in a problem's fix into actions of the console. Command names are a stable interface, so the
+// coordinator remains the only place that decides which fix is right for a problem.
+
+import { showInfo } from "../dialog.js";
+import { h } from "../dom.js";
+import { to } from "../router.js";
+import { button, errorState, linkButton } from "../ui/components.js";
+import { loadExport } from "../ui/lazy.js";
+import { VOLUME_ACTIONS } from "../volumes/actions.js";
+
+const WORKLOAD_PATH = "/v1/workloads/{namespace}/{name}";
+const link = (label, href, operation) => ({ label, href, operation });
+const volumePage = link("Open volume", ({ namespace, name }) => to("volumes", namespace, name));
+const logs = link("View logs", ({ namespace, name }) => logsHref(namespace, name));
+const notifications = link("Notifications", () => "#/settings/notifications", "POST /v1/NOTIFY");
+
+// Each entry is [command, the field of the problem that lists the command's targets, action]. The first match applies.
+const COMMANDS = [
+  [/^workload explain /, "workloads", link("Open service", ({ namespace, name }) => to("workloads", namespace, name))],
+  [/^workload runs /, "workloads", link("View runs", ({ namespace }) => to("projects", namespace, "jobs"))],
+  [/^workload run /, "workloads", dialog("Run now", `POST ${WORKLOAD_PATH}/runs`, "jobs/run_dialog.js#openRun")],
+  [/^workload restart /, "workloads",
+    dialog("Restart", `POST ${WORKLOAD_PATH}/restart`, "edit/restart.js#openRestart")],
+  [/^workload rollout undo /, "workloads",
+    dialog("Roll back", `POST ${WORKLOAD_PATH}/rollout/undo`, "releases/rollback.js#openUndo")],
+  [/^compose rollback /, "project",
+    dialog("Roll back", "POST /v1/releases/{namespace}/restore", "releases/rollback.js#openRollback")],
+  [/^compose logs /, "project", logs],
+  [/^ingress list /, "project", link("View routes", ({ namespace }) => to("projects", namespace, "routes"))],
+  [/^volume list/, "project", link("View volumes", ({ namespace }) => to("projects", namespace, "volumes"))],
+  [/^(volume get|backup list) /, "volumes", volumePage],
+  [/^volume failover /, "volumes", VOLUME_ACTIONS.failOver],
+  [/^volume acknowledge /, "volumes", VOLUME_ACTIONS.acknowledge],
+  [/^volume protect /, "volumes", VOLUME_ACTIONS.protect],
+  [/^backup run /, "volumes", VOLUME_ACTIONS.backUp],
+  [/^backup verify /, "volumes", VOLUME_ACTIONS.verify],
+  [/^backup restore .*--cancel/, "volumes", VOLUME_ACTIONS.cancelRestore],
+  [/^backup restore /, "volumes", VOLUME_ACTIONS.restore],
+  [/^backup key$/, "cluster", VOLUME_ACTIONS.showRecoveryKey],
+  [/^backup target add/, "cluster", link("Backup targets", () => "#/settings/backups", "POST /v1/TARGET")],
+  [/^notify (test|add)/, "cluster", notifications],
+  [/^node list$/, "cluster", link("View nodes", () => "#/nodes")],
+];
+const KINDS_WITH_LOGS = new Set(["workload-crash-looping", "workload-failed", "workload-degraded", "rollout-failed"]);
+
+export function logsHref(namespace, workload) {
+  return to("projects", namespace, "logs") + (workload ? `?workload=${encodeURIComponent(workload)}` : "");
+}
+
+// Return {text, controls}: the problem's fix, and the buttons and links that the text refers to.
+export function buildFix(context, problem) {
+  const controls = new Map();
+  const offer = (action, target) => controls.set(action.label, buildControl(context, action, target));
+  if (KINDS_WITH_LOGS.has(problem.kind)) offer(logs, parseName(problem.workloads[0]));
+  const text = (problem.fix ?? "").split(/((?:\b[Rr]un )?`[^`]+`)/).map((part, index) => {
+    if (index % 2 === 0) return part;
+    const [verb, command] = part.split("`");
+    const { action, target } = findAction(problem, command);
+    const label = h("b", {}, action?.label);
+    if (action && command.endsWith(" VOLUME")) return [replaceVerb(verb, "choose "), label, " on the volume's page"];
+    if (!target) return [verb, h("code", {}, command)];
+    if (action.operation && !context.access.may(action.operation, target.namespace)) {
+      return [replaceVerb(verb, "ask an admin to choose "), label];
+    }
+    offer(action, target);
+    return [replaceVerb(verb, "choose "), label];
+  });
+  return { text, controls: [...controls.values()] };
+}
+
+function findAction(problem, command) {
+  const [program, ...words] = command.split(" ");
+  const entry = program === "cloudless" && COMMANDS.find(([pattern]) => pattern.test(words.join(" ")));
+  return entry ? { action: entry[2], target: findTarget(problem, entry[1], words) } : {};
+}
+
+// An action applies only to an object that the problem lists, so quoted text cannot direct it at another object.
+function findTarget(problem, scope, words) {
+  if (scope === "cluster") return { namespace: "", name: "" };
+  if (scope === "project") {
+    const namespace = problem.namespace ?? (problem.workloads?.[0] ?? problem.volumes?.[0])?.split("/")[0];
+    return namespace && { namespace };
+  }
+  const id = problem[scope]?.find((candidate) => words.some((word) => [word, `default/${word}`].includes(candidate)));
+  return id && parseName(id);
+}
+
+function parseName(id) {
+  const [namespace, name] = id.split("/");
+  return { namespace, name };
+}
+
+function replaceVerb(original, replacement) {
+  return original === "Run " ? replacement[0].toUpperCase() + replacement.slice(1) : original && replacement;
+}
+
+function dialog(label, operation, reference) {
+  return { label, operation, open: async (context, target) => (await loadExport(reference))(context, target) };
+}
+
+function buildControl(context, action, target) {
+  if (action.href) return linkButton(action.label, action.href(target));
+  const subject = [target.namespace, target.name].filter(Boolean).join("/");
+  return button(action.label, async () => {
+    try {
+      await action.open(context, target);
+    } catch (error) {
+      showInfo(action.label, errorState(error));
+    }
+  }, { label: subject ? `${action.label}: ${subject}` : null });
+}

@@ -1,0 +1,101 @@
+// The routes and certificates of a project, with a diagnosis for each route.
+
+import { call, get, newKey, pages } from "../api.js";
+import { ask, openDialog } from "../dialog.js";
+import { h } from "../dom.js";
+import { Page } from "../facts.js";
+import { moment, word } from "../format.js";
+import { withCode } from "../problems/list.js";
+import { to } from "../router.js";
+import { badge, button, dataTable, panel } from "../ui/components.js";
+import { live } from "../ui/live.js";
+import { urlLink } from "./summary.js";
+
+const RENEW = "POST /v1/certificates/{namespace}/{host}/renew";
+const DIAGNOSIS_INTERVAL_MS = 10_000;
+const SOURCES = { ACME: "ACME", INTERNAL: "Cluster CA", OWN: "Uploaded" };
+const CERTIFICATE_TONES = { VALID: "good", RENEWING: "busy", PENDING: "busy", UNUSED: "idle" };
+const VERDICT_TONES = { ok: "good", warning: "odd", problem: "bad" };
+
+export function routesTab(context, { namespace }) {
+  const routes = live((signal) => listRoutes(namespace, signal), routeTable);
+  const certificates = live(
+    (signal) => get("/v1/certificates", { namespace, consistency: "CONSISTENCY_STALE" }, { signal }),
+    (response) => certificateTable(context, response.certificates ?? []));
+  return new Page("Routes",
+    panel({ title: "Routes" }, routes.element),
+    panel({ title: "Certificates" }, certificates.element)).also(routes.end, certificates.end);
+}
+
+async function listRoutes(namespace, signal) {
+  const routes = [];
+  for await (const page of pages("/v1/ingress", "routes", { namespace }, signal)) routes.push(...page.items);
+  return routes;
+}
+
+function routeTable(rows) {
+  const target = ({ namespace, workload, port, redirect }) => (redirect
+    ? `Redirects to ${redirect}`
+    : [h("a", { href: to("workloads", namespace, workload) }, workload), `, port ${port}`]);
+  const diagnose = (route) => button("Diagnose", () => showDiagnosis(route), { label: `Diagnose ${route.url}` });
+  return dataTable({
+    name: "Routes", rows, empty: "This project has no routes. A route makes a service reachable at a host name.",
+    columns: [
+      { title: "URL", cell: (route) => urlLink(route.url) },
+      { title: "State", cell: ({ state }) => badge(word(state), state === "READY" ? "good" : "bad") },
+      { title: "Target", cell: target },
+      { title: "Ready tasks", cell: (route) => (route.redirect ? "" : route.readyTasks) },
+      { title: "Basic auth", cell: (route) => (route.basicAuth ? `Secret ${route.basicAuth}` : "No") },
+      { title: "Actions", kind: "controls", cell: diagnose },
+    ],
+  });
+}
+
+function certificateTable(context, rows) {
+  const state = ({ state: name, usable, problem, hint }) =>
+    [badge(word(name), CERTIFICATE_TONES[name] ?? (usable ? "odd" : "bad")), explain(problem, hint)];
+  const renew = (certificate) => certificate.source !== "OWN" && context.access.may(RENEW, certificate.namespace)
+    && button("Renew", () => confirmRenewal(context, certificate), { label: `Renew ${certificate.name}` });
+  return dataTable({
+    name: "Certificates", rows, empty: "This project has no certificates.",
+    columns: [
+      { title: "Hosts", cell: ({ hosts, name }) => hosts.join(", ") || name },
+      { title: "State", cell: state },
+      { title: "Issuer", cell: ({ source, issuerName }) => [SOURCES[source] ?? source, explain("", issuerName)] },
+      { title: "Expires", cell: ({ notAfterMs }) => moment(Number(notAfterMs)) },
+      { title: "Next renewal", cell: ({ nextTryMs }) => moment(Number(nextTryMs)) },
+      { title: "Actions", kind: "controls", cell: renew },
+    ],
+  });
+}
+
+function explain(text, hint) {
+  return [text && h("p", {}, withCode(text)), hint && h("p", { class: "dim" }, withCode(hint))];
+}
+
+function confirmRenewal({ announce }, { namespace, name }) {
+  const headers = { "Idempotency-Key": newKey() };
+  ask({
+    title: `Renew the certificate of ${name}`, verb: "Renew",
+    text: "The cluster will request a new certificate, and the list will show the result. A valid certificate stays " +
+      "in use until then. Public certificate authorities limit how often you can renew.",
+    run: async () => {
+      const path = `/v1/certificates/${encodeURIComponent(namespace)}/${encodeURIComponent(name)}/renew`;
+      await call("POST", path, { headers, body: {} });
+      announce(`Requested a new certificate for ${name}`);
+    },
+  });
+}
+
+function showDiagnosis({ url }) {
+  const columns = [
+    { title: "Check", cell: (check) => check.subject },
+    { title: "Result", cell: ({ verdict }) => badge(verdict, VERDICT_TONES[verdict]) },
+    { title: "Details", cell: (check) => explain(check.text, check.hint) },
+  ];
+  const checks = live((signal) => get("/v1/ingress/explain", { url }, { signal }),
+    (response) => dataTable({ name: "Checks", columns, rows: response.checks }), { everyMs: DIAGNOSIS_INTERVAL_MS });
+  const dialog = openDialog({ title: `Diagnosis of ${url}`, wide: true, onClose: checks.end },
+    h("p", { class: "dim" }, "These checks run inside the cluster. They do not cover DNS or external firewalls."),
+    checks.element, h("div", { class: "buttons" }, button("Close", () => dialog.close())));
+}
