@@ -1,0 +1,89 @@
+"""The home page in states that are slow to produce in a real cluster. The coordinator is a fake."""
+
+import pytest
+
+from tests.integration.console_crowd import crowd
+from tests.integration.console_page import go, open_page
+
+pytestmark = pytest.mark.integration
+BACKUP_FAILED = {
+    "id": "volume-backup-failed/shop/data", "kind": "volume-backup-failed", "severity": "error",
+    "message": "the backup of volume shop/data failed", "volumes": ["shop/data"],
+    "fix": "Run `cloudless backup run shop/data`. Never run `cloudless volume failover other/data`.",
+}  # fmt: skip
+
+
+def build_project(namespace, *volumes, **counts):
+    service = {"name": "db", "state": "RUNNING", "desired": 1, "running": 1, "ready": 1, **counts}
+    return {"namespace": namespace, "services": [service], "routes": [], "volumes": volumes}
+
+
+def build_volume(backup_ms=1, scheduled=True, standby=""):
+    return {"name": "data", "lastBackupAtMs": str(backup_ms), "backupsScheduled": scheduled, "standbyState": standby}
+
+
+def test_the_weakest_volume_determines_whether_data_is_protected(browser):
+    projects = {
+        "No volumes": build_project("a"),
+        "Backed up": build_project("b", build_volume()),
+        "Backed up, with standby": build_project("c", build_volume(standby="READY")),
+        "1 volume not protected": build_project("d", build_volume(), build_volume(0, scheduled=False)),
+        "First backup pending": build_project("e", build_volume(0)),
+        "Backups not scheduled": build_project("f", build_volume(scheduled=False)),
+        "Standby, but no backup": build_project("g", build_volume(0, scheduled=False, standby="READY")),
+        "Standby not ready": build_project("h", build_volume(standby="LAGGING")),
+        "Backups are failing": build_project("shop", build_volume()),
+    }
+    with crowd(tasks_count=1, projects=list(projects.values()), problems=[BACKUP_FAILED]) as (_, address):
+        page = open_page(browser, address)
+        for label, project in projects.items():
+            page.locator(f"[data-project={project['namespace']}]").get_by_text(label, exact=True).wait_for()
+        page.context.close()
+
+
+@pytest.mark.parametrize(
+    ("namespaces", "advice", "buttons"), [((), "Choose", ["Back up now"]), (("shop",), "Ask an admin to choose", [])]
+)
+def test_a_fix_is_offered_only_for_an_affected_object_and_a_sufficient_role(browser, namespaces, advice, buttons):
+    with crowd(tasks_count=1, problems=[BACKUP_FAILED], namespaces=namespaces) as (_, address):
+        page = open_page(browser, address)
+        assert page.locator(".fix").inner_text().startswith(f"{advice} Back up now.")
+        assert page.locator(".problems button").all_inner_texts() == buttons
+        page.context.close()
+
+
+def test_a_failing_project_moves_to_the_front_without_taking_the_focus(browser):
+    with crowd(tasks_count=1, projects=[build_project(f"p{number:03}") for number in range(100)]) as (fake, address):
+        page = open_page(browser, address)
+        page.get_by_role("link", name="p001").focus()
+        fake.projects[-1] = build_project("p099", state="DEGRADED", running=0, ready=0)
+        page.wait_for_selector("[data-project=p099]:first-child .state.bad >> text=down")
+        assert page.locator(":focus").inner_text() == "p001"
+        page.keyboard.type("/p098")
+        assert page.locator(".project h2").all_inner_texts() == ["p098"]
+        page.context.close()
+
+
+def test_a_failed_read_is_not_shown_as_an_empty_list(browser):
+    with crowd(tasks_count=1, projects=[build_project("shop")]) as (_, address):
+        page = open_page(browser, address)
+        page.wait_for_selector("[data-project=shop]")
+        page.route("**/v1/projects*", lambda route: route.fulfill(status=503, json={"detail": "overloaded"}))
+        page.get_by_text("The data below may be out of date: overloaded").wait_for()
+        page.get_by_role("link", name="shop").click()
+        page.get_by_text("The data could not be loaded: overloaded").wait_for()
+        assert page.locator(".empty").count() == 0
+        page.route("**/v1/projects*", lambda route: route.fulfill(status=404, json={}))
+        go(page, "")
+        page.get_by_text("Projects require coordinators of version 0.11").wait_for()
+        page.context.close()
+
+
+def test_a_page_whose_code_fails_to_load_offers_a_reload(browser):
+    with crowd(tasks_count=1) as (_, address):
+        page = open_page(browser, address)
+        page.route("**/views/topology.js", lambda route: route.abort(), times=1)
+        go(page, "topology")
+        page.get_by_role("button", name="Reload").click()
+        page.wait_for_selector("[data-coordinator]")
+        page.context.close()
