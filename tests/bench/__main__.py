@@ -50,7 +50,7 @@ SECTIONS = {
     "reactions": "how quickly an agent fails over and enforces stopAfter",
     "detection": "how soon a cluster reacts to a stopped leader, a dead node and a dead task",
     "engine": "an agent's other work while Docker hangs; needs root and Docker",
-    "console": "how soon the web console shows a failed leader; needs Chromium",
+    "console": "how soon the web console loads its home page and shows a failed leader; needs Chromium",
     "backup": "backup and restore of 1 GB and 5 GB, compared with plain restic; needs root and restic",
     "volumes": "standby copies and pgbench on a protected volume; needs root, Btrfs and PostgreSQL",
     "inputs": "CPU time for the largest manifests, JSON bodies and log lines",

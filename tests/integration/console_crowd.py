@@ -40,6 +40,7 @@ class Crowd:
     problems: list[dict[str, Any]] = field(default_factory=list)
     explained_problems: list[dict[str, Any]] = field(default_factory=list)
     events: list[dict[str, Any]] = field(default_factory=list)
+    projects: list[dict[str, Any]] = field(default_factory=list)
     told: int = 0
     asked: list[str] = field(default_factory=list)
     assets: Assets = field(default_factory=Assets)
@@ -62,7 +63,7 @@ class Crowd:
                 return StreamingResponse(
                     "text/event-stream", self._watch(int(asked.headers["last-event-id"])), _nothing
                 )
-            case ["v1", ("nodes" | "tasks" | "workloads") as kind]:
+            case ["v1", ("nodes" | "tasks" | "workloads" | "projects") as kind]:
                 return self._page(kind, query)
             case ["v1", "nodes", name]:
                 return self._say(node=self.nodes[int(name.rpartition("-")[2])])

@@ -100,10 +100,12 @@ def console(cluster: LocalCluster, *http: str, **settings: str | Path) -> Iterat
                 process.kill()
 
 
-def open_page(browser: Any, url: str, **options: Any) -> Any:
+def open_page(browser: Any, url: str, route: str = "", **options: Any) -> Any:
     """Return a page that is live; what its scripts complain of is kept in `page.complaints`."""
     page = browser.new_context(**options).new_page()
     visit(page, url, "#link[data-phase=live]")
+    if route:
+        go(page, route)
     return page
 
 

@@ -100,7 +100,7 @@ def address(cluster: LocalCluster) -> Iterator[str]:
 
 @pytest.fixture
 def page(browser: Any, address: str) -> Iterator[Any]:
-    page = open_page(browser, address)
+    page = open_page(browser, address, "topology")
     yield page
     complaints = page.complaints
     page.context.close()
@@ -126,7 +126,7 @@ def test_a_workload_is_scaled_by_keyboard_alone(page: Any, cluster: LocalCluster
     press = page.keyboard.press
     press("g")
     press("w")
-    page.wait_for_selector("text=talker")
+    page.wait_for_selector("table.list >> text=talker")
     press("/")
     page.keyboard.type("web")
     page.wait_for_function("() => document.querySelector('.count').textContent === '1 of 3'")
@@ -274,9 +274,9 @@ def test_a_killed_leader_is_shown_whichever_coordinator_serves_the_page(browser:
         console(cluster, other, third) as through_other,
         relay_to(cluster.processes[leader].address("http"), tls) as at_leader,
     ):
-        asked_leader = open_page(browser, through_leader)
-        asked_other = open_page(browser, through_other)
-        direct = open_page(browser, f"http://{at_leader}/")
+        asked_leader = open_page(browser, through_leader, "topology")
+        asked_other = open_page(browser, through_other, "topology")
+        direct = open_page(browser, f"http://{at_leader}/", "topology")
         pages = (asked_leader, asked_other, direct)
         for page, name in zip(pages, (leader, other, leader), strict=True):
             page.wait_for_selector(f"#link-facts >> text=via {name}")
@@ -300,8 +300,9 @@ def test_a_killed_leader_is_shown_whichever_coordinator_serves_the_page(browser:
 def test_a_frozen_coordinator_is_left_for_another(browser: Any, cluster: LocalCluster) -> None:
     leader, others = cluster.leader(), cluster.followers()
     with console(cluster, leader, *others) as address:
-        page = open_page(browser, address)
+        page = open_page(browser, address, "topology")
         page.wait_for_selector(f"#link-facts >> text=via {leader}")
+        page.wait_for_selector("[data-coordinator]")
         page.evaluate(OBSERVE, leader)
         cluster.signal(leader, signal.SIGSTOP)
         try:

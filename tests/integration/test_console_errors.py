@@ -136,7 +136,7 @@ def test_the_page_reloads_when_the_cluster_is_recreated(browser: Any) -> None:
 
 def test_a_user_bound_to_namespaces_sees_rollout_progress(browser: Any) -> None:
     with crowd(tasks_count=FEW, namespaces=("default",)) as (made, address):
-        page = open_page(browser, address)
+        page = open_page(browser, address, "topology")
         page.wait_for_selector(".tiles >> text=1 task in your namespaces")
         go(page, "rollouts")
         page.wait_for_selector("td >> text=progressing")
@@ -161,7 +161,7 @@ def test_problems_are_shown_as_text_with_severity_age_fix_and_links(browser: Any
     with crowd(tasks_count=FEW, problems=[cause, effect, unrelated]) as (made, address):
         page = open_page(browser, address)
         first = page.wait_for_selector('[data-problem="runtime-down/node-1"]')
-        expected = "error node node-1: <b>Docker</b> is down for 10 min Run <i>start</i> there. Node: node-1"
+        expected = "error for 10 min Node node-1: <b>Docker</b> is down. Run <i>start</i> there. Node: node-1"
         assert first.inner_text().split() == expected.split()
         assert page.locator(".problems code").all_inner_texts() == ["<i>start</i>"]
         page.click(".problems a >> text=default/work-1")
@@ -182,9 +182,9 @@ def test_a_workload_page_shows_a_node_problem_whose_list_of_workloads_is_shorten
         page.context.close()
 
 
-def test_the_first_page_says_that_a_rollout_failed_and_why(browser: Any) -> None:
+def test_the_topology_says_that_a_rollout_failed_and_why(browser: Any) -> None:
     with crowd(tasks_count=FEW, rollout_phase="FAILED") as (_, address):
-        page = open_page(browser, address)
+        page = open_page(browser, address, "topology")
         page.wait_for_selector("#wanting li >> text=rollout failed: it does not start")
         page.context.close()
 
@@ -200,7 +200,7 @@ def test_times_are_written_alike_wherever_one_looks_from(browser: Any) -> None:
 def test_twenty_thousand_tasks_that_change_do_not_freeze_the_page(browser: Any, record_property: Any) -> None:
     with crowd() as (made, address):
         page = browser.new_context().new_page()
-        page.goto(address)
+        page.goto(f"{address}#/topology")
         page.wait_for_function(f"() => document.querySelector('.zones')?.textContent.includes('{TASKS // 10} tasks')")
         used_s = count_thread_time(page)
         began_s = used_s()
@@ -208,9 +208,9 @@ def test_twenty_thousand_tasks_that_change_do_not_freeze_the_page(browser: Any, 
             page.evaluate(SORT_ALL, TASKS)
         unit_s = (used_s() - began_s) / 3
         work = {}
-        for route in ("tasks", "nodes", ""):
+        for route in ("tasks", "nodes", "topology"):
             go(page, route)
-            page.wait_for_selector("table.list tbody tr[aria-rowindex]" if route else ".zone")
+            page.wait_for_selector("table.list tbody tr[aria-rowindex]" if route != "topology" else ".zone")
             if route == "tasks":
                 page.wait_for_function(f"() => document.querySelector('.count').textContent === '{TASKS}'")
                 page.evaluate("document.querySelector('.listbox').scrollTop = 300000")
@@ -222,7 +222,7 @@ def test_twenty_thousand_tasks_that_change_do_not_freeze_the_page(browser: Any, 
                 while made.told == told:
                     page.wait_for_timeout(50)
                 costs.append((used_s() - began_s) / unit_s)
-            work[route or "topology"] = round(min(costs), 2)
+            work[route] = round(min(costs), 2)
             assert page.evaluate("document.querySelectorAll('*').length") < ELEMENTS_MAX
         print(f"{TASKS} tasks, {made.told} changes told: {work} times the work of sorting all")
         record_property("crowd", work)
@@ -242,7 +242,7 @@ def test_a_part_of_the_page_that_does_not_arrive_is_asked_for_again(browser: Any
             else:
                 route.continue_()
 
-        page.route("**/views/logs.js", drop)
+        page.route("**/projects/health.js", drop)
         page.goto(address)
         page.wait_for_selector("#link[data-phase=live]", state="attached", timeout=SHOWN_MS)
         assert len(dropped) == 2

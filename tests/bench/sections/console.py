@@ -1,6 +1,6 @@
-"""How soon the web console shows that the leader has failed, and which coordinator leads next. Needs Chromium.
+"""How soon the web console loads its home page, and shows a failed leader and the next leader. Needs Chromium.
 
-The console is connected to the leader itself, so it also has to switch to another coordinator.
+For the failover, the console is connected to the leader, so it also has to switch to another coordinator.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from typing import Any
 from tests.bench.bench import Bench, Lacking
 from tests.bench.figures import Figure, at_most
 from tests.bench.fleet import trusted_cluster
+from tests.bench.sections.console_home import measure_home_page
 from tests.integration.cluster import LocalCluster
 from tests.integration.console_page import BROWSERS, OBSERVE, chromium, console, open_page, wait_seen
 
@@ -29,8 +30,10 @@ async def measure(bench: Bench) -> list[Figure]:
 
 
 def _measure(bench: Bench) -> list[Figure]:
-    figures = []
+    figures = [measure_home_page(bench)] if bench.wants("home") else []
     for name, (number, goal_s) in FAULTS.items():
+        if not bench.wants(name):
+            continue
         times_s = []
         for _ in range(min(bench.rounds, _ROUNDS_MAX)):
             # The browser starts last, because its thread cannot start another event loop while it runs.
@@ -44,7 +47,7 @@ def _measure(bench: Bench) -> list[Figure]:
 def _fail_leader(cluster: LocalCluster, browser: Any, number: signal.Signals) -> float:
     leader = cluster.leader()
     with console(cluster, leader, *cluster.followers()) as address:
-        page = open_page(browser, address)
+        page = open_page(browser, address, "topology")
         page.wait_for_selector(f"#link-facts >> text=via {leader}")
         page.wait_for_function("() => document.querySelectorAll('[data-state=healthy]').length === 3")
         page.evaluate(OBSERVE, leader)

@@ -17,9 +17,9 @@ from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
 from cloudless.core.compose.releases.status import evaluate_release
 from cloudless.core.external_access.node_network_status import list_nodes
 from cloudless.core.external_access.routes import list_routes
-from cloudless.core.keys import Kind
-from cloudless.core.model import RolloutPhase, RolloutRecord, WorkloadRecord
+from cloudless.core.model import RolloutPhase, WorkloadRecord
 from cloudless.core.network.certificates.status import list_certificate_statuses
+from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.state import View
 from cloudless.core.state.releases import find_project, list_projects
 from cloudless.core.volume_backups.catalog import is_paused, resolve_policy
@@ -76,9 +76,9 @@ def _uses_external_storage(record: WorkloadRecord) -> bool:
 
 
 def _find_rollout_failure(view: View, record: WorkloadRecord) -> str | None:
-    entry = view.entries_of(Kind.ROLLOUT).get((record.namespace, record.name))
-    if entry is None or not isinstance(rollout := entry.record, RolloutRecord):
+    if (stored := find_rollout(view, record)) is None:
         return None
+    rollout = stored.record
     has_failed = rollout.phase is RolloutPhase.FAILED and rollout.rollout == record.rollout_generation
     return rollout.reason if has_failed else None
 

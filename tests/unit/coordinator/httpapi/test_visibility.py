@@ -271,5 +271,7 @@ async def test_a_restricted_user_gets_only_the_events_of_their_namespaces():
         assert await list_subjects() == own
         assert await list_subjects("?limit=1") == own[-1:]
         assert await list_subjects("?subject=workload/team-b/web") == []
+        assert await list_subjects("?namespace=team-b") == []
         authorizer.caller = VIEWER
+        assert await list_subjects("?namespace=team-a&limit=4") == own
         assert await list_subjects() == [*own, *others]

@@ -1,0 +1,55 @@
+"""The home page and the project page of a real cluster, as a user who is bound to one namespace sees them."""
+
+import json
+
+import pytest
+
+from tests.integration.cluster import manifest_of
+from tests.integration.console_page import go
+
+pytestmark = pytest.mark.integration
+
+
+def apply(team, namespace, name, **spec):
+    document = json.loads(manifest_of(name, **spec))
+    document["metadata"]["namespace"] = namespace
+    team.cluster.apply(json.dumps(document))
+
+
+def test_a_bound_user_sees_the_services_problems_routes_and_events_of_their_project(team, tmp_path):
+    team.run("network set --proxy-labels edge=true")
+    apply(team, "shop", "web", ports=[{"name": "http"}], ingress=["shop.localhost"])
+    apply(team, "shop", "giant", resources={"requests": {"cpu": 640}})
+    apply(team, "payroll", "web", replicas=0)
+    token = team.read_json("token create --role operator --name bob --namespace shop")["token"]
+    address = team.cluster.coordinators[0].address("enrol")
+    team.run(f"login --token {token} --name bob --as bob --join-address {address}", CONFIG=tmp_path, CONTEXT="")
+    page = team.open(CONFIG=tmp_path, CONTEXT="bob")
+
+    page.wait_for_selector("[data-project=shop] .state.bad >> text=down")
+    assert page.locator(".project h2").all_inner_texts() == ["shop"]
+    page.locator("[data-problem='workload-unplaced/shop/giant']").get_by_role("link", name="Open service").click()
+    page.wait_for_selector(".unplaced")
+    page.locator(".heading").get_by_role("link", name="shop").click()
+    page.wait_for_selector("tr[data-key=web] [data-action=restart]")
+
+    page.get_by_role("link", name="View routes").click()
+    page.get_by_role("button", name="Diagnose").click()
+    page.wait_for_selector("dialog >> text=no node is selected to run a proxy")
+    page.keyboard.press("Escape")
+    page.get_by_role("table", name="Certificates").get_by_text("valid", exact=True).wait_for()
+    page.get_by_role("button", name="Renew shop.localhost").click()
+    page.locator("dialog [type=submit]").click()
+    page.wait_for_selector("dialog[open]", state="detached")
+
+    page.get_by_role("link", name="Events").click()
+    page.wait_for_selector("tr:has-text('Certificate') >> text=person/bob")
+    for events in (page.locator("main").inner_text(), team.run("events -n shop", CONFIG=tmp_path, CONTEXT="bob")):
+        assert "workload/shop/web" in events
+        assert "payroll" not in events
+
+    go(page, "topology")
+    page.wait_for_selector(".chip >> text=shop/web/0")
+    go(page, "projects/payroll")
+    page.get_by_text("You can only access these projects: shop.").wait_for()
+    assert page.complaints == []
