@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 from typing import Any
 
 from cloudless.coordinator.api.state_access import StateAccess, deadline_s
 from cloudless.coordinator.identity.caller import allowed_namespaces, is_viewer, manages_identities
 from cloudless.core.keys import CONFIDENTIAL_KINDS, Kind
 from cloudless.core.manifest import redact_record
+from cloudless.core.model import EventRecord
 from cloudless.core.state import Applied, Transition, View
 from cloudless.core.text.event_subjects import namespace_of_subject
 from cloudless.errors import Denied, HistoryUnavailable, InvalidSpec, Problem, TooLarge
@@ -43,9 +44,9 @@ class EventHandlers:
         view = await self._access.read_view(request.read, context)
         matching = [event for event in view.events.values() if request.subject in ("", event.subject)]
         if namespaces := allowed_namespaces():
-            matching = [event for event in matching if _find_namespace(view, event.subject) in namespaces]
+            matching = _select_by_namespace(view, matching, namespaces)
         if request.namespace:
-            matching = [event for event in matching if _find_namespace(view, event.subject) == request.namespace]
+            matching = _select_by_namespace(view, matching, [request.namespace])
         matching.sort(key=lambda event: event.id)
         latest = matching[-(request.limit or EVENTS_SHOWN) :]
         return pb.ListEventsResponse(
@@ -154,6 +155,16 @@ class _WatchQueue:
         applied = self._items.popleft()
         self._length -= len(applied.transitions)
         return applied
+
+
+def _select_by_namespace(view: View, events: list[EventRecord], namespaces: Collection[str]) -> list[EventRecord]:
+    """Return the events of namespaces. An issued certificate belongs to the namespace that routes its host."""
+    records = (workload.record for ref, workload in view.workloads.items() if ref[0] in namespaces)
+    routes = (route for record in records for route in record.spec.service.routes)
+    certificates = {f"certificate/{host}" for route in routes for host in route.hosts}
+    return [
+        event for event in events if event.subject in certificates or _find_namespace(view, event.subject) in namespaces
+    ]
 
 
 def _find_namespace(view: View, subject: str) -> str:

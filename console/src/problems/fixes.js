@@ -12,7 +12,7 @@ const WORKLOAD_PATH = "/v1/workloads/{namespace}/{name}";
 const link = (label, href, operation) => ({ label, href, operation });
 const volumePage = link("Open volume", ({ namespace, name }) => to("volumes", namespace, name));
 const logs = link("View logs", ({ namespace, name }) => logsHref(namespace, name));
-const notifications = link("Notifications", () => "#/settings/notifications", "POST /v1/NOTIFY");
+const settings = (label, tab, method) => link(label, () => to("settings", tab), `POST /v1/${method}`);
 
 // Each entry is [command, the field of the problem that lists the command's targets, action]. The first match applies.
 const COMMANDS = [
@@ -28,17 +28,18 @@ const COMMANDS = [
   [/^compose logs /, "project", logs],
   [/^ingress list /, "project", link("View routes", ({ namespace }) => to("projects", namespace, "routes"))],
   [/^volume list/, "project", link("View volumes", ({ namespace }) => to("projects", namespace, "volumes"))],
-  [/^(volume get|backup list) /, "volumes", volumePage],
+  [/^(volume get|volume adopt|backup list) /, "volumes", volumePage],
   [/^volume failover /, "volumes", VOLUME_ACTIONS.failOver],
   [/^volume acknowledge /, "volumes", VOLUME_ACTIONS.acknowledge],
-  [/^volume protect /, "volumes", VOLUME_ACTIONS.protect],
+  [/^volume protect .*--max-lag/, "volumes", { ...VOLUME_ACTIONS.protect, label: "Change lag limit" }],
+  [/^volume unprotect /, "volumes", VOLUME_ACTIONS.unprotect],
   [/^backup run /, "volumes", VOLUME_ACTIONS.backUp],
   [/^backup verify /, "volumes", VOLUME_ACTIONS.verify],
   [/^backup restore .*--cancel/, "volumes", VOLUME_ACTIONS.cancelRestore],
   [/^backup restore /, "volumes", VOLUME_ACTIONS.restore],
   [/^backup key$/, "cluster", VOLUME_ACTIONS.showRecoveryKey],
-  [/^backup target add/, "cluster", link("Backup targets", () => "#/settings/backups", "POST /v1/TARGET")],
-  [/^notify (test|add)/, "cluster", notifications],
+  [/^backup target add/, "cluster", settings("Backup targets", "backups", "VolumeBackupService/SetBackupTarget")],
+  [/^notify (test|add)/, "cluster", settings("Notifications", "notifications", "NotificationService/SetDestination")],
   [/^node list$/, "cluster", link("View nodes", () => "#/nodes")],
 ];
 const KINDS_WITH_LOGS = new Set(["workload-crash-looping", "workload-failed", "workload-degraded", "rollout-failed"]);

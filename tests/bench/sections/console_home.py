@@ -54,7 +54,7 @@ def measure_home_page(bench: Bench) -> Figure:
 def _deploy(cluster: LocalCluster, namespace: str) -> None:
     resources = {"requests": {"cpu": "10m", "memory": "16Mi"}}
     documents = [json.loads(manifest_of(f"service-{number}", resources=resources)) for number in range(SERVICES)]
-    documents[0]["spec"] |= {"ports": [{"name": "http"}], "ingress": [f"http://{namespace}.localhost"]}
+    documents[0]["spec"] |= {"ports": [{"name": "http"}], "ingress": [f"{namespace}.localhost"]}
     for document in documents:
         document["metadata"]["namespace"] = namespace
     cluster.apply("\n---\n".join(map(json.dumps, documents)))

@@ -66,7 +66,8 @@ class IngressHandlers:
         nodes = list_nodes(view, restricted=bool(allowed_namespaces()))
         certificates = {status.host: status for status in list_certificate_statuses(view, self._access.clock.wall_ms())}
         routes = [
-            to_route_message(view, routes_by_url[name], nodes, certificates.get(routes_by_url[name].host)) for name in page
+            to_route_message(view, routes_by_url[name], nodes, certificates.get(routes_by_url[name].host))
+            for name in page
         ]
         return pb.ListRoutesResponse(header=self._access.header(), routes=routes, next_token=token)
 

@@ -3,7 +3,7 @@
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
-from cloudless.adapters.clock_and_ids import RandomIds, SystemClock
+from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.coordinator.api.projects.handler import ProjectHandler
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.core import keys
@@ -38,10 +38,10 @@ async def test_a_summary_follows_changes_and_contains_no_variables():
     async with serving_projects() as served:
         assert await list_projects(served) == {}
         for replicas in (1, 3):
-            await apply(served, replicas=replicas, env={"A": "tiger"}, ports=[{"name": "http"}], ingress=["http://a.test"])
+            await apply(served, replicas=replicas, env={"A": "tiger"}, ports=[{"name": "http"}], ingress=["a.test"])
             project = (await list_projects(served))["team-a"]
             assert [(service["name"], service["desired"]) for service in project["services"]] == [("web", replicas)]
-        assert [(route["url"], route["state"]) for route in project["routes"]] == [("http://a.test", "NO_PROXY")]
+        assert [(route["url"], route["state"]) for route in project["routes"]] == [("https://a.test", "NO_PROXY")]
         assert "tiger" not in str(project)
 
 
@@ -82,7 +82,13 @@ async def test_only_a_failure_of_the_latest_rollout_is_reported():
         await apply(served, args=["2"])
         record = served.replica.machine.workloads["team-a", "web"].record
         rollout = RolloutRecord(
-            workload_uid=record.uid, rollout=record.rollout_generation, phase=RolloutPhase.FAILED, reason="crashed"
+            namespace="team-a",
+            workload="web",
+            generation=2,
+            workload_uid=record.uid,
+            rollout=record.rollout_generation,
+            phase=RolloutPhase.FAILED,
+            reason="crashed",
         )
         await served.put(keys.rollout("team-a", "web"), rollout)
         assert (await list_projects(served))["team-a"]["services"][0]["rolloutFailure"] == "crashed"
