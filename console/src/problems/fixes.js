@@ -1,11 +1,10 @@
 // Turn the CLI commands in a problem's fix into actions of the console. Command names are a stable interface, so the
 // coordinator remains the only place that decides which fix is right for a problem.
 
-import { showInfo } from "../dialog.js";
+import { openLazily } from "../changes/lazy_dialog.js";
 import { h } from "../dom.js";
 import { to } from "../router.js";
-import { button, errorState, linkButton } from "../ui/components.js";
-import { loadExport } from "../ui/lazy.js";
+import { button, linkButton } from "../ui/components.js";
 import { VOLUME_ACTIONS } from "../volumes/actions.js";
 
 const WORKLOAD_PATH = "/v1/workloads/{namespace}/{name}";
@@ -96,17 +95,12 @@ function replaceVerb(original, replacement) {
 }
 
 function dialog(label, operation, reference) {
-  return { label, operation, open: async (context, target) => (await loadExport(reference))(context, target) };
+  return { label, operation, open: (context, target) => openLazily(reference, context, target) };
 }
 
 function buildControl(context, action, target) {
   if (action.href) return linkButton(action.label, action.href(target));
   const subject = [target.namespace, target.name].filter(Boolean).join("/");
-  return button(action.label, async () => {
-    try {
-      await action.open(context, target);
-    } catch (error) {
-      showInfo(action.label, errorState(error));
-    }
-  }, { label: subject ? `${action.label}: ${subject}` : null });
+  const label = subject ? `${action.label}: ${subject}` : null;
+  return button(action.label, () => action.open(context, target), { label });
 }
