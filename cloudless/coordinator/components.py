@@ -140,6 +140,7 @@ from cloudless.rpc.v1 import maintenance_pb2 as pb
 from cloudless.settings import CoordinatorSettings
 
 if TYPE_CHECKING:
+    from cloudless.coordinator.api.sign_in.browser import BrowserSignIn
     from cloudless.coordinator.api.storage.node_storage import NodeStorage
     from cloudless.coordinator.disaster_recovery.state_backups import StateBackups
     from cloudless.coordinator.standbys.storage_interface import StandbyStorage
@@ -208,6 +209,10 @@ class Components:
     @property
     def node_storage(self) -> NodeStorage:
         return self._lazy_handlers.load("storage.node_storage.NodeStorage")
+
+    @property
+    def browser_sign_in(self) -> BrowserSignIn:
+        return self._lazy_handlers.load("sign_in.browser.BrowserSignIn")
 
     def get_handler(self, service: str, method: str) -> Callable[..., Any]:
         """Return the handler of an RPC. `service` is the `component` option of the RPC's service."""

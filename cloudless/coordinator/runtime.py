@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from loguru import logger
 
@@ -50,6 +50,9 @@ from cloudless.observability.metrics_registry import ProcessMetrics
 from cloudless.observability.request_metrics import RequestMetrics
 from cloudless.rpc.v1 import cluster_pb2, maintenance_pb2
 from cloudless.settings import CoordinatorSettings
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.api.sign_in.browser import BrowserSignIn
 
 STOP_GRACE_S = 0.3
 MEMBER_STOP_GRACE_S = 3.0
@@ -190,6 +193,7 @@ class Coordinator:
             authorizer,
             RequestMetrics(self._metrics).observe,
             lambda: self._components.replica.machine.revision if self._components else 0,
+            self._get_sign_in,
         )
         for address in dict.fromkeys((settings.http_address, settings.metrics_address)):
             rest = api.handle if address == settings.http_address else None
@@ -240,6 +244,11 @@ class Coordinator:
     def _record_ci_use(self, name: str) -> None:
         if self._components is not None:
             self._components.last_use_recorder.record_use(name)
+
+    def _get_sign_in(self) -> BrowserSignIn:
+        if self._components is None or self._find_view() is None:
+            raise Unavailable("this coordinator has not loaded the cluster state yet", hint="try again shortly")
+        return self._components.browser_sign_in
 
     def _find_view(self) -> View | None:
         components = self._components

@@ -60,6 +60,9 @@ class Kind(Enum):
     AUTHORITY = "authority"
     IDENTITY = "identity"
     TOKEN = "token"
+    CONSOLE_SESSION = "console-session"
+    OIDC_PROVIDER = "oidc-provider"
+    OIDC_ACCOUNT = "oidc-account"
     KEY_ROTATION = "key-rotation"
     REVISION = "revision"
     ROLLOUT = "rollout"
@@ -91,6 +94,7 @@ class Kind(Enum):
     __hash__ = object.__hash__
 
 
+SIGN_IN_KINDS = (Kind.CONSOLE_SESSION, Kind.OIDC_PROVIDER, Kind.OIDC_ACCOUNT)
 NOTIFICATION_KINDS = (Kind.NOTIFICATION_DESTINATION, Kind.NOTIFICATION_STATUS)
 CERTIFICATE_KINDS = (Kind.CERTIFICATE_ISSUER, Kind.ISSUED_CERTIFICATE, Kind.OWN_CERTIFICATE)
 BACKUP_SECRET_KINDS = (Kind.RECOVERY_KEY, Kind.BACKUP_TARGET)
@@ -98,6 +102,7 @@ VOLUME_BACKUP_KINDS = (*BACKUP_SECRET_KINDS, Kind.BACKUP_POLICY, Kind.BACKUP_REP
 CONFIDENTIAL_KINDS = frozenset(
     {Kind.AUTHORITY, Kind.TOKEN, Kind.SECRET, Kind.CONFIG, Kind.REGISTRY_LOGIN, Kind.RELEASE, *CERTIFICATE_KINDS}
     | set(NOTIFICATION_KINDS)
+    | set(SIGN_IN_KINDS)
     | set(VOLUME_BACKUP_KINDS)
     | {Kind.STATE_BACKUP, Kind.VOLUME_STANDBY}
 )
@@ -151,6 +156,8 @@ AUTHORITIES = PREFIX + "pki/authorities/"
 IDENTITIES = PREFIX + "pki/identities/"
 KEY_ROTATION = PREFIX + "pki/cluster-key"
 TOKENS = PREFIX + "tokens/"
+CONSOLE_SESSIONS = PREFIX + "console-sessions/"
+OIDC_PROVIDER = PREFIX + "oidc-provider"
 REQUESTS = "/cloudless-requests/v1/"
 """The key prefix of request records.
 
@@ -318,6 +325,14 @@ def token(token_id: str) -> str:
     return TOKENS + token_id
 
 
+def console_session(session_id: str) -> str:
+    return CONSOLE_SESSIONS + session_id
+
+
+def oidc_account(account_id: str) -> str:
+    return f"{PREFIX}oidc-accounts/{account_id}"
+
+
 def join(coordinator_id: str) -> str:
     return JOINS + coordinator_id
 
@@ -355,6 +370,8 @@ _SINGLE: dict[str, Kind] = {
     "election": Kind.ELECTION,
     "events": Kind.EVENT,
     "tokens": Kind.TOKEN,
+    "console-sessions": Kind.CONSOLE_SESSION,
+    "oidc-accounts": Kind.OIDC_ACCOUNT,
     "joins": Kind.JOIN,
     "namespaces": Kind.NAMESPACE,
     "projects": Kind.PROJECT,
@@ -444,6 +461,8 @@ def parse(key: str) -> Key | None:
             return Key(Kind.CERTIFICATE_ISSUER, (issuer_id,))
         case ["pki", "authorities", authority_id]:
             return Key(Kind.AUTHORITY, (authority_id,))
+        case ["oidc-provider"]:
+            return Key(Kind.OIDC_PROVIDER, ())
         case ["pki", "cluster-key"]:
             return Key(Kind.KEY_ROTATION, ())
         case ["pki", "identities", kind, name]:

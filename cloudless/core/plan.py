@@ -64,3 +64,14 @@ class Plan:
 
     revision: int
     changes: tuple[Change, ...] = ()
+
+
+def merge_changes(*changes: Change) -> Change:
+    """Combine changes into one atomic change. The changes must write different keys."""
+    return Change(
+        puts=tuple(put for change in changes for put in change.puts),
+        deletes=tuple(key for change in changes for key in change.deletes),
+        touches=tuple(key for change in changes for key in change.touches),
+        preconditions=tuple(precondition for change in changes for precondition in change.preconditions),
+        reason="; ".join(change.reason for change in changes if change.reason),
+    )

@@ -31,6 +31,7 @@ COORDINATOR_SERVICES = (
     "ReleaseService",
     "RunService",
     "SecretService",
+    "SignInService",
     "TaskService",
     "UsageService",
     "VolumeBackupService",

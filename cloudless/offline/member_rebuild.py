@@ -167,6 +167,8 @@ async def invalidate_outdated_records(store: Store) -> None:
     """Invalidate the reports and pending operations that may have changed since the cluster state was backed up."""
     for prefix in (keys.NODES, keys.VOLUMES, keys.VOLUME_STANDBYS, keys.VOLUME_BACKUPS):
         await rewrite_records(store, prefix, lambda _, record: _invalidate(record))
+    # A session may have been revoked, and a link may have been used.
+    await rewrite_records(store, keys.CONSOLE_SESSIONS, lambda _, record: None)
 
 
 def _invalidate(record: Record) -> Record:

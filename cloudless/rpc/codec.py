@@ -44,6 +44,7 @@ from cloudless.core.model import (
     ClusterRecord,
     ComposeProjectRecord,
     ConfigRecord,
+    ConsoleSession,
     ContainerSettings,
     CoordinatorRecord,
     EventRecord,
@@ -59,6 +60,8 @@ from cloudless.core.model import (
     NodeStatus,
     NotificationDestination,
     NotificationStatus,
+    OidcAccount,
+    OidcProvider,
     OwnCertificate,
     PublishedConsole,
     Record,
@@ -380,6 +383,9 @@ _VARIANTS: dict[str, tuple[type[Any], Any]] = {
     "state_backup": (StateBackupStatus, pb.StateBackupStatus),
     "authority": (AuthorityRecord, pb.AuthorityRecord),
     "token": (TokenRecord, pb.TokenRecord),
+    "console_session": (ConsoleSession, pb.ConsoleSession),
+    "oidc_provider": (OidcProvider, pb.OidcProvider),
+    "oidc_account": (OidcAccount, pb.OidcAccount),
     "identity": (IdentityRecord, pb.IdentityRecord),
     "key_rotation": (KeyRotationRecord, pb.KeyRotationRecord),
     "autopilot": (AutopilotRecord, pb.AutopilotRecord),
@@ -434,6 +440,9 @@ _VARIANT_BY_KIND: dict[Kind, str] = {
     Kind.STATE_BACKUP: "state_backup",
     Kind.AUTHORITY: "authority",
     Kind.TOKEN: "token",
+    Kind.CONSOLE_SESSION: "console_session",
+    Kind.OIDC_PROVIDER: "oidc_provider",
+    Kind.OIDC_ACCOUNT: "oidc_account",
     Kind.IDENTITY: "identity",
     Kind.KEY_ROTATION: "key_rotation",
     Kind.AUTOPILOT: "autopilot",
@@ -531,6 +540,8 @@ def _check_names(key: Key, record: Record) -> None:
             | AuthorityRecord()
             | CertificateIssuer()
             | TokenRecord()
+            | ConsoleSession()
+            | OidcAccount()
             | JoinRecord()
             | ReplacementRecord()
         ):

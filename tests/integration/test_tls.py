@@ -379,6 +379,7 @@ def test_only_the_task_that_names_a_secret_gets_it(cluster: LocalCluster, tmp_pa
     refused = {what for what, answer in heard.items() if answer.startswith(b"refused")}
     # There is no request to sign, no volume, no route and no container.
     lacking = {"Renew", "GetVolume", "ListUndoSnapshots", "GetCertificateRoot", "ExplainRoute", "GetTaskImage"}
+    lacking |= {"CreateSignInLink", "RevokeSession"}  # the console is not published
     assert (refused, len(heard) > 60) == (lacking, True)
     hidden = (*SECRETS, WRITTEN, KEY_LINE)
     assert {what: found for what, answer in heard.items() if (found := find_in(answer, hidden))} == {}

@@ -14,10 +14,20 @@ WEBSOCKET_PROTOCOL = "cloudless.v1"
 
 @dataclass(frozen=True, slots=True)
 class HttpCaller:
-    """The address of an HTTP client and its verified PEM certificate, which is empty if the client sent none."""
+    """The address of an HTTP client and its verified PEM certificate, which is empty if the client sent none.
+
+    The session fields are set only after a request to the published console has passed its origin check.
+    """
 
     address: str
     certificate_pem: bytes
+    session_token: str = field(default="", repr=False)
+    session_user: str = ""
+
+    @property
+    def quota_key(self) -> str:
+        """The key for per-client limits. Signed-in users who share an address have separate limits."""
+        return f"person/{self.session_user}" if self.session_user else self.address
 
     @classmethod
     def of(cls, address: str, certificate_der: bytes | None) -> HttpCaller:

@@ -74,7 +74,7 @@ class ClusterKeyHandlers:
         sufficient for this call.
         """
         presence = find_current_caller()
-        if presence is None:
+        if presence is None or presence.peer is None:
             raise Unauthenticated("reading the cluster key requires a coordinator certificate")
         view = await self._access.read_view(common_pb2.ReadOptions(), context)
         identity = presence.peer.identity

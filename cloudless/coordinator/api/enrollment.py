@@ -161,6 +161,11 @@ class EnrollmentHandlers:
                 "cannot renew the certificate: the request has no client certificate",
                 hint="this coordinator runs without TLS",
             )
+        if presence.peer is None:
+            raise Denied(
+                "a console session cannot be exchanged for a certificate",
+                hint="ask an admin for a token to use the CLI",
+            )
         key, peer = read_csr(request.csr_pem), presence.peer
         key_hash = hash_key(key)
         await self._try_refresh_state(context)
@@ -209,13 +214,14 @@ class EnrollmentHandlers:
         presence = find_current_caller()
         if presence is None:
             return pb.WhoAmIResponse(header=self._access.header())
-        caller, record = presence.caller, self._find_record(presence.peer.identity)
+        caller, record = presence.caller, self._find_record(presence.peer.identity) if presence.peer else None
         return pb.WhoAmIResponse(
             header=self._access.header(),
             name=caller.name,
             role=to_wire_role(caller.role),
             namespaces=caller.namespaces,
             credential_expires_at_ms=record.expires_at_ms if record else 0,
+            session_id=presence.session_id,
         )
 
     def _find_record(self, identity: Identity) -> IdentityRecord | None:

@@ -10,7 +10,6 @@ any coordinator and still creates only one token.
 from __future__ import annotations
 
 import secrets
-from collections.abc import Sequence
 from typing import Any
 
 from cloudless.adapters.pki.certificate_authority import LEAF_LIFETIME_MAX_S, LEAF_LIFETIME_MIN_S
@@ -30,7 +29,7 @@ from cloudless.core.identity.credential_lifecycle import (
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.identity.join_tokens import ID_BYTES, SECRET_BYTES, TTL_DEFAULT_S, Token, token_id_from
 from cloudless.core.model import AuthorityPurpose, TokenRecord
-from cloudless.core.plan import Change
+from cloudless.core.plan import Change, merge_changes
 from cloudless.core.state import Token as HeldToken
 from cloudless.core.state import View
 from cloudless.errors import InvalidSpec, Problem
@@ -170,7 +169,8 @@ class IdentityAdmin:
         def decide(view: View) -> WriteDecision:
             now_ms = self._access.clock.wall_ms()
             if request.hurry and any(rotation.purpose in purposes for rotation in find_rotations(view)):
-                change = _merge_changes(plan_rotation(view, now_ms, hurry=True, purposes=purposes))
+                steps = plan_rotation(view, now_ms, hurry=True, purposes=purposes)
+                change = merge_changes(*steps) if steps else None
             else:
                 new_authorities = build_next_authorities(self._issuer, view, purposes, now_ms, request.leaf_lifetime_s)
                 change = plan_rotation_start(view, new_authorities)
@@ -205,20 +205,6 @@ def _check_kind(kind: str) -> None:
     valid_kinds = [member.value for member in IdentityKind]
     if kind not in valid_kinds:
         raise InvalidSpec([Problem("kind", f"must be one of {', '.join(valid_kinds)}")])
-
-
-def _merge_changes(changes: Sequence[Change]) -> Change | None:
-    """Combine several planned writes into one transaction, or return None if the list is empty. Each write must affect
-    a different object.
-    """
-    if not changes:
-        return None
-    return Change(
-        puts=tuple(put for change in changes for put in change.puts),
-        deletes=tuple(key for change in changes for key in change.deletes),
-        preconditions=tuple(precondition for change in changes for precondition in change.preconditions),
-        reason="; ".join(change.reason for change in changes),
-    )
 
 
 def _to_token(stored: HeldToken, pin: str, now_ms: int) -> pb.Token:

@@ -416,7 +416,7 @@ class StateAccess:
         without_id.options.request_id = ""  # type: ignore[attr-defined]
         return await self.write(request.options, without_id.SerializeToString(deterministic=True), decide, context)
 
-    def event(self, kind: str, subject: str, message: str) -> PutRecord:
+    def event(self, kind: str, subject: str, message: str, *, actor: str = "") -> PutRecord:
         """Build an event record that is committed in the same transaction as the change it describes."""
         at_ms = self.clock.wall_ms()
         event_id = f"{at_ms:013d}-{self.ids.new()[:8]}"
@@ -428,7 +428,7 @@ class StateAccess:
             message=message,
             severity=Severity.INFO,
             source=self.own_id,
-            actor=current_actor(),
+            actor=actor or current_actor(),
         )
         return PutRecord(keys.event(event_id), record, select_event_lease(record, self._leases.events.lease_id))
 

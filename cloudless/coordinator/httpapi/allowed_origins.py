@@ -4,6 +4,9 @@ A browser attaches the user's client certificate to any request that a page make
 allowed only from origins listed in the settings, which receive CORS headers. Requests from other origins are rejected
 before they are processed, because browsers send simple requests without a preflight. Without TLS, a page could also use
 DNS rebinding to appear same-origin, so only Host headers that can refer to this host are accepted.
+
+The published console accepts only its own origin. SameSite cookies are not sufficient, because an application on a
+sibling subdomain belongs to the same site.
 """
 
 from __future__ import annotations
@@ -19,6 +22,8 @@ PREFLIGHT_MAX_AGE_S = 600
 EXPOSED_HEADERS = "ETag, Retry-After"
 ALLOWED_HEADERS = "Content-Type, Idempotency-Key, If-Match, Last-Event-ID, Request-Timeout"
 LENGTH_MAX = 200
+CLIENT_HEADER = "cloudless-console-client"
+"""The proxy of the published console sets this header to the browser's IP address on every request."""
 
 
 class OriginPolicy:
@@ -45,6 +50,12 @@ class OriginPolicy:
                 f"origin {origin[:LENGTH_MAX]} is not allowed to use this API",
                 hint="allow the origin in CLOUDLESS_HTTP_CORS_ORIGINS",
             )
+        if (
+            not origin
+            and _is_from_other_origin(http_request)
+            and http_request.headers.get("sec-fetch-dest") != "document"
+        ):
+            raise Denied("a page from another origin is not allowed to embed the responses of this API")
 
     def headers(self, http_request: HttpRequest) -> Mapping[str, str]:
         """Return the CORS response headers for a request. Only allowed origins are granted access."""
@@ -76,6 +87,22 @@ class OriginPolicy:
         name = host.rpartition(":")[0] if not host.endswith("]") and ":" in host else host
         name = name.strip("[]").rstrip(".")
         return "." not in name or is_ip(name) or name in self._own_hosts
+
+
+def require_same_origin(http_request: HttpRequest) -> None:
+    """Raise Denied unless a request to the published console comes from the console's own page.
+
+    Browsers send an Origin header with every write and every WebSocket handshake, so only reads may omit it.
+    """
+    headers = http_request.headers
+    own_origin = f"https://{headers.get('host', '').lower()}"
+    is_read = http_request.verb in ("GET", "HEAD") and "upgrade" not in headers
+    if headers.get("origin", own_origin if is_read else "") != own_origin or _is_from_other_origin(http_request):
+        raise Denied("the published console accepts requests only from its own origin")
+
+
+def _is_from_other_origin(http_request: HttpRequest) -> bool:
+    return http_request.headers.get("sec-fetch-site", "none") not in ("same-origin", "none")
 
 
 def host_of(origin: str) -> str:

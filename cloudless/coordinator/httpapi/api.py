@@ -14,7 +14,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
 from google.protobuf.message import Message
@@ -33,12 +33,12 @@ from cloudless.adapters.http.messages import (
     WebSocketResponse,
     is_websocket_handshake,
 )
-from cloudless.coordinator.httpapi.allowed_origins import OriginPolicy
+from cloudless.coordinator.httpapi.allowed_origins import CLIENT_HEADER, OriginPolicy
 from cloudless.coordinator.httpapi.problem_details import describe_error, to_problem
 from cloudless.coordinator.httpapi.request_decoding import build_request, read_timeout
 from cloudless.coordinator.httpapi.routes import Route, Router
 from cloudless.coordinator.httpapi.server_sent_events import EVENT_STREAM, ServerSentEvents
-from cloudless.coordinator.identity.authorizer import CERTIFICATE_KEY
+from cloudless.coordinator.identity.authorizer import CERTIFICATE_KEY, SESSION_KEY
 from cloudless.core.identity.access_rules import PAGES
 from cloudless.errors import (
     CloudlessError,
@@ -56,6 +56,9 @@ from cloudless.observability.log_fields import bind
 from cloudless.rpc import codec
 from cloudless.rpc.json_response import serialize_response
 from cloudless.rpc.preserialized_response import PackedResponse
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.httpapi.public_gateway import PublicGateway
 
 CALLS_MAX = 64
 ANONYMOUS_CALLS_MAX = 16
@@ -83,6 +86,8 @@ class CallContext:
     ends_s: float | None
 
     def auth_context(self) -> Mapping[str, Sequence[bytes]]:
+        if self.caller.session_token:
+            return {SESSION_KEY: [self.caller.session_token.encode()]}
         return {CERTIFICATE_KEY: [self.caller.certificate_pem]} if self.caller.certificate_pem else {}
 
     def peer(self) -> str:
@@ -113,6 +118,7 @@ class HttpApi:
         pages: Collection[str] = (),
         find_revision: Callable[[], int] = lambda: 0,
         console: Assets | None = None,
+        build_gateway: Callable[[Assets], PublicGateway] | None = None,
     ) -> None:
         self._own_id = own_id
         self._router = router
@@ -124,6 +130,8 @@ class HttpApi:
         self._origins = origins or OriginPolicy()
         self._pages = frozenset(pages)
         self._console = console or Assets()
+        self._build_gateway = build_gateway
+        self._gateway: PublicGateway | None = None
         self._document: asyncio.Task[str] | None = None
         self._large_body_lock = asyncio.Lock()
         self._calls: Counter[bool] = Counter()  # keyed by whether the caller is anonymous
@@ -133,13 +141,23 @@ class HttpApi:
         """Dispatch an HTTP request to its handler, and add CORS headers to the response. Errors are returned as problem
         documents instead of being raised.
         """
+        is_public = CLIENT_HEADER in http_request.headers
         try:
-            response = await self._dispatch(http_request)
+            response = await (self._dispatch_public if is_public else self._dispatch)(http_request)
         except Exception as error:  # even unexpected errors must produce a problem document
             typed_error = self._translate(f"{http_request.verb} {http_request.path}", error)
             response = to_problem(typed_error, self._own_id, self._find_revision())
+        if is_public:
+            return self._gateway.add_headers(response) if self._gateway is not None else response
         extra = self._origins.headers(http_request)
         return replace(response, headers={**response.headers, **extra}) if extra else response
+
+    async def _dispatch_public(self, http_request: HttpRequest) -> AnyResponse:
+        if self._build_gateway is None:
+            raise NotFound("the console is not published at this host")
+        self._gateway = self._gateway or self._build_gateway(self._console)
+        admitted = await self._gateway.admit(http_request)
+        return admitted if isinstance(admitted, HttpResponse) else await self._dispatch(admitted)
 
     async def _dispatch(self, http_request: HttpRequest) -> AnyResponse:
         segments = tuple(unquote(part) for part in http_request.path.split("/")[1:])
@@ -158,6 +176,8 @@ class HttpApi:
             return self._accept_exec_socket(http_request)
         if route is None:
             return self._reject_unrouted(http_request, verbs)
+        if http_request.caller.session_token and route.rule.anyone:  # enrollment and other calls for certificates
+            raise NotFound(f"{route.path} is not available on the published console")
         variables = {
             pattern[1:-1]: segment
             for pattern, segment in zip(route.segments, segments, strict=True)
@@ -205,7 +225,8 @@ class HttpApi:
     # --- calls ---
 
     async def _call(self, route: Route, variables: Mapping[str, str], http_request: HttpRequest) -> HttpResponse:
-        anonymous = http_request.secure and not http_request.caller.certificate_pem
+        caller = http_request.caller
+        anonymous = http_request.secure and not caller.certificate_pem and not caller.session_token
         if self._calls.total() >= CALLS_MAX or (anonymous and self._calls[True] >= ANONYMOUS_CALLS_MAX):
             raise RateLimited("this coordinator is handling too many HTTP requests", hint="use another coordinator")
         self._calls[anonymous] += 1
@@ -275,9 +296,9 @@ class HttpApi:
         from cloudless.coordinator.httpapi.exec_socket import ExecCall, ExecSocket
 
         bind(method=EXEC_METHOD, request_id=None)
-        address, context = http_request.caller.address, CallContext(http_request.caller, None)
+        quota_key, context = http_request.caller.quota_key, CallContext(http_request.caller, None)
         self._authorizer.enter(EXEC_METHOD, context)
-        self._check_stream_limits(address)
+        self._check_stream_limits(quota_key)
         handler = self._resolve("tasks", "ExecTask")
         # Checked last: browsers hide why a handshake has failed, so the console repeats it as a plain request.
         if not is_websocket_handshake(http_request):
@@ -294,22 +315,22 @@ class HttpApi:
             outcome = await ExecSocket(socket, call).run()
 
         async def close() -> None:
-            self._end_stream(address, EXEC_METHOD, outcome)
+            self._end_stream(quota_key, EXEC_METHOD, outcome)
 
-        self._streams[address] += 1
+        self._streams[quota_key] += 1
         return WebSocketResponse(serve, close)
 
-    def _check_stream_limits(self, address: str) -> None:
-        if self._streams.total() >= STREAMS_MAX or self._streams[address] >= STREAMS_PER_ADDRESS_MAX:
+    def _check_stream_limits(self, quota_key: str) -> None:
+        if self._streams.total() >= STREAMS_MAX or self._streams[quota_key] >= STREAMS_PER_ADDRESS_MAX:
             raise RateLimited(
                 "this coordinator already has too many open HTTP streams",
                 hint="close a stream, or use another coordinator",
             )
 
     async def _stream(self, route: Route, variables: Mapping[str, str], http_request: HttpRequest) -> StreamingResponse:
-        address = http_request.caller.address
-        self._check_stream_limits(address)
-        self._streams[address] += 1
+        quota_key = http_request.caller.quota_key
+        self._check_stream_limits(quota_key)
+        self._streams[quota_key] += 1
         events: ServerSentEvents | None = None
         try:
             events = await self._open_stream(route, variables, http_request)
@@ -319,7 +340,7 @@ class HttpApi:
             if events is not None:
                 await events.close()
             else:
-                self._end_stream(address, route.name, typed_error.code if typed_error else "cancelled")
+                self._end_stream(quota_key, route.name, typed_error.code if typed_error else "cancelled")
             if typed_error is not None and typed_error is not error:
                 raise typed_error from error
             raise
@@ -331,20 +352,20 @@ class HttpApi:
     ) -> ServerSentEvents:
         context, _ = self._authorize_call(route, http_request)
         request = await self._read_and_authorize_request(route, variables, http_request, context)
-        address = http_request.caller.address
+        quota_key = http_request.caller.quota_key
         return ServerSentEvents(
             self._resolve(route.service, route.method.name)(request, context),
             lambda: self._authorizer.check(route.name, None, context),
             lambda error: describe_error(error, self._own_id, self._find_revision()),
-            lambda outcome: self._end_stream(address, route.name, outcome),
+            lambda outcome: self._end_stream(quota_key, route.name, outcome),
             lambda error: self._translate(route.name, error),
         )
 
-    def _end_stream(self, address: str, method: str, outcome: str) -> None:
+    def _end_stream(self, quota_key: str, method: str, outcome: str) -> None:
         self._observe(method, outcome, None)
-        self._streams[address] -= 1
-        if not self._streams[address]:
-            del self._streams[address]
+        self._streams[quota_key] -= 1
+        if not self._streams[quota_key]:
+            del self._streams[quota_key]
 
 
 def _find_revision(answer: Message | PackedResponse, path: str) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable, Mapping
 from functools import partial
+from typing import TYPE_CHECKING
 
 from google.protobuf.descriptor import ServiceDescriptor
 
@@ -17,6 +18,11 @@ from cloudless.coordinator.httpapi.routes import Router, build_routes
 from cloudless.core.discovery.addresses import split_address
 from cloudless.settings import CoordinatorSettings
 
+if TYPE_CHECKING:
+    from cloudless.adapters.http.console_assets import Assets
+    from cloudless.coordinator.api.sign_in.browser import BrowserSignIn
+    from cloudless.coordinator.httpapi.public_gateway import PublicGateway
+
 
 def build_api(
     settings: CoordinatorSettings,
@@ -25,6 +31,7 @@ def build_api(
     authorizer: RpcAuthorizer,
     observe: Observe,
     find_revision: Callable[[], int],
+    get_sign_in: Callable[[], BrowserSignIn],
 ) -> HttpApi:
     """Create the HttpApi that exposes the given gRPC services over HTTP. `resolve` looks up a handler by its service's
     key in `services` and its method name.
@@ -44,4 +51,11 @@ def build_api(
         origins=OriginPolicy(settings.http_cors_origins, own_hosts),
         pages=PAGES,
         find_revision=find_revision,
+        build_gateway=partial(_build_gateway, get_sign_in),
     )
+
+
+def _build_gateway(get_sign_in: Callable[[], BrowserSignIn], assets: Assets) -> PublicGateway:
+    from cloudless.coordinator.httpapi.public_gateway import PublicGateway
+
+    return PublicGateway(get_sign_in, assets)

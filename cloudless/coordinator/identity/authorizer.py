@@ -3,7 +3,7 @@
 The transport has already verified the client certificate against the trusted CAs. This module maps the certificate to a
 caller, validates the caller against its identity record, and evaluates the access rules. A stream is checked when it
 opens and again for each message in either direction, so it is terminated if the caller is revoked, expires or acts for
-another identity.
+another identity. A session of the published console takes the place of a certificate, and passes the same checks.
 
 Before the cluster state is loaded, coordinators are authenticated by their certificates alone, and only for the calls
 that they need in order to start.
@@ -35,7 +35,7 @@ from cloudless.core.identity.authorization import (
     needs_facts,
 )
 from cloudless.core.identity.identity_uri import Identity, IdentityKind
-from cloudless.core.model import IdentityRecord
+from cloudless.core.model import IdentityRecord, Role
 from cloudless.core.state import View
 from cloudless.errors import BadCredentials, Denied, Unauthenticated, Unavailable
 from cloudless.ports import Clock
@@ -43,6 +43,8 @@ from cloudless.ports import Clock
 DenialCallback = Callable[[str, str, str, str], None]
 """A callback that receives the subject, actor, method and reason of each denied call."""
 CERTIFICATE_KEY = "x509_pem_cert"
+SESSION_KEY = "console_session"
+"""The key of a session token in a call's auth context. Only the HTTP API sets it."""
 
 
 class Authorizer:
@@ -109,7 +111,7 @@ class Authorizer:
         authenticated = find_current_caller()
         if self._auth_disabled or authenticated is None:
             return
-        record = self._find_record(authenticated.peer)
+        record = self._find_record(authenticated.peer) if authenticated.peer is not None else None
         facts = None
         if message is not None and needs_facts(authenticated.caller, method):
             facts = find_facts(method, message)
@@ -118,17 +120,16 @@ class Authorizer:
         )
         if is_valid and facts in (None, NO_FACTS):
             return  # fast path for most stream messages: the record is unchanged and there is nothing new to authorize
-        caller = self._authenticate_peer(authenticated.peer, method, context)
+        if authenticated.peer is None:
+            caller = self._authenticate_session(authenticated.session_token).caller
+        else:
+            caller = self._authenticate_peer(authenticated.peer, method, context)
         if message is not None and needs_facts(caller, method):
             facts = facts or find_facts(method, message)
             self._enforce(authorize(caller, method, facts), method, caller, context)
-        elif caller != authenticated.caller:
+        if caller != authenticated.caller:
             self._enforce(authorize(caller, method), method, caller, context)
-            if caller.namespaces != authenticated.caller.namespaces:
-                # The stream's contents were filtered for the caller's previous namespaces.
-                raise Unavailable(
-                    f"the namespace permissions of caller {caller.subject} have changed", hint="open the stream again"
-                )
+            _require_same_visibility(authenticated.caller, caller)
         authenticated.caller = caller
         authenticated.record = record
 
@@ -137,7 +138,10 @@ class Authorizer:
 
         For public methods, an invalid certificate is treated as anonymous instead of being rejected.
         """
-        pem = find_certificate(context.auth_context())
+        auth_context = context.auth_context()
+        if SESSION_KEY in auth_context:
+            return self._authenticate_session(auth_context[SESSION_KEY][0].decode())
+        pem = find_certificate(auth_context)
         rule = find_rule(method)
         if pem is None:
             return None
@@ -152,6 +156,17 @@ class Authorizer:
             if not isinstance(error, BadCredentials):
                 raise
             raise self._deny(Forbidden(error.message, known=False), method, "", context) from error
+
+    def _authenticate_session(self, token: str) -> AuthenticatedCaller:
+        from cloudless.core.identity.sessions import authenticate_session, parse_session_id
+
+        view = self._find_view()
+        if view is None:
+            raise Unavailable("this coordinator has not loaded the cluster state yet", hint="try again shortly")
+        result = authenticate_session(view, token, self._clock.wall_ms())
+        if isinstance(result, Forbidden):
+            raise Unauthenticated(result.reason, hint=result.hint)
+        return AuthenticatedCaller(result, None, session_id=parse_session_id(token), session_token=token)
 
     def _find_record(self, peer: Peer) -> IdentityRecord | None:
         """Return the caller's identity record. Return None if the record does not exist or the cluster state is not
@@ -209,6 +224,15 @@ class Authorizer:
         )
         kind = Denied if decision.known else Unauthenticated
         return kind(decision.reason, hint=decision.hint)
+
+
+def _require_same_visibility(previous: Caller, caller: Caller) -> None:
+    """Close a stream whose contents were filtered for the caller's previous permissions."""
+    hint = "open the stream again"
+    if caller.namespaces != previous.namespaces:
+        raise Unavailable(f"the namespace permissions of caller {caller.subject} have changed", hint=hint)
+    if caller.role is Role.VIEWER or previous.role is Role.ADMIN:
+        raise Unavailable(f"the role of caller {caller.subject} has changed", hint=hint)
 
 
 def find_certificate(auth_context: Mapping[str, Sequence[bytes]]) -> bytes | None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from cloudless.adapters.pki.certificate import Peer
 from cloudless.core.identity.authorization import Allowed, Caller, Forbidden
@@ -18,14 +18,16 @@ from cloudless.errors import Denied
 
 @dataclass(slots=True)
 class AuthenticatedCaller:
-    """An authenticated caller and its certificate.
+    """An authenticated caller and its certificate. For a console session, `peer` is None.
 
     `record` is the identity record against which the caller was last validated.
     """
 
     caller: Caller
-    peer: Peer
+    peer: Peer | None
     record: object = None
+    session_id: str = ""
+    session_token: str = field(default="", repr=False)
 
 
 _CURRENT_CALLER: ContextVar[AuthenticatedCaller | None] = ContextVar("present", default=None)

@@ -14,6 +14,7 @@ from cloudless.core.model import (
     CertificateIssuer,
     IssuedCertificate,
     NotificationDestination,
+    OidcProvider,
     OwnCertificate,
     RecoveryKeyRecord,
     RegistryLogin,
@@ -126,14 +127,14 @@ def _plan_certificate_reencryption(view: View, issuer: Issuer, key: ClusterKey) 
         )
 
     puts, preconditions = [], []
-    kinds = (*keys.CERTIFICATE_KINDS, *keys.BACKUP_SECRET_KINDS)
+    kinds = (*keys.CERTIFICATE_KINDS, *keys.BACKUP_SECRET_KINDS, keys.Kind.OIDC_PROVIDER)
     for entry in (entry for kind in kinds for _, entry in sorted(view.entries_of(kind).items())):
         record = entry.record
         if isinstance(record, IssuedCertificate) and record.next_key is not None:
             record = replace(record, next_key=reseal(record.next_key, entry.key))
         if isinstance(record, IssuedCertificate | OwnCertificate | CertificateIssuer) and record.key is not None:
             record = replace(record, key=reseal(record.key, entry.key))
-        if isinstance(record, RecoveryKeyRecord | BackupTargetRecord) and record.secret is not None:
+        if isinstance(record, RecoveryKeyRecord | BackupTargetRecord | OidcProvider) and record.secret is not None:
             record = replace(record, secret=reseal(record.secret, entry.key))
         if record != entry.record:
             puts.append(PutRecord(entry.key, record))

@@ -110,7 +110,7 @@ def authenticate(
         return Forbidden(f"{identity.subject} is not enrolled", "enroll again with a new token", known=False)
     if record.revoked_at_ms:
         return Forbidden(f"{identity.subject} was revoked", record.revoked_reason, known=False)
-    if record.key_hashes and key_hash not in record.key_hashes:
+    if (record.key_hashes or record.console_only) and key_hash not in record.key_hashes:
         return Forbidden(
             f"the client's key does not match the enrolled key of identity {identity.subject}",
             "if two machines have the same name, rename one of them; if this machine has an outdated private key, "

@@ -161,9 +161,9 @@ def plan_identity_revocation(
         raise NotFound(f"{kind} {name} is not enrolled", hint="run `cloudless identity list` to list the identities")
     if existing.record.revoked_at_ms:
         return existing, None
-    if existing.record.role is Role.ADMIN and len(_admins(view)) == 1:
+    if list_certificate_admins(view) == [name] and existing.record.role is Role.ADMIN:
         raise Denied(
-            f"cannot revoke {name}, who is the only admin",
+            f"cannot revoke {name}, who is the only admin with a certificate",
             hint="add another admin first; create a join token for the new admin with `cloudless token create "
             "--role admin`",
         )
@@ -225,9 +225,10 @@ def plan_identity_reap(view: View, now_ms: int) -> tuple[Change, ...]:
     return tuple(changes)
 
 
-def _admins(view: View) -> list[str]:
+def list_certificate_admins(view: View) -> list[str]:
+    """Return the admins who keep their access if the console is unpublished or their sessions expire."""
     return [
         name
         for (_, name), entry in sorted(view.identities.items())
-        if entry.record.role is Role.ADMIN and not entry.record.revoked_at_ms
+        if entry.record.role is Role.ADMIN and not entry.record.revoked_at_ms and not entry.record.console_only
     ]

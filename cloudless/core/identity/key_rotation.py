@@ -34,6 +34,7 @@ from cloudless.core.model import (
     KeyPhase,
     KeyRotationRecord,
     NotificationDestination,
+    OidcProvider,
     OwnCertificate,
     RecoveryKeyRecord,
     RegistryLogin,
@@ -90,13 +91,15 @@ def keys_in_use(view: View) -> frozenset[str]:
     The set contains "" if some data is not encrypted yet.
     """
     names = {entry.record.sealed_with for entry in view.authorities.values()}
-    secret_kinds = (Kind.SECRET, Kind.REGISTRY_LOGIN, Kind.NOTIFICATION_DESTINATION)
+    secret_kinds = (Kind.SECRET, Kind.REGISTRY_LOGIN, Kind.NOTIFICATION_DESTINATION, Kind.OIDC_PROVIDER)
     for kind in (*secret_kinds, *keys.CERTIFICATE_KINDS, *keys.BACKUP_SECRET_KINDS):
         for entry in view.entries_of(kind).values():
             match entry.record:
                 case SecretRecord(versions=versions):
                     names.update(version.sealed_with for version in versions)
                 case RecoveryKeyRecord(secret=secret) | BackupTargetRecord(secret=secret) if secret is not None:
+                    names.add(secret.sealed_with)
+                case OidcProvider(secret=secret) if secret is not None:
                     names.add(secret.sealed_with)
                 case RegistryLogin(password=password):
                     names.add(password.sealed_with)
@@ -118,6 +121,7 @@ def obsolete_keys(view: View, own_keys: Iterable[str], now_ms: int) -> frozenset
         keys.REGISTRY_LOGINS,
         keys.NOTIFICATION_DESTINATIONS,
         keys.CERTIFICATES,
+        keys.OIDC_PROVIDER,
         keys.VOLUME_BACKUPS,
     )
     unreadable = any(key.startswith(encrypted_prefixes) for key in view.quarantined)

@@ -13,6 +13,8 @@ from cloudless.core.model.certificate import (
     OwnCertificate,
 )
 from cloudless.core.model.cluster import ClusterRecord, CoordinatorRecord, LeaderRecord, Suspicion
+from cloudless.core.model.console.published_console import ConsoleNode, PublishedConsole
+from cloudless.core.model.console.sign_in import ConsoleSession, OidcAccount, OidcProvider
 from cloudless.core.model.container import HOST_GATEWAY, SIGNALS, ContainerSettings, Device, Dns, SidecarOf
 from cloudless.core.model.event import EventRecord, Severity
 from cloudless.core.model.idempotency_record import RequestRecord
@@ -56,7 +58,6 @@ from cloudless.core.model.placement import (
 )
 from cloudless.core.model.port import Port, PortProtocol
 from cloudless.core.model.probe import Probe, ProbeKind
-from cloudless.core.model.published_console import ConsoleNode, PublishedConsole
 from cloudless.core.model.release import (
     ComposeProjectRecord,
     ReleaseKind,
@@ -164,6 +165,9 @@ Record = (
     | StateBackupStatus
     | AuthorityRecord
     | TokenRecord
+    | ConsoleSession
+    | OidcProvider
+    | OidcAccount
     | IdentityRecord
     | KeyRotationRecord
     | RevisionRecord
@@ -230,6 +234,7 @@ __all__ = [
     "ConfigFile",
     "ConfigRecord",
     "ConsoleNode",
+    "ConsoleSession",
     "ContainerSettings",
     "CoordinatorRecord",
     "Desired",
@@ -264,6 +269,8 @@ __all__ = [
     "NotificationDestination",
     "NotificationStatus",
     "NotifiedProblem",
+    "OidcAccount",
+    "OidcProvider",
     "OverlapPolicy",
     "OwnCertificate",
     "Placement",

@@ -124,6 +124,7 @@ class IdentityRecord(Evolving):
     `enrolled_by` is the ID of the join token, or the identity that approved the enrollment. `namespaces` restricts a
     user to these namespaces, and an empty tuple means all namespaces. `cluster_keys` lists the names of the cluster
     keys that a coordinator reports to have. `expires_at_ms` and `last_used_at_ms` are set only for CI credentials.
+    A `console_only` user has no key, and can sign in only to the published console.
     """
 
     name: str
@@ -137,6 +138,7 @@ class IdentityRecord(Evolving):
     cluster_keys: tuple[str, ...] = ()
     expires_at_ms: int = 0
     last_used_at_ms: int = 0
+    console_only: bool = False
 
 
 class KeyPhase(Enum):

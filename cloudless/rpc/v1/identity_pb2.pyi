@@ -474,11 +474,14 @@ class WhoAmIResponse(_message.Message):
     ROLE_FIELD_NUMBER: _builtins.int
     NAMESPACES_FIELD_NUMBER: _builtins.int
     CREDENTIAL_EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
+    SESSION_ID_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The caller's name. Empty if the coordinator runs without TLS."""
     role: _objects_pb2.Role.ValueType
     credential_expires_at_ms: _builtins.int
     """When the caller's CI credential expires. 0 if the caller does not use a CI credential."""
+    session_id: _builtins.str
+    """The ID of the caller's console session. Empty if the caller uses a certificate."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -491,10 +494,11 @@ class WhoAmIResponse(_message.Message):
         role: _objects_pb2.Role.ValueType = ...,
         namespaces: _abc.Iterable[_builtins.str] | None = ...,
         credential_expires_at_ms: _builtins.int = ...,
+        session_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["credential_expires_at_ms", b"credential_expires_at_ms", "header", b"header", "name", b"name", "namespaces", b"namespaces", "role", b"role"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["credential_expires_at_ms", b"credential_expires_at_ms", "header", b"header", "name", b"name", "namespaces", b"namespaces", "role", b"role", "session_id", b"session_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -23,6 +23,11 @@ _COMMANDS: dict[str, tuple[str, str]] = {
         "Show the address of the published console, its certificate and the nodes that serve it.",
     ),
     "unpublish": (f"{_PACKAGE}.address:unpublish", "Make the console private again."),
+    "link": (f"{_PACKAGE}.link:link", "Create a one-time link to sign in to the published console."),
+    "grant": (f"{_PACKAGE}.grant:grant", "Change the role of a user, or grant a role to an OIDC account."),
+    "session": (f"{_PACKAGE}.session:session", "List and revoke console sessions and unused links."),
+    "oidc": (f"{_PACKAGE}.oidc:oidc", "Configure single sign-on through an OpenID Connect provider."),
+    "account": (f"{_PACKAGE}.account:account", "List and delete the accounts that use single sign-on."),
 }
 
 

@@ -1,0 +1,44 @@
+"""The `console grant` command, which grants a role to a user or an OIDC account."""
+
+from __future__ import annotations
+
+import click
+
+from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.name_completion import NAMESPACE
+from cloudless.cli.options.unsupported_options import rejects_namespace
+
+
+@click.command(cls=Command)
+@click.argument("name")
+@click.option("--role", type=click.Choice(("viewer", "operator", "admin")), help="Role of the user.")
+@click.option(
+    "--bind",
+    "namespaces",
+    type=NAMESPACE,
+    multiple=True,
+    metavar="NAMESPACE",
+    help="Restrict a viewer or operator to this namespace. Can be repeated. Default: all namespaces.",
+)
+@click.option(
+    "--account",
+    default="",
+    metavar="ID",
+    help="OIDC account that signs in as NAME (see `cloudless console account list`).",
+)
+@rejects_namespace("use --bind NAMESPACE to restrict a user to a namespace.")
+def grant(name: str, role: str | None, namespaces: tuple[str, ...], account: str) -> None:
+    """Change the role of a user, or grant a role to an OIDC account.
+
+    The role and the namespaces replace the user's permissions immediately, in the console and in the CLI.
+
+    With --account and --role, NAME is added as a new user. With only --account, NAME must be an existing user.
+    """
+    from cloudless.cli.output.formats import show_done
+    from cloudless.client.operations.sign_in import grant_role
+
+    if not role and not account:
+        raise click.UsageError("specify --role, --account or both")
+    with current().client() as client:
+        grant_role(client, name, role, namespaces, account.removeprefix("account/"))
+    show_done(current(), "person", name, "configured")

@@ -1,0 +1,1 @@
+"""The handlers for the users, sessions and single sign-on of the published console."""

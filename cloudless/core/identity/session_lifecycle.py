@@ -1,0 +1,142 @@
+"""Plan the creation, activation and revocation of console sessions.
+
+A one-time link is a pending session. Using the link replaces its token in one conditional write, so only one browser
+can use it. Each new session also deletes invalid sessions, so no controller is needed to bound their number.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from cloudless.core import keys
+from cloudless.core.identity.sessions import (
+    depends_on_parent,
+    find_by_token,
+    find_publication_ms,
+    hash_token,
+    is_valid,
+    list_sessions,
+    parse_session_id,
+)
+from cloudless.core.model import ConsoleSession, IdentityRecord
+from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.state.cluster_view import View
+from cloudless.errors import Conflict, Unauthenticated
+
+LINK_TTL_DEFAULT_S = 3_600
+LINK_TTL_MAX_S = 7 * 86_400
+LINK_SESSION_TTL_S = 7 * 86_400
+OIDC_SESSION_TTL_S = 12 * 3_600
+"""This limits how long a user keeps access after the provider has disabled the user's account."""
+SESSIONS_MAX = 2_000
+SESSIONS_PER_USER_MAX = 20
+LINKS_PER_SESSION_MAX = 50
+CLEANUP_BATCH_SIZE = 30
+
+
+def build_session(view: View, user: IdentityRecord, token: str, now_ms: int, ttl_s: int) -> ConsoleSession:
+    """Raises Conflict if the console is not published."""
+    published_at_ms = find_publication_ms(view)
+    if published_at_ms is None:
+        raise Conflict(
+            "the console is not published, so users cannot sign in with a link",
+            hint="an admin can publish it in the console's settings or with `cloudless console publish HOST`",
+        )
+    return ConsoleSession(
+        id=parse_session_id(token),
+        token_hash=hash_token(token),
+        user=user.name,
+        user_enrolled_at_ms=user.enrolled_at_ms,
+        published_at_ms=published_at_ms,
+        created_at_ms=now_ms,
+        expires_at_ms=now_ms + ttl_s * 1000,
+    )
+
+
+def build_link(session: ConsoleSession, creator: str, parent: ConsoleSession | None) -> ConsoleSession:
+    """Turn a new session into a link. `parent` is the creator's session, or None if the creator has a certificate."""
+    link = replace(session, pending=True, created_by=creator)
+    if parent is None:
+        return link
+    limit_ms = parent.expires_at_ms
+    return replace(link, parent_id=parent.id, limit_ms=limit_ms, expires_at_ms=min(link.expires_at_ms, limit_ms))
+
+
+def plan_session(view: View, session: ConsoleSession) -> Change:
+    """Plan to store a new session or link. Raises Conflict if a limit is reached."""
+    valid: list[ConsoleSession] = []
+    invalid: list[ConsoleSession] = []
+    for existing in list_sessions(view):
+        (valid if is_valid(view, existing, session.created_at_ms) else invalid).append(existing)
+    deleted = [*invalid[:CLEANUP_BATCH_SIZE], *_select_evictions(valid, session)]
+    return Change(
+        puts=(PutRecord(keys.console_session(session.id), session),),
+        deletes=tuple(keys.console_session(existing.id) for existing in deleted),
+        preconditions=tuple(_require_unchanged(view, record.id) for record in (session, *deleted)),
+        reason=f"create session {session.id} of user {session.user}",
+    )
+
+
+def _select_evictions(valid: list[ConsoleSession], session: ConsoleSession) -> list[ConsoleSession]:
+    """Select the user's oldest sessions, so that forgotten sessions never prevent a sign-in."""
+    evicted = [existing for existing in valid if existing.user == session.user][: 1 - SESSIONS_PER_USER_MAX]
+    hint = "revoke the sessions and links that are no longer needed"
+    if evicted and depends_on_parent(session):  # the oldest session may be the parent
+        raise Conflict(f"user {session.user} has reached the limit of {SESSIONS_PER_USER_MAX} sessions", hint=hint)
+    if session.parent_id and len(_select_links_of(valid, session.parent_id)) >= LINKS_PER_SESSION_MAX:
+        raise Conflict(f"your session has reached the limit of {LINKS_PER_SESSION_MAX} unused links", hint=hint)
+    if len(valid) - len(evicted) >= SESSIONS_MAX:
+        raise Conflict(f"the cluster has reached the limit of {SESSIONS_MAX} sessions", hint=hint)
+    return evicted
+
+
+def get_link(view: View, token: str, now_ms: int) -> ConsoleSession:
+    link = find_by_token(view, token, now_ms, pending=True)
+    if link is None:
+        raise Unauthenticated(
+            "this sign-in link has already been used, has expired or is invalid", hint="ask an admin for a new link"
+        )
+    return link
+
+
+def activate_link(link: ConsoleSession, token: str, now_ms: int) -> ConsoleSession:
+    """Return the session that replaces a link. `token` is the new token, which must have the ID of the link."""
+    expires_at_ms = now_ms + LINK_SESSION_TTL_S * 1000
+    expires_at_ms = min(expires_at_ms, link.limit_ms or expires_at_ms)
+    return replace(link, pending=False, token_hash=hash_token(token), created_at_ms=now_ms, expires_at_ms=expires_at_ms)
+
+
+def plan_activation(view: View, session: ConsoleSession) -> Change:
+    return Change(
+        puts=(PutRecord(keys.console_session(session.id), session),),
+        preconditions=(_require_unchanged(view, session.id),),
+        reason=f"use sign-in link {session.id} of user {session.user}",
+    )
+
+
+def plan_sign_out(view: View, session: ConsoleSession) -> Change:
+    """Plan to delete a session. The links that it created for other users stay valid."""
+    return plan_session_deletion(view, [session])
+
+
+def plan_session_revocation(view: View, session: ConsoleSession, now_ms: int) -> Change:
+    """Plan to delete a session that may have been stolen, and the unused links that it created."""
+    links = [link for link in _select_links_of(list_sessions(view), session.id) if link.expires_at_ms > now_ms]
+    return plan_session_deletion(view, [session, *links])
+
+
+def plan_session_deletion(view: View, sessions: list[ConsoleSession]) -> Change:
+    return Change(
+        deletes=tuple(keys.console_session(session.id) for session in sessions),
+        preconditions=tuple(_require_unchanged(view, session.id) for session in sessions),
+        reason=f"delete {len(sessions)} console sessions",
+    )
+
+
+def _select_links_of(sessions: list[ConsoleSession], parent_id: str) -> list[ConsoleSession]:
+    return [session for session in sessions if session.pending and session.parent_id == parent_id]
+
+
+def _require_unchanged(view: View, session_id: str) -> Precondition:
+    entry = view.entries_of(keys.Kind.CONSOLE_SESSION).get((session_id,))
+    return Precondition(keys.console_session(session_id), entry.mod_revision if entry else 0)

@@ -1,0 +1,132 @@
+"""Plan the creation of users without certificates, and changes to the roles of users."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from cloudless.core import keys
+from cloudless.core.identity.credential_lifecycle import (
+    check_token_lists,
+    list_certificate_admins,
+    plan_token_revocation,
+)
+from cloudless.core.identity.identity_uri import IdentityKind
+from cloudless.core.identity.sessions import find_user
+from cloudless.core.model import IdentityRecord, Role
+from cloudless.core.plan import Change, Precondition, PutRecord, merge_changes
+from cloudless.core.state.cluster_view import View
+from cloudless.errors import AlreadyExists, Conflict, InvalidSpec, NotFound, Problem
+
+CONSOLE_USERS_MAX = 1_000
+TOKEN_REVOCATIONS_MAX = 50
+_KIND = IdentityKind.PERSON.value
+
+
+@dataclass(frozen=True, slots=True)
+class Grant:
+    """A role, and the sorted namespaces to which it is restricted."""
+
+    role: Role
+    namespaces: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, user: IdentityRecord) -> Grant:
+        return cls(user.role, tuple(sorted(user.namespaces)))
+
+    def __str__(self) -> str:
+        return f"{self.role.value.lower()} with access to {', '.join(self.namespaces) or 'all namespaces'}"
+
+
+def parse_grant(name: str, role: Role | None, namespaces: Sequence[str]) -> Grant | None:
+    """Validate a user's name and permissions. Return None if no permissions are given. Raises InvalidSpec."""
+    problems = check_token_lists((), namespaces) or [
+        Problem("namespaces", f"{namespace[:70]!r} is not a valid namespace name")
+        for namespace in namespaces
+        if not keys.NAME_PATTERN.fullmatch(namespace)
+    ]
+    if not keys.NAME_PATTERN.fullmatch(name):
+        problems.append(Problem("name", "must be 1 to 63 lowercase letters or digits, with '.' or '-' between them"))
+    if role in (Role.AGENT, Role.COORDINATOR) or (role is None and namespaces):
+        problems.append(Problem("role", "must be viewer, operator or admin"))
+    if role is Role.ADMIN and namespaces:
+        problems.append(Problem("namespaces", "an admin cannot be restricted to namespaces"))
+    if problems:
+        raise InvalidSpec(problems)
+    return Grant(role, tuple(sorted(set(namespaces)))) if role is not None else None
+
+
+def get_user(view: View, name: str) -> IdentityRecord:
+    user = find_user(view, name)
+    if user is None:
+        raise NotFound(
+            f"user {name} does not exist or was revoked", hint="to add the user, create a sign-in link with a role"
+        )
+    return user
+
+
+def require_user_unchanged(view: View, name: str) -> Precondition:
+    entry = view.identities.get((_KIND, name))
+    return Precondition(keys.identity(_KIND, name), entry.mod_revision if entry else 0)
+
+
+def plan_user(view: View, name: str, grant: Grant, creator: str, now_ms: int) -> tuple[IdentityRecord, Change]:
+    """Plan to add a user who has no certificate. Raises AlreadyExists or Conflict.
+
+    The name of a revoked user can be reused. The certificates and sessions of the revoked user stay invalid.
+    """
+    if (existing := find_user(view, name)) is not None:
+        raise AlreadyExists(
+            f"user {name} already exists as {Grant.of(existing)}",
+            hint="choose another name, or select the existing user without specifying a role",
+        )
+    if keys.identity(_KIND, name) in view.quarantined:
+        raise Conflict(f"the identity record of user {name} cannot be read", hint="choose another name")
+    records = (entry.record for entry in view.identities.values())
+    if sum(record.console_only and not record.revoked_at_ms for record in records) >= CONSOLE_USERS_MAX:
+        raise Conflict(f"the cluster has reached the limit of {CONSOLE_USERS_MAX} users", hint="revoke a user first")
+    user = IdentityRecord(
+        name=name,
+        role=grant.role,
+        namespaces=grant.namespaces,
+        enrolled_at_ms=now_ms,
+        enrolled_by=creator,
+        console_only=True,
+    )
+    return user, merge_changes(_plan_put(view, user), *_plan_token_revocations(view, name, now_ms))
+
+
+def plan_role_change(view: View, name: str, grant: Grant, now_ms: int) -> Change | None:
+    """Plan to change a user's permissions. Return None if they are unchanged. Raises NotFound or Conflict."""
+    user = get_user(view, name)
+    if Grant.of(user) == grant:
+        return None
+    change = _plan_put(view, replace(user, role=grant.role, namespaces=grant.namespaces))
+    if user.role is not Role.ADMIN:
+        return change
+    others = [admin for admin in list_certificate_admins(view) if admin != name]
+    if not others:
+        raise Conflict(
+            f"cannot change the role of {name}, because no other admin has a certificate",
+            hint="first enroll another admin with a token",
+        )
+    keep_admin = Change(preconditions=(require_user_unchanged(view, others[0]),))
+    return merge_changes(change, keep_admin, *_plan_token_revocations(view, name, now_ms))
+
+
+def _plan_token_revocations(view: View, name: str, now_ms: int) -> list[Change]:
+    """Revoke the join tokens with which a former admin could regain the admin role."""
+    tokens = (entry.record for _, entry in sorted(view.tokens.items()) if entry.record.created_by == f"{_KIND}/{name}")
+    usable = (token for token in tokens if token.uses_left and token.expires_at_ms > now_ms)
+    changes = [change for token in usable if (change := plan_token_revocation(view, token.id, now_ms)[1])]
+    if len(changes) > TOKEN_REVOCATIONS_MAX:
+        raise Conflict(f"user {name} has created {len(changes)} tokens that are still valid", hint="revoke them first")
+    return changes
+
+
+def _plan_put(view: View, user: IdentityRecord) -> Change:
+    return Change(
+        puts=(PutRecord(keys.identity(_KIND, user.name), user),),
+        preconditions=(require_user_unchanged(view, user.name),),
+        reason=f"store user {user.name} as {Grant.of(user)}",
+    )
