@@ -10,12 +10,14 @@ export class Access {
   constructor(store) {
     this._store = store;
     this._roles = new Map();
+    this.identity = {};
     this.role = "";
     this.namespaces = [];
   }
 
   async load() {
     const [me, document] = await Promise.all([get("/v1/whoami"), get("/openapi.json")]);
+    this.identity = me;
     this.role = (me.role ?? "ROLE_UNSPECIFIED").replace("ROLE_", "").toLowerCase();
     this.namespaces = me.namespaces ?? [];
     for (const [path, verbs] of Object.entries(document.paths)) {

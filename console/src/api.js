@@ -60,6 +60,7 @@ export async function open(verb, path, { headers = {}, body, signal } = {}) {
     cache: "no-store", credentials: "same-origin", redirect: "error",
   });
   if (response.ok) return response;
+  if (response.headers.has("Cloudless-Sign-In")) dispatchEvent(new Event("sign-in-required"));
   let problem = {};
   try {
     problem = await response.json();

@@ -2,6 +2,7 @@
 
 import { Access } from "./access.js";
 import { ApiError, followToken, proxied } from "./api.js";
+import { followSession, isLeaving, requireSignIn } from "./auth/session.js";
 import { late as isLate, pagesOfOthers } from "./coordinators.js";
 import { showInfo } from "./dialog.js";
 import { add, fill, h, say } from "./dom.js";
@@ -55,7 +56,7 @@ function showLink() {
   if (text !== $("link-facts").dataset.text) {
     $("link-facts").dataset.text = text;
     fill($("link-facts"), text);
-    if (phase === "lost" && !proxied()) {
+    if (phase === "lost" && !proxied() && !access.identity.sessionId) {
       const others = pagesOfOthers(store);
       if (others.length) add($("link-facts"), [". Use another coordinator: ", others.map((one, at) => [at ? ", " : "", h("a", { href: one.href }, one.name)])]);
     }
@@ -114,8 +115,9 @@ async function waitForAccess() {
   for (;;) {
     try {
       await access.load();
-      return;
+      return true;
     } catch (error) {
+      if (isLeaving()) return false;
       const denied = error instanceof ApiError && error.status < 500;
       store.set("link", { ...store.link, phase: denied ? "denied" : "lost", reason: error.message });
       showRefusal(denied ? error : new Error());
@@ -128,12 +130,15 @@ theme.init($("theme"));
 $("help").addEventListener("click", help);
 document.querySelector(".skip").addEventListener("click", (event) => { event.preventDefault(); $("main").focus(); });
 document.addEventListener("keydown", key);
+addEventListener("sign-in-required", requireSignIn);
 addEventListener("online", () => feed.hurry());
 store.on("link", showLink);
 store.on("status", showLink);
 setInterval(showLink, 1000);
-waitForAccess().then(() => {
+waitForAccess().then((granted) => {
+  if (!granted) return;
   showWho();
+  if (access.identity.sessionId) followSession(access.identity);
   router.show();
   feed.run();
 });

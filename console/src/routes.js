@@ -28,6 +28,9 @@ export const PROJECT_TABS = [
 // The tabs at #/settings/:tab.
 export const SETTINGS_TABS = [
   // Users and sign-in
+  { id: "users", title: "Users", view: "auth/users.js#usersTab", operation: "PUT /v1/console/users/{name}" },
+  { id: "sessions", title: "Sessions", view: "auth/sessions.js#sessionsTab" },
+  { id: "oidc", title: "Single sign-on", view: "auth/oidc.js#oidcTab", operation: "PUT /v1/console/oidc" },
 
   // The console's address
   { id: "address", title: "Address", view: "publish/address.js#addressTab", operation: "GET /v1/console/address" },

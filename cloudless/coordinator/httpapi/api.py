@@ -211,7 +211,7 @@ class HttpApi:
         """Authorize a request for a health, metrics or OpenAPI page. Raises Denied, Unauthenticated or Unavailable."""
         name = f"GET {path}"
         rule = PAGES.get(name)
-        if not caller.certificate_pem and not (rule and rule.anyone):
+        if not caller.certificate_pem and not caller.session_token and not (rule and rule.anyone):
             raise Denied("a client certificate issued by this cluster is required", hint="run `cloudless login`")
         self._authorizer.enter(name, CallContext(caller, None))
 

@@ -31,7 +31,7 @@ def build_api(
     authorizer: RpcAuthorizer,
     observe: Observe,
     find_revision: Callable[[], int],
-    get_sign_in: Callable[[], BrowserSignIn],
+    get_sign_in: Callable[[], BrowserSignIn] | None = None,
 ) -> HttpApi:
     """Create the HttpApi that exposes the given gRPC services over HTTP. `resolve` looks up a handler by its service's
     key in `services` and its method name.
@@ -51,7 +51,7 @@ def build_api(
         origins=OriginPolicy(settings.http_cors_origins, own_hosts),
         pages=PAGES,
         find_revision=find_revision,
-        build_gateway=partial(_build_gateway, get_sign_in),
+        build_gateway=partial(_build_gateway, get_sign_in) if get_sign_in else None,
     )
 
 

@@ -47,6 +47,7 @@ class PublicGateway:
         self._get_sign_in = get_sign_in
         self._assets = assets
         self._limiter = AttemptLimiter()
+        self._refresh_limiter = AttemptLimiter()  # separate, so that a tab with an expired session blocks no sign-in
         self._running: Counter[str] = Counter()
 
     async def admit(self, request: HttpRequest) -> HttpRequest | HttpResponse:
@@ -63,7 +64,7 @@ class PublicGateway:
         if request.path.startswith("/auth/"):
             with self._limit(request.caller.address, sign_in.clock.monotonic_s()):
                 return await serve_sign_in(sign_in, request)
-        if not request.path.startswith("/v1/"):
+        if not request.path.startswith("/v1/") and request.path != "/openapi.json":
             raise NotFound(f"{request.path[:200]} does not exist")
         return await self._attach_session(sign_in, request)
 
@@ -78,9 +79,8 @@ class PublicGateway:
         if not token:
             raise Unauthenticated("you are not signed in", hint="open the console and sign in")
         session = _find_session(sign_in, request)
-        if session is None:
-            with self._limit(request.caller.address, sign_in.clock.monotonic_s()):
-                await sign_in.refresh_state()
+        if session is None and self._refresh_limiter.take(request.caller.address, sign_in.clock.monotonic_s()):
+            await sign_in.refresh_state()
             session = _find_session(sign_in, request)
         if session is None:
             raise Unauthenticated("your session has expired or was revoked", hint="sign in again")

@@ -1,0 +1,109 @@
+// The dialogs with which an admin adds users, changes their roles and removes them.
+
+import { askForLink, askToSend } from "./forms.js";
+
+const ROLES = [
+  ["ROLE_VIEWER", "Viewer: can view workloads and nodes"],
+  ["ROLE_OPERATOR", "Operator: can also deploy and change them"],
+  ["ROLE_ADMIN", "Admin: has full access"],
+];
+const NAME_FIELD = {
+  name: "name", label: "User name", maxlength: 63, pattern: "[a-z0-9]([a-z0-9.\\-]*[a-z0-9])?",
+  hint: "Use lowercase letters, digits, dots and hyphens. Events show this name.",
+};
+
+export function describeAccess({ role, namespaces = [] }) {
+  return `${role.replace("ROLE_", "").toLowerCase()} in ${namespaces.join(", ") || "all projects"}`;
+}
+
+export function describeAccount({ email, emailVerified, subject }) {
+  if (!email) return `subject ${subject}`;
+  return emailVerified ? email : `${email} (unverified)`;
+}
+
+function buildRoleFields({ role = "ROLE_VIEWER", namespaces = [] } = {}) {
+  return [
+    { name: "role", label: "Role", type: "select", options: ROLES, value: role },
+    {
+      name: "namespaces", label: "Projects", required: false, value: namespaces.join(", "),
+      hint: "Separate names with commas. Leave this field empty for an admin, or to allow all projects.",
+    },
+  ];
+}
+
+function toGrant({ role, namespaces }) {
+  return { role, namespaces: namespaces.split(/[\s,]+/).filter(Boolean) };
+}
+
+function userPath(name) {
+  return `/v1/console/users/${encodeURIComponent(name)}`;
+}
+
+export function inviteUser(onDone) {
+  askForLink({
+    title: "Invite a user", text: "This adds the user and creates a one-time link for you to send.",
+    fields: [NAME_FIELD, ...buildRoleFields()],
+    toUser: (values) => ({ name: values.name, ...toGrant(values) }), onDone,
+  });
+}
+
+export function createLink({ record }, onDone) {
+  askForLink({
+    title: `New link for ${record.name}`, text: `The link signs in as ${record.name} (${describeAccess(record)}).`,
+    toUser: () => ({ name: record.name }), onDone,
+  });
+}
+
+export function changeRole({ record, revision }, onDone) {
+  askToSend({
+    title: `Change the role of ${record.name}`, verb: "Change role", fields: buildRoleFields(record), revision, onDone,
+    text: [
+      `The current role is ${describeAccess(record)}. The change applies immediately, in the console and in the CLI.`,
+      ...(record.role === "ROLE_ADMIN" ? ["This user's unused tokens and invitations will stop working."] : []),
+    ],
+    request: (values) => ["PUT", userPath(record.name), toGrant(values)],
+  });
+}
+
+export function removeUser({ record: { name } }, onDone) {
+  askToSend({
+    title: `Remove ${name}?`, verb: "Remove user", danger: true, onDone,
+    text: [
+      "The user immediately loses all sessions, open terminals and access through the CLI.",
+      "Unused tokens and links that the user created stop working. CI credentials and workloads are kept.",
+    ],
+    request: () => ["POST", `/v1/identities/person/${name}/revoke`, {}],
+  });
+}
+
+function adviseToVerify(account) {
+  return `Ask ${describeAccount(account)} to confirm that their sign-in page shows the account ID ${account.id}.`;
+}
+
+export function grantRole(account, onDone) {
+  const words = (account.email?.split("@")[0] || account.displayName || "").toLowerCase().match(/[a-z0-9]+/g) ?? [];
+  askToSend({
+    title: "Grant a role", verb: "Grant role", text: adviseToVerify(account), onDone,
+    fields: [{ ...NAME_FIELD, value: words.join(".") }, ...buildRoleFields()],
+    request: (values) => ["PUT", userPath(values.name), { ...toGrant(values), accountId: account.id }],
+  });
+}
+
+export function assignAccount(account, users, onDone) {
+  const options = users.map(({ record }) => [record.name, `${record.name} (${describeAccess(record)})`]);
+  askToSend({
+    title: "Assign to an existing user", verb: "Assign account", onDone,
+    text: ["The account gets the name and all permissions of the user.", adviseToVerify(account)],
+    fields: [{ name: "name", label: "User", type: "select", options: [["", "Select a user"], ...options] }],
+    request: ({ name }) => ["PUT", userPath(name), { accountId: account.id }],
+  });
+}
+
+export function deleteAccount(account, onDone) {
+  const effect = account.user ? `loses its sessions and can no longer sign in as ${account.user}` : "gets no access";
+  askToSend({
+    title: "Delete this account?", verb: "Delete account", danger: true, onDone,
+    text: `The account ${describeAccount(account)} ${effect}. If it signs in again, it is listed without a role.`,
+    request: () => ["DELETE", `/v1/console/oidc/accounts/${account.id}`],
+  });
+}

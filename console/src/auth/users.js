@@ -1,0 +1,73 @@
+// The settings tab for users, their roles and their OIDC accounts.
+
+import { get } from "../api.js";
+import { h } from "../dom.js";
+import { button, buttonRow, dataTable, notice, panel, timeAgo } from "../ui/components.js";
+import { live } from "../ui/live.js";
+import { detail } from "./forms.js";
+import * as dialogs from "./user_dialogs.js";
+
+async function loadUsers(signal) {
+  const [{ identities = [] }, { accounts = [] }, { redirectUri }] = await Promise.all([
+    get("/v1/identities", { kind: "person" }, { signal }),
+    get("/v1/console/oidc/accounts", {}, { signal }),
+    get("/v1/console/oidc", {}, { signal }),
+  ]);
+  const users = identities.filter(({ record }) => !Number(record.revokedAtMs));
+  return { users, accounts, published: Boolean(redirectUri) };
+}
+
+export function usersTab({ store }) {
+  let users = [];
+  const list = live(loadUsers, render);
+
+  function render({ users: loaded, accounts, published }) {
+    users = loaded;
+    const invite = button("Invite a user", () => dialogs.inviteUser(list.refresh), { kind: "primary" });
+    return [
+      renderAccounts("Waiting for a role", accounts.filter((account) => !account.user)),
+      panel({ title: "Users", description: "A role applies in the console and the CLI.", actions: published && invite },
+        published ? null : notice("odd", "To invite users with a link, publish the console first."),
+        renderUsers(published)),
+      renderAccounts("Single sign-on accounts", accounts.filter((account) => account.user)),
+    ];
+  }
+
+  function renderUsers(published) {
+    const buildActions = ({ record: { name } }) => {
+      const open = (dialog) => () => dialog(users.find(({ record }) => record.name === name), list.refresh);
+      return buttonRow(
+        published && button("New link", open(dialogs.createLink), { label: `New link for ${name}` }),
+        button("Change role", open(dialogs.changeRole), { label: `Change role of ${name}` }),
+        name !== store.me.name && button("Remove", open(dialogs.removeUser), { label: `Remove ${name}` }));
+    };
+    const columns = [
+      { title: "Name", cell: ({ record }) => [h("strong", {}, record.name), record.name === store.me.name && " (you)"] },
+      { title: "Role", cell: ({ record }) => dialogs.describeAccess(record) },
+      { title: "Access", cell: ({ record }) => (record.consoleOnly ? "Console" : "Console and CLI") },
+      { title: "Added", cell: ({ record }) => timeAgo(record.enrolledAtMs) },
+      { title: "Actions", kind: "controls", cell: buildActions },
+    ];
+    return dataTable({ name: "Users", columns, rows: users, empty: "The cluster has no users." });
+  }
+
+  function renderAccounts(title, rows) {
+    if (!rows.length) return null;
+    const buildActions = (account) => buttonRow(
+      !account.user && [
+        button("Grant a role", () => dialogs.grantRole(account, list.refresh), { kind: "primary" }),
+        button("Assign to a user", () => dialogs.assignAccount(account, users, list.refresh)),
+      ],
+      button("Delete", () => dialogs.deleteAccount(account, list.refresh)));
+    const columns = [
+      { title: "Account", cell: (account) => [dialogs.describeAccount(account), detail(account.displayName)] },
+      { title: "User", cell: (account) => account.user || "None" },
+      { title: "Subject", cell: (account) => [account.subject, detail(account.issuer)] },
+      { title: "Account ID", cell: (account) => h("code", { class: "account-detail" }, account.id) },
+      { title: "Actions", kind: "controls", cell: buildActions },
+    ];
+    return panel({ title }, dataTable({ name: title, columns, rows, keyOf: (account) => account.id }));
+  }
+
+  return { title: "Users", element: list.element, end: list.end };
+}
