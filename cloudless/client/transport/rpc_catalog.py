@@ -28,10 +28,12 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1 import network_pb2
     from cloudless.rpc.v1 import node_pb2
     from cloudless.rpc.v1 import notification_pb2
+    from cloudless.rpc.v1 import project_pb2
     from cloudless.rpc.v1 import recovery_pb2
     from cloudless.rpc.v1 import release_pb2
     from cloudless.rpc.v1 import run_pb2
     from cloudless.rpc.v1 import secret_pb2
+    from cloudless.rpc.v1 import sign_in_pb2
     from cloudless.rpc.v1 import usage_pb2
     from cloudless.rpc.v1 import volume_pb2
     from cloudless.rpc.v1 import volume_backup_pb2
@@ -78,6 +80,9 @@ TRANSFER_LEADER: Method[cluster_pb2.TransferLeaderRequest, cluster_pb2.TransferL
 FINISH_UPGRADE: Method[cluster_pb2.FinishUpgradeRequest, cluster_pb2.FinishUpgradeResponse] = Method("ClusterService/FinishUpgrade", "cluster", attempt_s=5.0)
 FREE_PORTS: Method[cluster_pb2.FreePortsRequest, cluster_pb2.FreePortsResponse] = Method("ClusterService/FreePorts", "cluster", attempt_s=25.0)
 PLAN_COMPOSE: Method[compose_pb2.PlanComposeRequest, compose_pb2.PlanComposeResponse] = Method("ComposeService/PlanCompose", "compose", attempt_s=20.0)
+DEPLOY_COMPOSE: Method[compose_pb2.DeployComposeRequest, compose_pb2.DeployComposeResponse] = Method("ComposeService/DeployCompose", "compose", attempt_s=20.0)
+GET_COMPOSE_SOURCE: Method[compose_pb2.GetComposeSourceRequest, compose_pb2.GetComposeSourceResponse] = Method("ComposeService/GetComposeSource", "compose")
+REMOVE_COMPOSE: Method[compose_pb2.RemoveComposeRequest, compose_pb2.RemoveComposeResponse] = Method("ComposeService/RemoveCompose", "compose")
 GET_CONSOLE_STATUS: Method[console_address_pb2.GetConsoleStatusRequest, console_address_pb2.GetConsoleStatusResponse] = Method("ConsoleAddressService/GetConsoleStatus", "console_address")
 PUBLISH_CONSOLE: Method[console_address_pb2.PublishConsoleRequest, console_address_pb2.PublishConsoleResponse] = Method("ConsoleAddressService/PublishConsole", "console_address")
 UNPUBLISH_CONSOLE: Method[console_address_pb2.UnpublishConsoleRequest, console_address_pb2.UnpublishConsoleResponse] = Method("ConsoleAddressService/UnpublishConsole", "console_address")
@@ -116,6 +121,7 @@ SET_DESTINATION: Method[notification_pb2.SetDestinationRequest, notification_pb2
 LIST_DESTINATIONS: Method[notification_pb2.ListDestinationsRequest, notification_pb2.ListDestinationsResponse] = Method("NotificationService/ListDestinations", "notification")
 TEST_DESTINATION: Method[notification_pb2.TestDestinationRequest, notification_pb2.TestDestinationResponse] = Method("NotificationService/TestDestination", "notification", repeatable=False, attempt_s=40.0)
 DELETE_DESTINATION: Method[notification_pb2.DeleteDestinationRequest, notification_pb2.DeleteDestinationResponse] = Method("NotificationService/DeleteDestination", "notification")
+LIST_PROJECTS: Method[project_pb2.ListProjectsRequest, project_pb2.ListProjectsResponse] = Method("ProjectService/ListProjects", "project", attempt_s=10.0)
 COMPLETE_RECOVERY: Method[recovery_pb2.CompleteRecoveryRequest, recovery_pb2.CompleteRecoveryResponse] = Method("RecoveryService/CompleteRecovery", "recovery")
 RESUME_AUTOMATION: Method[recovery_pb2.ResumeAutomationRequest, recovery_pb2.ResumeAutomationResponse] = Method("RecoveryService/ResumeAutomation", "recovery")
 LIST_RELEASES: Method[release_pb2.ListReleasesRequest, release_pb2.ListReleasesResponse] = Method("ReleaseService/ListReleases", "release")
@@ -134,6 +140,15 @@ DELETE_CONFIG: Method[secret_pb2.DeleteConfigRequest, secret_pb2.DeleteConfigRes
 SET_REGISTRY_LOGIN: Method[secret_pb2.SetRegistryLoginRequest, secret_pb2.SetRegistryLoginResponse] = Method("RegistryService/SetRegistryLogin", "secret")
 LIST_REGISTRY_LOGINS: Method[secret_pb2.ListRegistryLoginsRequest, secret_pb2.ListRegistryLoginsResponse] = Method("RegistryService/ListRegistryLogins", "secret")
 DELETE_REGISTRY_LOGIN: Method[secret_pb2.DeleteRegistryLoginRequest, secret_pb2.DeleteRegistryLoginResponse] = Method("RegistryService/DeleteRegistryLogin", "secret")
+CREATE_SIGN_IN_LINK: Method[sign_in_pb2.CreateSignInLinkRequest, sign_in_pb2.CreateSignInLinkResponse] = Method("SignInService/CreateSignInLink", "sign_in")
+LIST_SESSIONS: Method[sign_in_pb2.ListSessionsRequest, sign_in_pb2.ListSessionsResponse] = Method("SignInService/ListSessions", "sign_in")
+REVOKE_SESSION: Method[sign_in_pb2.RevokeSessionRequest, sign_in_pb2.RevokeSessionResponse] = Method("SignInService/RevokeSession", "sign_in")
+GRANT_ROLE: Method[sign_in_pb2.GrantRoleRequest, sign_in_pb2.GrantRoleResponse] = Method("SignInService/GrantRole", "sign_in")
+LIST_OIDC_ACCOUNTS: Method[sign_in_pb2.ListOidcAccountsRequest, sign_in_pb2.ListOidcAccountsResponse] = Method("SignInService/ListOidcAccounts", "sign_in")
+DELETE_OIDC_ACCOUNT: Method[sign_in_pb2.DeleteOidcAccountRequest, sign_in_pb2.DeleteOidcAccountResponse] = Method("SignInService/DeleteOidcAccount", "sign_in")
+GET_OIDC_PROVIDER: Method[sign_in_pb2.GetOidcProviderRequest, sign_in_pb2.GetOidcProviderResponse] = Method("SignInService/GetOidcProvider", "sign_in")
+SET_OIDC_PROVIDER: Method[sign_in_pb2.SetOidcProviderRequest, sign_in_pb2.SetOidcProviderResponse] = Method("SignInService/SetOidcProvider", "sign_in", attempt_s=20.0)
+DELETE_OIDC_PROVIDER: Method[sign_in_pb2.DeleteOidcProviderRequest, sign_in_pb2.DeleteOidcProviderResponse] = Method("SignInService/DeleteOidcProvider", "sign_in")
 READ_NODE_USAGE: Method[usage_pb2.ReadNodeUsageRequest, usage_pb2.ReadNodeUsageResponse] = Method("UsageService/ReadNodeUsage", "usage", attempt_s=4.0)
 READ_TASK_USAGE: Method[usage_pb2.ReadTaskUsageRequest, usage_pb2.ReadTaskUsageResponse] = Method("UsageService/ReadTaskUsage", "usage", attempt_s=4.0)
 READ_NODE_HISTORY: Method[usage_pb2.ReadNodeHistoryRequest, usage_pb2.UsageHistoryResponse] = Method("UsageService/ReadNodeHistory", "usage", attempt_s=10.0)

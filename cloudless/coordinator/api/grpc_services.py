@@ -25,10 +25,12 @@ from cloudless.rpc.v1 import node_pb2
 from cloudless.rpc.v1 import node_storage_pb2
 from cloudless.rpc.v1 import notification_pb2
 from cloudless.rpc.v1 import peer_pb2
+from cloudless.rpc.v1 import project_pb2
 from cloudless.rpc.v1 import recovery_pb2
 from cloudless.rpc.v1 import release_pb2
 from cloudless.rpc.v1 import run_pb2
 from cloudless.rpc.v1 import secret_pb2
+from cloudless.rpc.v1 import sign_in_pb2
 from cloudless.rpc.v1 import usage_pb2
 from cloudless.rpc.v1 import volume_backup_pb2
 from cloudless.rpc.v1 import volume_pb2
@@ -56,12 +58,14 @@ SERVICES: dict[str, ServiceDescriptor] = {
     "node_storage": node_storage_pb2.DESCRIPTOR.services_by_name["NodeStorageService"],
     "notifications": notification_pb2.DESCRIPTOR.services_by_name["NotificationService"],
     "peers": peer_pb2.DESCRIPTOR.services_by_name["PeerService"],
+    "projects": project_pb2.DESCRIPTOR.services_by_name["ProjectService"],
     "recovery": recovery_pb2.DESCRIPTOR.services_by_name["RecoveryService"],
     "releases": release_pb2.DESCRIPTOR.services_by_name["ReleaseService"],
     "runs": run_pb2.DESCRIPTOR.services_by_name["RunService"],
     "secrets": secret_pb2.DESCRIPTOR.services_by_name["SecretService"],
     "configs": secret_pb2.DESCRIPTOR.services_by_name["ConfigService"],
     "registries": secret_pb2.DESCRIPTOR.services_by_name["RegistryService"],
+    "sign_in": sign_in_pb2.DESCRIPTOR.services_by_name["SignInService"],
     "usage": usage_pb2.DESCRIPTOR.services_by_name["UsageService"],
     "volumes": volume_pb2.DESCRIPTOR.services_by_name["VolumeService"],
     "volume-backups": volume_backup_pb2.DESCRIPTOR.services_by_name["VolumeBackupService"],
@@ -76,6 +80,9 @@ SERVICES: dict[str, ServiceDescriptor] = {
 LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("cluster", "FreePorts"): "network.free_ports.FreePortsHandler",
     ("compose", "PlanCompose"): "compose_plan.handler.ComposePlanHandler",
+    ("compose", "DeployCompose"): "compose_deploy.handler.ComposeDeployHandler",
+    ("compose", "GetComposeSource"): "compose_deploy.handler.ComposeDeployHandler",
+    ("compose", "RemoveCompose"): "compose_deploy.removal.ComposeRemovalHandler",
     ("console-address", "GetConsoleStatus"): "network.console_address.ConsoleAddressHandlers",
     ("console-address", "PublishConsole"): "network.console_address.ConsoleAddressHandlers",
     ("console-address", "UnpublishConsole"): "network.console_address.ConsoleAddressHandlers",
@@ -87,6 +94,7 @@ LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("notifications", "ListDestinations"): "automation.notifications.NotificationHandlers",
     ("notifications", "TestDestination"): "automation.notifications.NotificationHandlers",
     ("notifications", "DeleteDestination"): "automation.notifications.NotificationHandlers",
+    ("projects", "ListProjects"): "projects.handler.ProjectHandler",
     ("recovery", "CompleteRecovery"): "disaster_recovery.handlers.RecoveryHandlers",
     ("recovery", "ResumeAutomation"): "disaster_recovery.handlers.RecoveryHandlers",
     ("releases", "ListReleases"): "releases.handlers.ReleaseHandlers",
@@ -94,6 +102,15 @@ LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("releases", "DeleteReleases"): "releases.handlers.ReleaseHandlers",
     ("runs", "StartRun"): "automation.runs.RunHandlers",
     ("runs", "ListRuns"): "automation.runs.RunHandlers",
+    ("sign_in", "CreateSignInLink"): "sign_in.sessions.SessionHandlers",
+    ("sign_in", "ListSessions"): "sign_in.sessions.SessionHandlers",
+    ("sign_in", "RevokeSession"): "sign_in.sessions.SessionHandlers",
+    ("sign_in", "GrantRole"): "sign_in.users.UserHandlers",
+    ("sign_in", "ListOidcAccounts"): "sign_in.users.UserHandlers",
+    ("sign_in", "DeleteOidcAccount"): "sign_in.users.UserHandlers",
+    ("sign_in", "GetOidcProvider"): "sign_in.provider.ProviderHandlers",
+    ("sign_in", "SetOidcProvider"): "sign_in.provider.ProviderHandlers",
+    ("sign_in", "DeleteOidcProvider"): "sign_in.provider.ProviderHandlers",
     ("usage", "ReadNodeHistory"): "usage_history.handler.UsageHistoryHandler",
     ("usage", "ReadWorkloadHistory"): "usage_history.handler.UsageHistoryHandler",
     ("volume-backups", "SetBackupTarget"): "volume_backups.targets.TargetHandlers",

@@ -5214,6 +5214,7 @@ class IdentityRecord(_message.Message):
     CLUSTER_KEYS_FIELD_NUMBER: _builtins.int
     EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
     LAST_USED_AT_MS_FIELD_NUMBER: _builtins.int
+    CONSOLE_ONLY_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     role: Global___Role.ValueType
     enrolled_at_ms: _builtins.int
@@ -5224,6 +5225,8 @@ class IdentityRecord(_message.Message):
     """CI credentials only: when the credential expires."""
     last_used_at_ms: _builtins.int
     """CI credentials only: when the credential was last used, accurate to five minutes. 0 if it was never used."""
+    console_only: _builtins.bool
+    """True for a user who has no certificate and can sign in only to the published console."""
     @_builtins.property
     def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -5248,14 +5251,151 @@ class IdentityRecord(_message.Message):
         cluster_keys: _abc.Iterable[_builtins.str] | None = ...,
         expires_at_ms: _builtins.int = ...,
         last_used_at_ms: _builtins.int = ...,
+        console_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_keys", b"cluster_keys", "enrolled_at_ms", b"enrolled_at_ms", "enrolled_by", b"enrolled_by", "expires_at_ms", b"expires_at_ms", "key_hashes", b"key_hashes", "last_used_at_ms", b"last_used_at_ms", "name", b"name", "namespaces", b"namespaces", "revoked_at_ms", b"revoked_at_ms", "revoked_reason", b"revoked_reason", "role", b"role"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_keys", b"cluster_keys", "console_only", b"console_only", "enrolled_at_ms", b"enrolled_at_ms", "enrolled_by", b"enrolled_by", "expires_at_ms", b"expires_at_ms", "key_hashes", b"key_hashes", "last_used_at_ms", b"last_used_at_ms", "name", b"name", "namespaces", b"namespaces", "revoked_at_ms", b"revoked_at_ms", "revoked_reason", b"revoked_reason", "role", b"role"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___IdentityRecord: _TypeAlias = IdentityRecord  # noqa: Y015
+
+@_typing.final
+class ConsoleSession(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    TOKEN_HASH_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    USER_ENROLLED_AT_MS_FIELD_NUMBER: _builtins.int
+    PUBLISHED_AT_MS_FIELD_NUMBER: _builtins.int
+    CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
+    PENDING_FIELD_NUMBER: _builtins.int
+    CREATED_BY_FIELD_NUMBER: _builtins.int
+    PARENT_ID_FIELD_NUMBER: _builtins.int
+    LIMIT_MS_FIELD_NUMBER: _builtins.int
+    ACCOUNT_ID_FIELD_NUMBER: _builtins.int
+    PROVIDER_UID_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    USER_AGENT_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    token_hash: _builtins.str
+    user: _builtins.str
+    user_enrolled_at_ms: _builtins.int
+    published_at_ms: _builtins.int
+    created_at_ms: _builtins.int
+    expires_at_ms: _builtins.int
+    pending: _builtins.bool
+    created_by: _builtins.str
+    parent_id: _builtins.str
+    limit_ms: _builtins.int
+    account_id: _builtins.str
+    provider_uid: _builtins.str
+    address: _builtins.str
+    user_agent: _builtins.str
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        token_hash: _builtins.str = ...,
+        user: _builtins.str = ...,
+        user_enrolled_at_ms: _builtins.int = ...,
+        published_at_ms: _builtins.int = ...,
+        created_at_ms: _builtins.int = ...,
+        expires_at_ms: _builtins.int = ...,
+        pending: _builtins.bool = ...,
+        created_by: _builtins.str = ...,
+        parent_id: _builtins.str = ...,
+        limit_ms: _builtins.int = ...,
+        account_id: _builtins.str = ...,
+        provider_uid: _builtins.str = ...,
+        address: _builtins.str = ...,
+        user_agent: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["account_id", b"account_id", "address", b"address", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "expires_at_ms", b"expires_at_ms", "id", b"id", "limit_ms", b"limit_ms", "parent_id", b"parent_id", "pending", b"pending", "provider_uid", b"provider_uid", "published_at_ms", b"published_at_ms", "token_hash", b"token_hash", "user", b"user", "user_agent", b"user_agent", "user_enrolled_at_ms", b"user_enrolled_at_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ConsoleSession: _TypeAlias = ConsoleSession  # noqa: Y015
+
+@_typing.final
+class OidcProvider(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    UID_FIELD_NUMBER: _builtins.int
+    ISSUER_FIELD_NUMBER: _builtins.int
+    CLIENT_ID_FIELD_NUMBER: _builtins.int
+    SECRET_FIELD_NUMBER: _builtins.int
+    uid: _builtins.str
+    issuer: _builtins.str
+    client_id: _builtins.str
+    @_builtins.property
+    def secret(self) -> Global___SecretVersion: ...
+    def __init__(
+        self,
+        *,
+        uid: _builtins.str = ...,
+        issuer: _builtins.str = ...,
+        client_id: _builtins.str = ...,
+        secret: Global___SecretVersion | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_id", b"client_id", "issuer", b"issuer", "secret", b"secret", "uid", b"uid"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OidcProvider: _TypeAlias = OidcProvider  # noqa: Y015
+
+@_typing.final
+class OidcAccount(_message.Message):
+    """An account at an OIDC provider. Only the issuer and the subject identify the account."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    ISSUER_FIELD_NUMBER: _builtins.int
+    SUBJECT_FIELD_NUMBER: _builtins.int
+    DISPLAY_NAME_FIELD_NUMBER: _builtins.int
+    EMAIL_FIELD_NUMBER: _builtins.int
+    EMAIL_VERIFIED_FIELD_NUMBER: _builtins.int
+    CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    USER_ENROLLED_AT_MS_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    issuer: _builtins.str
+    subject: _builtins.str
+    display_name: _builtins.str
+    email: _builtins.str
+    email_verified: _builtins.bool
+    created_at_ms: _builtins.int
+    user: _builtins.str
+    """The user as whom the account signs in. Empty if the account has no role."""
+    user_enrolled_at_ms: _builtins.int
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        issuer: _builtins.str = ...,
+        subject: _builtins.str = ...,
+        display_name: _builtins.str = ...,
+        email: _builtins.str = ...,
+        email_verified: _builtins.bool = ...,
+        created_at_ms: _builtins.int = ...,
+        user: _builtins.str = ...,
+        user_enrolled_at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "display_name", b"display_name", "email", b"email", "email_verified", b"email_verified", "id", b"id", "issuer", b"issuer", "subject", b"subject", "user", b"user", "user_enrolled_at_ms", b"user_enrolled_at_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OidcAccount: _TypeAlias = OidcAccount  # noqa: Y015
 
 @_typing.final
 class KeyRotationRecord(_message.Message):
@@ -6130,6 +6270,9 @@ class StoredRecord(_message.Message):
     AUTHORITY_FIELD_NUMBER: _builtins.int
     TOKEN_FIELD_NUMBER: _builtins.int
     IDENTITY_FIELD_NUMBER: _builtins.int
+    CONSOLE_SESSION_FIELD_NUMBER: _builtins.int
+    OIDC_PROVIDER_FIELD_NUMBER: _builtins.int
+    OIDC_ACCOUNT_FIELD_NUMBER: _builtins.int
     KEY_ROTATION_FIELD_NUMBER: _builtins.int
     AUTOPILOT_FIELD_NUMBER: _builtins.int
     AUTOPILOT_STATUS_FIELD_NUMBER: _builtins.int
@@ -6195,6 +6338,12 @@ class StoredRecord(_message.Message):
     def token(self) -> Global___TokenRecord: ...
     @_builtins.property
     def identity(self) -> Global___IdentityRecord: ...
+    @_builtins.property
+    def console_session(self) -> Global___ConsoleSession: ...
+    @_builtins.property
+    def oidc_provider(self) -> Global___OidcProvider: ...
+    @_builtins.property
+    def oidc_account(self) -> Global___OidcAccount: ...
     @_builtins.property
     def key_rotation(self) -> Global___KeyRotationRecord: ...
     @_builtins.property
@@ -6282,6 +6431,9 @@ class StoredRecord(_message.Message):
         authority: Global___AuthorityRecord | None = ...,
         token: Global___TokenRecord | None = ...,
         identity: Global___IdentityRecord | None = ...,
+        console_session: Global___ConsoleSession | None = ...,
+        oidc_provider: Global___OidcProvider | None = ...,
+        oidc_account: Global___OidcAccount | None = ...,
         key_rotation: Global___KeyRotationRecord | None = ...,
         autopilot: Global___AutopilotRecord | None = ...,
         autopilot_status: Global___AutopilotStatus | None = ...,
@@ -6317,11 +6469,11 @@ class StoredRecord(_message.Message):
         project: Global___ComposeProjectRecord | None = ...,
         release: Global___ReleaseRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "own_certificate", b"own_certificate", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "own_certificate", b"own_certificate", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "notification_destination", "notification_status", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "volume_standby", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "published_console", "claims", "service_address", "project", "release"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "console_session", "oidc_provider", "oidc_account", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "notification_destination", "notification_status", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "volume_standby", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "published_console", "claims", "service_address", "project", "release"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 
