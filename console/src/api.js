@@ -98,3 +98,15 @@ export async function* pages(path, field, values = {}, signal = undefined) {
 export function newKey() {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
+
+// Open a WebSocket to the API. A handshake cannot have custom headers, so the token is sent as a subprotocol.
+export function openSocket(path) {
+  const token = localStorage.getItem(TOKEN);
+  const protocols = token ? ["cloudless.v1", `cloudless.token.${token}`] : ["cloudless.v1"];
+  return new WebSocket(location.origin.replace(/^http/, "ws") + path, protocols);
+}
+
+// Decode a `bytes` field of a response.
+export function decodeBytes(base64 = "") {
+  return Uint8Array.from(atob(base64), (byte) => byte.charCodeAt(0));
+}

@@ -1,6 +1,8 @@
 // The console's pages and tabs. `view` names a module, relative to this folder, and the view that the module exports.
 // A tab with an `operation` is offered only to users who may call that operation.
 
+import { TERMINAL_OPERATION } from "./terminal/permission.js";
+
 export const CLUSTER_TABS = [
   { id: "topology", title: "Topology", key: "t" },
   { id: "members", title: "Coordinators", key: "c" },
@@ -15,7 +17,8 @@ export const CLUSTER_TABS = [
 export const PROJECT_TABS = [
   { id: "services", title: "Services", view: "projects/services.js#servicesTab" },
   { id: "releases", title: "Releases", view: "releases/tab.js#releasesTab" },
-  { id: "logs", title: "Logs", view: "logs/tab.js#logsTab" },
+  { id: "logs", title: "Logs", view: "logs/viewer.js#logsTab" },
+  { id: "terminal", title: "Terminal", view: "terminal/page.js#terminalTab", operation: TERMINAL_OPERATION },
   { id: "graphs", title: "Graphs", view: "graphs/tab.js#graphsTab" },
   { id: "routes", title: "Routes", view: "projects/routes.js#routesTab" },
   { id: "volumes", title: "Volumes", view: "volumes/tab.js#volumesTab" },
@@ -56,6 +59,7 @@ export const ROUTES = [
   { path: "/workloads/:namespace/:name", section: "projects", view: "views/workload.js#workload" },
   { path: "/volumes/:namespace/:name", section: "projects", view: "volumes/page.js#volumePage" },
   { path: "/tasks/:id", section: "projects", view: "views/tasks.js#task" },
+  { path: "/tasks/:id/terminal", section: "projects", view: "terminal/page.js#terminalPage" },
 
   { path: "/topology", section: "cluster", view: "views/topology.js#topology" },
   { path: "/members", section: "cluster", view: "views/members.js#members" },

@@ -17,7 +17,7 @@ from tests.architecture.tree import ROOT
 from tests.python_examples import list_examples
 
 pytestmark = pytest.mark.integration
-SOURCES = ("cloudless", "etcd", "examples", "README.md", "pyproject.toml", "setup.cfg")
+SOURCES = ("cloudless", "console", "etcd", "examples", "MANIFEST.in", "README.md", "pyproject.toml", "setup.cfg")
 WRONG_PROGRAM = """
 import cloudless
 from cloudless.client import Session
@@ -33,8 +33,11 @@ def run(*command, cwd):
 
 
 def build(kind, source):
-    """Run the build backend in a source directory, and return the `wheel` or `sdist` that it has built."""
-    script = f"from setuptools import build_meta; build_meta.build_{kind}('{kind}')"
+    """Run the build backend without npm, and return the `wheel` or `sdist` that it has built."""
+    script = (
+        "import os, sys; os.environ['PATH'] = os.devnull; sys.path.append('console/packaging'); "
+        f"import build_backend; build_backend.build_{kind}('{kind}')"
+    )
     result = run(sys.executable, "-c", script, cwd=source)
     assert result.returncode == 0, result.stderr
     (path,) = (source / kind).iterdir()
@@ -52,7 +55,12 @@ def source(tmp_path_factory):
     directory = tmp_path_factory.mktemp("source")
     for name in SOURCES:
         if (ROOT / name).is_dir():
-            shutil.copytree(ROOT / name, directory / name, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
+            shutil.copytree(
+                ROOT / name,
+                directory / name,
+                symlinks=True,
+                ignore=shutil.ignore_patterns("__pycache__", "node_modules"),
+            )
         else:
             shutil.copy(ROOT / name, directory)
     return directory
@@ -86,6 +94,11 @@ def test_the_wheel_installs_only_the_cloudless_package(wheel):
     assert {name.partition("/")[0] for name in files} == {"cloudless", f"cloudless-{cloudless.__version__}.dist-info"}
     etcd_modules = {f"cloudless/{path.relative_to(ROOT)}" for path in (ROOT / "etcd").rglob("*.py")}
     assert {"cloudless/py.typed", "cloudless/__init__.pyi", "cloudless/etcd/__init__.py", *etcd_modules} <= set(files)
+
+
+def test_the_wheel_contains_the_console_and_any_bundle_of_the_checkout(source, wheel):
+    bundle = {str(path.relative_to(source)) for path in source.glob("cloudless/console_vendor/*")}
+    assert {"cloudless/console_files/terminal/frame.html", *bundle} <= set(list_files(wheel))
 
 
 def test_a_wheel_that_is_built_from_the_sdist_has_the_same_files(source, wheel, tmp_path):

@@ -1,17 +1,17 @@
 """Serve the static files of the web console. Both the coordinator and the `cloudless console` command use this module.
 
-The files contain no cluster data, so they need no authentication. They are loaded once and looked up by exact name,
+The files contain no cluster data, so they need no authentication. They are listed once and looked up by exact name,
 which makes path traversal impossible. The Content Security Policy restricts the page to its own origin, forbids
 evaluating strings as code, and forbids framing.
 
-In a checkout, `cloudless/console_files` is a symlink to `console/src`.
+In a checkout, `cloudless/console_files` is a symlink to `console/src`. If the build has bundled xterm.js,
+`cloudless/console_vendor` is served as `vendor/`.
 """
 
 from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping
-from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
@@ -19,8 +19,8 @@ from cloudless.adapters.http.messages import HttpRequest, HttpResponse
 
 BASE = "/console/"
 DIRECTORY = Path(__file__).parents[2] / "console_files"
-FILES_MAX = 200
-FILE_BYTES_MAX = 256 * 1024
+VENDOR_FOLDER = "console_vendor"
+FILE_BYTES_MAX = 1024 * 1024
 TYPES = {
     ".html": "text/html",
     ".css": "text/css",
@@ -29,7 +29,7 @@ TYPES = {
 }
 HEADERS: Mapping[str, str] = {
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
-    "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+    "connect-src 'self'; frame-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
     "require-trusted-types-for 'script'; trusted-types 'none'",
     "X-Content-Type-Options": "nosniff",
     "X-Frame-Options": "DENY",
@@ -37,17 +37,19 @@ HEADERS: Mapping[str, str] = {
     "Cross-Origin-Opener-Policy": "same-origin",
     "Cross-Origin-Resource-Policy": "same-origin",
 }
-
-
-@dataclass(frozen=True, slots=True)
-class _File:
-    content: bytes
-    content_type: str
-    etag: str
+TERMINAL_FRAME = "terminal/frame.html"
+TERMINAL_FRAME_HEADERS: Mapping[str, str] = {
+    **HEADERS,
+    "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; "
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'self'; "
+    "require-trusted-types-for 'script'; trusted-types 'none'",
+    "X-Frame-Options": "SAMEORIGIN",
+}
+"""xterm.js generates inline styles. Only the frame that contains it may use them."""
 
 
 class Assets:
-    """The static files in a directory, loaded on first use."""
+    """The static files in a directory, which are read for each request instead of being kept in memory."""
 
     def __init__(self, directory: Path = DIRECTORY) -> None:
         self._directory = directory
@@ -65,24 +67,29 @@ class Assets:
             return HttpResponse(307, "", headers={**HEADERS, "Location": BASE, "Cache-Control": "no-cache"})
         if not request.path.startswith(BASE):
             return None
-        file = self._files.get(request.path.removeprefix(BASE) or "index.html")
-        if file is None:
+        name = request.path.removeprefix(BASE) or "index.html"
+        if (path := self._files.get(name)) is None:
             return None
+        try:
+            content = path.read_bytes()
+        except FileNotFoundError:  # An upgrade has replaced the installation.
+            return None
+        etag = f'"{hashlib.sha256(content).hexdigest()[:32]}"'
+        policy = TERMINAL_FRAME_HEADERS if name == TERMINAL_FRAME else HEADERS
         # Browsers must revalidate on every load, so that the page and its resources always have the same version.
-        headers = {**HEADERS, "ETag": file.etag, "Cache-Control": "no-cache"}
-        if file.etag in _parse_etags(request.headers.get("if-none-match", "")):
-            return HttpResponse(304, "", file.content_type, headers)
-        return HttpResponse(200, file.content, file.content_type, headers)
+        headers = {**policy, "ETag": etag, "Cache-Control": "no-cache"}
+        if etag in _parse_etags(request.headers.get("if-none-match", "")):
+            return HttpResponse(304, "", TYPES[path.suffix], headers)
+        return HttpResponse(200, content, TYPES[path.suffix], headers)
 
     @cached_property
-    def _files(self) -> Mapping[str, _File]:
-        files = {}
-        for path in sorted(self._directory.rglob("*"))[:FILES_MAX]:
-            if path.suffix in TYPES and path.is_file() and path.stat().st_size <= FILE_BYTES_MAX:
-                content = path.read_bytes()
-                etag = f'"{hashlib.sha256(content).hexdigest()[:32]}"'
-                files[path.relative_to(self._directory).as_posix()] = _File(content, TYPES[path.suffix], etag)
-        return files
+    def _files(self) -> Mapping[str, Path]:
+        return {
+            prefix + path.relative_to(directory).as_posix(): path
+            for prefix, directory in (("", self._directory), ("vendor/", self._directory.with_name(VENDOR_FOLDER)))
+            for path in sorted(directory.rglob("*"))
+            if path.suffix in TYPES and path.is_file() and path.stat().st_size <= FILE_BYTES_MAX
+        }
 
 
 def _parse_etags(if_none_match: str) -> set[str]:

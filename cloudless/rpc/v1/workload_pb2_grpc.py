@@ -164,7 +164,7 @@ class WorkloadServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ReadLogs(self, request, context):
-        """Stream the logs of one task or of all tasks of a workload, from any node.
+        """Stream the logs of one task, of a workload or of a namespace, from any node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

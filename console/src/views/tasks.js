@@ -7,8 +7,10 @@ import { ended, stateOf } from "../fold.js";
 import { age, bytes, cores, moment } from "../format.js";
 import { to } from "../router.js";
 import { Table } from "../table.js";
+import { TERMINAL_OPERATION } from "../terminal/permission.js";
+import { buttonRow, linkButton } from "../ui/components.js";
+import { LazyView } from "../ui/lazy.js";
 import { eventsOf } from "./events.js";
-import { Logs } from "./logs.js";
 
 export function taskTable(store, name, items, values = {}, without = [], sort = "workload") {
   const columns = [
@@ -60,7 +62,10 @@ export function task({ store, access }, { id }) {
     ["Finished", (one) => (Number(one.observed?.finishedAtMs ?? 0) ? moment(one.observed.finishedAtMs) : "")],
   ]);
   const absent = h("p", { class: "dim" }, "This task no longer exists.");
+  const terminal = buttonRow(linkButton("Open terminal", to("tasks", id, "terminal")));
   const update = () => {
+    const isRunning = held() && stateOf(store, held()) === "RUNNING";
+    terminal.hidden = !isRunning || !access.may(TERMINAL_OPERATION, held().desired.namespace);
     absent.hidden = Boolean(held()) || !store.listed;
     facts.update(held());
   };
@@ -74,10 +79,10 @@ export function task({ store, access }, { id }) {
     shown.update(spec ?? {});
     return spec ? shown.element : none("No details available.");
   });
-  const logs = new Logs(`/v1/tasks/${encodeURIComponent(id)}/logs`);
+  const logs = new LazyView("logs/viewer.js#logsSection", { store }, { task: id });
   const events = eventsOf({ store, access }, [`task/${id}`]);
   update();
-  return new Page(id, heading(id, h("a", { href: "#/tasks" }, "Tasks")), absent, facts.element, logs.element,
+  return new Page(id, heading(id, h("a", { href: "#/tasks" }, "Tasks")), terminal, absent, facts.element, logs.element,
     command.element, events.element)
     .also(store.on(["tasks", "nodes", "listed"], (changes) => (changes.get("tasks")?.has(id) || changes.has("nodes") || changes.has("listed")) && update()),
       () => logs.end(), () => command.end(), () => events.end());

@@ -11,7 +11,6 @@ import { workloadPath } from "../refresh.js";
 import { LazyView } from "../ui/lazy.js";
 import { to } from "../router.js";
 import { eventsOf } from "./events.js";
-import { Logs } from "./logs.js";
 import { ProblemList, problemsOfWorkload } from "../problems/list.js";
 import { fetchRollout, rolloutFacts } from "./rollouts.js";
 import { taskTable } from "./tasks.js";
@@ -47,7 +46,7 @@ export function workload({ store, access, announce }, { namespace, name }) {
   const history = new Loaded("Revisions", async () => revisions(await get(`${path}/revisions`)));
   const manifest = new Loaded("Manifest", async () => h("details", {}, h("summary", {}, "Show manifest"),
     h("pre", { tabindex: "0", "aria-label": "Manifest" }, (await get(path, { withManifest: true })).manifest ?? "")));
-  const logs = new Logs(`${path}/logs`, true);
+  const logs = new LazyView("logs/viewer.js#logsSection", { store }, { namespace, workload: name });
   const graphs = new LazyView("graphs/sections.js#workloadGraphs", namespace, name);
   const events = eventsOf({ store, access }, [`workload/${id}`]);
   const body = h("div", { class: "page" }, problems.element, facts.element, why.element, exposed.element, rolloutSection, section("Tasks", tasks.element),

@@ -499,3 +499,46 @@ async def test_an_ended_task_on_an_unavailable_node_is_only_a_warning_while_othe
     assert (world.errors, len(world.notices)) == ({}, 1)
     await world.read(task_id="web-a")
     assert list(world.errors) == ["web-a"]
+
+
+async def start_workload(world, name, namespace="default"):
+    world.workload = replace(world.workload, namespace=namespace, name=name, uid=name)
+    world.cluster.put(keys.workload(namespace, name), world.workload)
+    await world.n2.run(f"{name}-a")
+
+
+@pytest.mark.parametrize("namespace", ["default", ""])
+async def test_the_workloads_of_one_namespace_are_merged_in_time_order(world, namespace):
+    await world.n2.run("web-a")
+    await start_workload(world, "db")
+    await start_workload(world, "foreign", namespace="other")
+    for number, task_id in enumerate(["web-a", "db-a", "foreign-a", "web-a", "db-a"]):
+        world.n2.write(task_id, f"{number}\n")
+    await world.n2.remove("db-a")
+    assert await world.read(namespace=namespace, workload="", all_workloads=True) == "0\n1\n3\n4\n"
+
+
+async def test_following_a_namespace_includes_later_workloads(world):
+    await world.n1.run("web-a")
+    world.n1.write("web-a", "old\n")
+    stream = world.open(workload="", all_workloads=True, follow=True)
+    assert await read_data(stream, 4) == "old\n"
+    await start_workload(world, "db")
+    for node, task_id, text in ((world.n2, "db-a", "one\n"), (world.n1, "web-a", "two\n"), (world.n2, "db-a", "six\n")):
+        node.write(task_id, text)
+        assert await read_data(stream, 4) == text
+    await stream.aclose()
+    assert not [task for task in asyncio.all_tasks() if task.get_name().startswith("logs-")]
+
+
+async def test_a_namespace_with_too_many_workloads_reports_the_limit(world, monkeypatch):
+    monkeypatch.setattr("cloudless.coordinator.api.logs.namespace_logs.WORKLOADS_MAX", 1)
+    await start_workload(world, "db")
+    await world.read(workload="", all_workloads=True)
+    assert "only 1 workloads are included" in world.notices[0]
+
+
+async def test_a_task_id_cannot_be_combined_with_all_workloads(world):
+    """The authorizer does not check the namespace of a request that has a task ID."""
+    with pytest.raises(InvalidSpec):
+        await world.read(namespace="default", task_id="web-a", all_workloads=True)

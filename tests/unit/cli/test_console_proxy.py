@@ -11,7 +11,7 @@ import aiohttp
 import pytest
 
 from cloudless.adapters.http.client import HttpClient
-from cloudless.adapters.http.messages import JSON, HttpRequest, HttpResponse, StreamingResponse
+from cloudless.adapters.http.messages import JSON, HttpRequest, HttpResponse, StreamingResponse, WebSocketResponse
 from cloudless.adapters.http.server import HttpServer
 from cloudless.cli.console.access_control import RequestAuthorizer
 from cloudless.cli.console.coordinator_pool import CoordinatorPool
@@ -44,9 +44,18 @@ class Upstream:
         self.asked.append(asked)
         if self.behave == "hang":
             await asyncio.sleep(30)
+        if asked.path == "/v1/exec" and self.status == 200:
+            return WebSocketResponse(self._echo, self._closed)
         if asked.path == "/v1/watch":
             return StreamingResponse("text/event-stream", self._events(), self._closed)
         return HttpResponse(self.status, f'{{"by": "{self.name}"}}', JSON, {"ETag": '"7"', "Set-Cookie": "a=b"})
+
+    async def _echo(self, socket):
+        try:
+            while (text := await socket.receive()) is not None:
+                await socket.send(f"{self.name}: {text}")
+        finally:
+            self.broken.set()
 
     async def _events(self) -> AsyncIterator[bytes]:
         yield f"data: {self.name}\n\n".encode()
@@ -231,3 +240,34 @@ async def test_without_any_coordinator_it_says_so() -> None:
             await upstream.server.stop()
         status, text = await at.ask("GET", "/v1/nodes")
         assert (status, "no coordinator is responding" in text) == (503, True)
+
+
+# --- WebSockets ---
+
+PROTOCOLS = ("cloudless.v1", f"cloudless.token.{TOKEN}")
+
+
+@pytest.mark.parametrize(
+    ("options", "status"),
+    [
+        ({}, 401),
+        ({"protocols": ("cloudless.v1", "cloudless.token.wrong")}, 401),
+        ({"protocols": PROTOCOLS, "origin": "http://evil.example"}, 403),
+    ],
+)
+async def test_a_websocket_needs_the_token_and_the_origin_of_the_page(options, status):
+    async with rig() as at:
+        with pytest.raises(aiohttp.WSServerHandshakeError) as rejection:
+            await at.session.ws_connect(at.base + "/v1/exec", **options)
+        assert rejection.value.status == status
+        assert at.first.asked == []
+
+
+async def test_a_websocket_handshake_fails_over_and_does_not_forward_the_token():
+    async with rig() as at, asyncio.timeout(DEADLINE_S):
+        at.first.status = 503
+        async with at.session.ws_connect(at.base + "/v1/exec", protocols=PROTOCOLS) as socket:
+            await socket.send_str("hello")
+            assert (socket.protocol, await socket.receive_str()) == ("cloudless.v1", "second: hello")
+        await at.second.broken.wait()
+        assert TOKEN not in str(at.second.asked[0].headers)

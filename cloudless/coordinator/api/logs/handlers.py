@@ -18,7 +18,8 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import Any
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
 from loguru import logger
 
@@ -39,12 +40,16 @@ from cloudless.coordinator.api.logs.source_selection import (
 from cloudless.coordinator.api.state_access import StateAccess, deadline_s
 from cloudless.coordinator.api.tasks import find_task
 from cloudless.coordinator.api.workloads import find_workload
+from cloudless.core.manifest import DEFAULT_NAMESPACE
 from cloudless.core.state import Applied, Task, View
 from cloudless.core.versions import has_reached, level_of
 from cloudless.errors import AgentUnreachable, CloudlessError, InvalidSpec, NotFound, Problem, Unavailable
 from cloudless.rpc.v1 import agent_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.agent_pb2_grpc import AgentLogServiceStub
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.api.logs.namespace_logs import LogStream
 
 QUEUE_LENGTH_MAX = 64
 RESELECT_INTERVAL_S = 0.2
@@ -73,12 +78,11 @@ class LogHandlers:
         if problems:
             raise InvalidSpec(problems)
         await self._access.replica.linearize(timeout_s=deadline_s(context))
-        target = await self._resolve_target(request)
+        stream, omitted = await self._open_stream(request)
         if request.history:
             yield pb.ReadLogsResponse(history_complete=False)
-        if (request.follow or not request.history) and (omitted := count_omitted_tasks(self._access.view, target)):
+        if (request.follow or not request.history) and omitted:
             yield pb.ReadLogsResponse(tasks_left_out=omitted)
-        stream = _LogStream(self._access, self._dialler, request, target)
         stop_listening = self._access.replica.listen(stream.on_applied)
         try:
             if request.history:
@@ -93,6 +97,16 @@ class LogHandlers:
         finally:
             stop_listening()
             await stream.close()
+
+    async def _open_stream(self, request: pb.ReadLogsRequest) -> tuple[LogStream, int]:
+        """Return the stream for a request, and the number of tasks that exceed the stream's limit."""
+        open_target = partial(_LogStream, self._access, self._dialler, request)
+        if request.all_workloads:
+            from cloudless.coordinator.api.logs.namespace_logs import NamespaceLogStream
+
+            return NamespaceLogStream(self._access, request.namespace or DEFAULT_NAMESPACE, open_target), 0
+        target = await self._resolve_target(request)
+        return open_target(target), count_omitted_tasks(self._access.view, target)
 
     async def _resolve_target(self, request: pb.ReadLogsRequest) -> LogTarget:
         view = self._access.view
@@ -162,7 +176,7 @@ class _LogStream:
             self._cursors[task_id] = LogCursor(chunk.attempt, chunk.at_ms)
         return self._cursors[task_id].advance(chunk.stream, chunk.attempt, chunk.at_ms, chunk.data)
 
-    async def run(self) -> AsyncIterator[pb.ReadLogsResponse]:
+    async def run(self) -> AsyncGenerator[pb.ReadLogsResponse, None]:
         """Yield log chunks until all logs have been read. In follow mode, continue until the tasks can produce no more
         output.
         """
@@ -350,6 +364,8 @@ def _find_problems(request: pb.ReadLogsRequest) -> list[Problem]:
         )
     if request.previous and request.history:
         problems.append(Problem("previous", "cannot be combined with `history`, which includes all attempts"))
+    if request.all_workloads and (request.workload or request.task_id or not request.history):
+        problems.append(Problem("all_workloads", "requires `history`, and cannot be combined with a workload or task"))
     if request.attempt < 0:
         problems.append(Problem("attempt", "must not be negative"))
     if request.attempt and (request.follow or not (request.history and request.task_id)):

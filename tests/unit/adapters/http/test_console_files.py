@@ -12,6 +12,7 @@ import pytest
 from cloudless.adapters.http.console_assets import DIRECTORY, FILE_BYTES_MAX, TYPES, Assets
 from cloudless.adapters.http.messages import HttpCaller, HttpRequest, HttpResponse
 from cloudless.errors import Denied
+from console.packaging.terminal_bundle import FILES as BUNDLED_FILES
 from tests.architecture.tree import ROOT
 from tests.unit.coordinator.httpapi.serving import Served, serving
 from tests.waiting import DEADLINE_S
@@ -110,7 +111,7 @@ def raw(served: Served, line: str, *headers: str) -> int:
 def test_every_file_is_of_a_known_type_and_size() -> None:
     files = [path for path in DIRECTORY.rglob("*") if path.is_file()]
     assert {path.suffix for path in files} <= TYPES.keys()
-    assert len(Assets().names) == len(files)
+    assert len([name for name in Assets().names if not name.startswith("vendor/")]) == len(files)
     assert all(path.stat().st_size < FILE_BYTES_MAX for path in files)
 
 
@@ -145,7 +146,7 @@ def test_a_script_is_short_says_what_it_is_and_makes_no_markup_of_text(path: Pat
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.relative_to(DIRECTORY).as_posix())
 def test_what_a_script_imports_is_there(path: Path) -> None:
     for name in re.findall(r'from "(\.[^"]+)"', path.read_text(encoding="utf-8")):
-        assert (path.parent / name).is_file(), name
+        assert (path.parent / name).is_file() or name.removeprefix("../vendor/") in BUNDLED_FILES, name
 
 
 def test_the_page_loads_nothing_of_elsewhere_and_runs_nothing_inline() -> None:
