@@ -58,7 +58,11 @@ class _DrainRun(DryRun):
     def drain(self, until_ms: int) -> None:
         spec = replace(self.view.nodes[self.node_id].spec, cordoned=True, draining=True, drain_until_ms=until_ms)
         self.view.put(keys.node_spec(self.node_id), spec)
-        self.settle(0.0)
+        for _ in range(len(self.view.tasks_on(self.node_id))):  # Some workloads move only one task at a time.
+            revision = self.view.revision
+            self.settle(0.0)
+            if self.view.revision == revision:
+                return
 
     def move_volumes(self) -> None:
         self._complete_moves()

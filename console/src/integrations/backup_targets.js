@@ -7,8 +7,8 @@ import { count } from "../format.js";
 import { detail } from "../operations/elements.js";
 import { createWriter, operationOf } from "../operations/requests.js";
 import { prepare } from "../operations/steps.js";
+import { liveStatus } from "../operations/status_view.js";
 import { badge, button, dataTable, notice, panel } from "../ui/components.js";
-import { live } from "../ui/live.js";
 import { pendingKeyNotice } from "../volumes/recovery_key.js";
 import { openTarget, SET_TARGET } from "./target_dialog.js";
 
@@ -27,7 +27,8 @@ export function backupTargetsTab(context) {
   ];
   const title = "Backup targets";
   const empty = "There are no targets. Without a target, no backup survives the loss of the whole cluster.";
-  const list = live((signal) => get("/v1/backup-targets", {}, { signal }), ({ targets, recoveryKeyPending }) => [
+  const load = (signal) => get("/v1/backup-targets", {}, { signal });
+  const list = liveStatus(load, ({ targets, recoveryKeyPending }) => [
     recoveryKeyPending && pendingKeyNotice(context),
     dataTable({ name: title, columns, rows: targets, empty }),
   ]);

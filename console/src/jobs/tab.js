@@ -4,8 +4,8 @@ import { pages } from "../api.js";
 import { h } from "../dom.js";
 import { duration, moment, word } from "../format.js";
 import { detail, factList, link, sentence } from "../operations/elements.js";
+import { liveStatus } from "../operations/status_view.js";
 import { badge, button, buttonRow, dataTable, emptyState, errorState, panel } from "../ui/components.js";
-import { live } from "../ui/live.js";
 import { logLink, openRun, readRuns, RUN_OPERATION } from "./run_dialog.js";
 
 // Each job on a page costs one request per poll.
@@ -42,7 +42,7 @@ export function jobsTab(context, { namespace }) {
     page += step;
     list.refresh();
   }
-  const list = live(load, ({ jobs, pageCount }) => [
+  const list = liveStatus(load, ({ jobs, pageCount }) => [
     !jobs.length && panel({ title: "Jobs" }, emptyState("This project has no jobs or pre-deploy steps.")),
     jobs.map((job) => jobPanel(context, job)),
     pageCount > 1 && buttonRow(

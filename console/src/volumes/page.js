@@ -5,8 +5,8 @@ import { h } from "../dom.js";
 import { heading } from "../facts.js";
 import { bytes, moment } from "../format.js";
 import { detail, factList, link, progressNotice, sentence, stack, warnings } from "../operations/elements.js";
+import { liveStatus } from "../operations/status_view.js";
 import { buttonRow, dataTable, emptyState, notice, panel } from "../ui/components.js";
-import { live } from "../ui/live.js";
 import { actionButton } from "./actions.js";
 import { findPolicy, findVolume, hasUsableData, listBackups, listVolumes, readBackups } from "./queries.js";
 import * as status from "./status.js";
@@ -15,7 +15,7 @@ export function volumePage(context, { namespace, name }) {
   const offer = (id, options, selection) => actionButton(context, id, { namespace, name, ...selection }, options);
   const snapshots = snapshotSection({ namespace, name }, offer);
   const load = (signal) => Promise.all([listVolumes(namespace, signal), readBackups({ namespace, name }, signal)]);
-  const content = live(load, ([volumes, { repositories, policies }]) => {
+  const content = liveStatus(load, ([volumes, { repositories, policies }]) => {
     const volume = findVolume(volumes, name);
     const copies = volumes.filter((other) => other.name === name && other.state === "COPY");
     snapshots.setVisible(Boolean(volume?.protection) && hasUsableData(volume));
@@ -130,7 +130,8 @@ function standbyPanel(volume, offer) {
 }
 
 function copyPanel(volume, rows, offer) {
-  const describeCopy = ({ id }) => id === volume?.restore?.displacedId && "The data before the last restore";
+  const describeCopy = ({ id }) => (id === volume?.restore?.displacedId && "The data before the last restore")
+    || (volume?.failovers.some((failover) => failover.displacedId === id) && "The data before a failover");
   const buildButtons = ({ id, nodeId }) =>
     [offer("adopt", {}, { id, nodeId }), offer("deleteCopy", { kind: "danger" }, { id, nodeId })];
   const columns = [
@@ -161,7 +162,7 @@ function snapshotSection({ namespace, name }, offer) {
     element.hidden = !isVisible;
     list?.end();
     if (!isVisible) return;
-    list = live((signal) => get(path, {}, { signal, timeoutMs: 27_000 }), render, { everyMs: 10_000 });
+    list = liveStatus((signal) => get(path, {}, { signal, timeoutMs: 27_000 }), render, { everyMs: 10_000 });
     element.replaceChildren(panel({ title: "Snapshots" }, list.element));
   }
   return { element, setVisible };

@@ -81,7 +81,7 @@ export function openCancel(context, { namespace, name }) {
   const readRestore = async () => (await readVolume({ namespace, name }))?.restore;
   prepare(title, readRestore, (restore) => ask({
     title,
-    text: "Any downloaded data is discarded. The volume keeps its current data, and the backup is kept.",
+    text: "Any downloaded data is discarded. The volume's data does not change, and the backup is kept.",
     verb: restore?.phase === "RESTORE_PHASE_FAILED" ? "Dismiss" : "Stop the restore",
     async run() {
       // The volume's revision changes with the progress, so it cannot identify the restore.

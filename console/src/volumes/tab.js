@@ -3,8 +3,8 @@
 import { get } from "../api.js";
 import { count, moment } from "../format.js";
 import { detail, link } from "../operations/elements.js";
+import { liveStatus } from "../operations/status_view.js";
 import { badge, dataTable, panel, timeAgo } from "../ui/components.js";
-import { live } from "../ui/live.js";
 import { actionButton } from "./actions.js";
 import { findPolicy, findVolume, hasUsableData, listBackups, listVolumes, readBackups } from "./queries.js";
 import { describeLag, listBackupErrors, standbyBadge, volumeBadge } from "./status.js";
@@ -15,7 +15,7 @@ export function volumesTab(context, { namespace }) {
     readBackups({ namespace }, signal),
     get("/v1/volumes", { namespace, deleted: true }, { signal }),
   ]);
-  const { element, end } = live(load, ([volumes, backups, deleted]) => {
+  const { element, end } = liveStatus(load, ([volumes, backups, deleted]) => {
     const isEnabled = findPolicy(backups.policies, "")?.enabled;
     const text = isEnabled ? "Backup settings" : "Enable backups";
     const actions = [
@@ -67,7 +67,7 @@ function backupCell({ volume, policy, repositories }) {
   if (volume?.drive) return detail("Network drives are not backed up");
   if (!volume) return timeAgo(listBackups(repositories).find((backup) => backup.restorable)?.capturedAtMs);
   return [
-    timeAgo(volume.lastBackupAtMs) || badge("no backup", "odd"),
+    timeAgo(volume.lastBackupAtMs) || badge(listBackups(repositories).length ? "none of this data" : "none", "odd"),
     listBackupErrors(repositories).length > 0 && [" ", badge("errors", "bad")],
     detail(!policy?.enabled && "Not scheduled"),
   ];
