@@ -42,6 +42,8 @@ ARGUMENTS = {
     "cluster upgrade": "--finish",
     "completion": "bash",
     "config set": "web -f wéb.yaml",
+    "console grant": "web --role viewer",
+    "console oidc set": "https://id.invalid --client-id web --public-client",
     "credential create": "web --bind web",
     "identity revoke": "person web",
     "ingress explain": "web.invalid --no-probe",
@@ -72,6 +74,8 @@ def _walk(command, path):
     if not isinstance(command, click.Group):
         yield " ".join(path), command
         return
+    if path == ["console"]:  # this group also runs without a subcommand
+        yield "console", command
     context = click.Context(command)
     for name in command.list_commands(context):
         yield from _walk(command.get_command(context, name), [*path, name])

@@ -66,7 +66,6 @@ REVIEWED = {
     "cluster free-ports": ("--output name", "--namespace"),
     "cluster recover": (*_TEXT, "--namespace"),
     "cluster snapshot restore": (*_TEXT, "--namespace"),
-    "console": _TEXT,
     "coordinator install": (*_TEXT, *_CLUSTER),
     "coordinator run": _CLUSTER,
     "coordinator uninstall": (*_TEXT, "--namespace"),
@@ -148,6 +147,12 @@ def test_commands_that_only_read_use_the_consistency(coordinator, run, path):
 @pytest.mark.parametrize("path", REVIEWED)
 def test_commands_that_cannot_run_here_declare_what_they_reject(path):
     assert set(COMMANDS[path].callback.inapplicable_options) == set(REVIEWED[path])
+
+
+def test_the_console_warns_about_the_format_only_without_a_subcommand(run):
+    result = CliRunner().invoke(cli, ["console", "-o", "json", "--listen", "invalid"])
+    assert "has no effect on this command" in result.stderr
+    assert run("console link", "-o", "json") is not None
 
 
 @pytest.mark.parametrize("path", COMMANDS)
