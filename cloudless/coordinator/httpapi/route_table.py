@@ -144,6 +144,7 @@ TABLE: tuple[Path, ...] = (
     Path("GET", "/workloads/{namespace}/{name}/revisions", "WorkloadService/ListRevisions"),
     Path("GET", "/workloads/{namespace}/{workload}/logs", "WorkloadService/ReadLogs"),
     Path("GET", "/tasks/{task_id}/logs", "WorkloadService/ReadLogs"),
+    Path("GET", "/logs", "WorkloadService/ReadLogs"),
     Path("GET", "/tasks", "TaskService/ListTasks"),
     Path("GET", "/tasks/{task_id}", "TaskService/GetTask", revision="task.revision"),
     Path("POST", "/tasks/{task_id}/restart", "TaskService/RestartTask"),

@@ -1480,6 +1480,7 @@ class ReadLogsRequest(_message.Message):
     HISTORY_FIELD_NUMBER: _builtins.int
     ATTEMPT_FIELD_NUMBER: _builtins.int
     BATCHED_FIELD_NUMBER: _builtins.int
+    ALL_WORKLOADS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     workload: _builtins.str
     """The name of the workload. Leave it empty if `task_id` is set."""
@@ -1506,6 +1507,8 @@ class ReadLogsRequest(_message.Message):
     """Return only this attempt of the task. Requires `history` and `task_id`, and cannot be combined with `follow`."""
     batched: _builtins.bool
     """Send the history in batches (see `ReadLogsResponse.batch`), which is much faster for long logs."""
+    all_workloads: _builtins.bool
+    """Read all workloads of the namespace. Requires `history`, and cannot be combined with `workload` or `task_id`."""
     def __init__(
         self,
         *,
@@ -1520,10 +1523,11 @@ class ReadLogsRequest(_message.Message):
         history: _builtins.bool = ...,
         attempt: _builtins.int = ...,
         batched: _builtins.bool = ...,
+        all_workloads: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "batched", b"batched", "follow", b"follow", "history", b"history", "namespace", b"namespace", "previous", b"previous", "since_s", b"since_s", "tail_lines", b"tail_lines", "task_id", b"task_id", "timestamps", b"timestamps", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all_workloads", b"all_workloads", "attempt", b"attempt", "batched", b"batched", "follow", b"follow", "history", b"history", "namespace", b"namespace", "previous", b"previous", "since_s", b"since_s", "tail_lines", b"tail_lines", "task_id", b"task_id", "timestamps", b"timestamps", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
