@@ -99,6 +99,7 @@ def _find_value_problems(
     conversion: Conversion, inventory: Inventory, directory: VirtualDirectory, is_deployment: bool
 ) -> Iterator[SourceProblem]:
     """Find the secrets and configs that are missing from the cluster or that the cluster could not store."""
+    reserved = (RECORD_CONFIG, SOURCE_CONFIG) if is_deployment else (RECORD_CONFIG,)
     rejected = {result.path[:2] for result in conversion.rejected}
     for kind, content in list_contents(conversion.prerequisites):
         path, bytes_max = (f"{kind.value}s", content.name), LIMITS[kind].value_bytes_max
@@ -107,7 +108,7 @@ def _find_value_problems(
             if is_deployment:
                 hint = "replace `external: true` with `environment: NAME`, and set the variable NAME"
             yield SourceProblem(f"the external {kind.value} does not exist in the cluster", content.place, path, hint)
-        elif not content.external and content.name in (RECORD_CONFIG, SOURCE_CONFIG):
+        elif not content.external and content.name in reserved:
             message = "this name is reserved for the record of the project"
             yield SourceProblem(message, content.place, path, "choose another name")
         elif not content.external and path not in rejected and not 0 < len(read_value(content, directory)) <= bytes_max:

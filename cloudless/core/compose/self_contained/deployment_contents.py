@@ -20,6 +20,7 @@ from cloudless.core.compose.self_contained.inputs_and_outputs import (
 from cloudless.core.compose.self_contained.requirements import read_value
 from cloudless.core.compose.self_contained.stored_source import redact_files
 from cloudless.core.compose.self_contained.virtual_directory import VirtualDirectory
+from cloudless.core.keys import Kind
 
 VALUES_MAX = 100
 
@@ -28,7 +29,9 @@ def build_contents(
     submitted: SubmittedProject, project: Project, conversion: Conversion, directory: VirtualDirectory
 ) -> DeploymentContents:
     values = tuple(
-        SubmittedValue(kind=kind, name=content.name, place=content.place, value=read_value(content, directory))
+        SubmittedValue(
+            is_secret=kind is Kind.SECRET, name=content.name, place=content.place, value=read_value(content, directory)
+        )
         for kind, content in list_contents(conversion.prerequisites)
         if not content.external
     )

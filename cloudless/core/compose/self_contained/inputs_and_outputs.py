@@ -80,10 +80,14 @@ class Requirement:
 class SubmittedValue:
     """The value of a secret or config, and the location of its declaration."""
 
-    kind: Kind
+    is_secret: bool
     name: str
     place: SourceLocation
     value: bytes = field(repr=False)
+
+    @property
+    def kind(self) -> Kind:
+        return Kind.SECRET if self.is_secret else Kind.CONFIG
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

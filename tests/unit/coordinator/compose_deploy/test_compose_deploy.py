@@ -1,9 +1,12 @@
 """DeployCompose is atomic, detects concurrent changes, protects data, and never returns a secret."""
 
 import asyncio
+import json
 
 import pytest
 
+from cloudless.adapters.manifest_reader.compose_process import convert_in_subprocess
+from cloudless.coordinator.api.compose_deploy import handler
 from cloudless.coordinator.api.compose_deploy.project_store import get_record
 from cloudless.core import keys
 from cloudless.core.compose.bind_mounts import BindMounts
@@ -16,6 +19,7 @@ from cloudless.core.model import Role
 from cloudless.core.plan import Change
 from cloudless.errors import Conflict, InvalidSpec, TooLarge
 from cloudless.rpc.v1.secret_pb2 import GetConfigRequest
+from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
 
 SHOP = """\
 services:
@@ -54,6 +58,25 @@ async def test_one_audited_transaction_stores_the_whole_project(shop):
     assert audited == {"WorkloadApplied", "SecretSet", "ConfigSet", "ReleaseCreated"}
     again = await shop.deploy(SHOP, ENV)
     assert (again.release, again.header.revision) == (0, response.header.revision)
+
+
+async def test_the_subprocess_returns_the_values(shop, monkeypatch):
+    monkeypatch.setattr(handler, "convert_in_subprocess", convert_in_subprocess)
+    assert [entry.name for entry in (await shop.plan(SHOP, ENV)).plan.requirements] == ["key", "conf"]
+
+
+async def test_a_secret_that_is_also_a_password_variable_can_be_deployed_again(shop):
+    text = SHOP.replace("configs: [conf]", "environment: {DB_PASSWORD: $KEY}")
+    await shop.deploy(text, ENV)
+    await shop.deploy(text, (await shop.read_source()).env_file + "TAG=2")
+    assert shop["web"].spec.env["DB_PASSWORD"] == "canary-1"
+
+
+async def test_an_apply_detects_a_workload_that_was_created_since_its_plan(shop):
+    await shop.deploy(SHOP, ENV)
+    request = ApplyWorkloadRequest(manifest=json.dumps(to_manifest(shop["web"])), planned_revisions={"shop/web": 0})
+    with pytest.raises(Conflict, match="changed since the plan"):
+        await shop.workloads.ApplyWorkload(request, None)
 
 
 async def test_a_retry_returns_the_first_response(shop):
