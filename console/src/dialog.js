@@ -12,10 +12,12 @@ let current = null;
 // The browser fires `close` asynchronously, so the dialog may already be open again with other content.
 dialog.addEventListener("close", () => {
   if (dialog.open || !current) return;
-  const { opener, onClose } = current;
+  const { onClose } = current;
+  const opener = document.querySelector("[data-opener]");
+  opener?.removeAttribute("data-opener");
   current = null;
   fill(dialog);
-  (opener?.isConnected && !opener.disabled ? opener : document.getElementById("main")).focus({ preventScroll: true });
+  (opener && !opener.disabled ? opener : document.getElementById("main")).focus({ preventScroll: true });
   onClose?.();
 });
 addEventListener("hashchange", () => dialog.close());
@@ -24,7 +26,9 @@ addEventListener("hashchange", () => dialog.close());
 // the focus. `onClose` is called when the dialog is closed or replaced.
 export function openDialog({ title, wide = false, focus, onClose }, ...content) {
   const previous = current;
-  const entry = { opener: previous?.opener ?? document.activeElement, onClose };
+  // `redraw` copies this attribute if it replaces the element.
+  if (!previous) document.activeElement?.setAttribute("data-opener", "");
+  const entry = { onClose };
   current = entry;
   previous?.onClose?.();
   const heading = h("h2", { id: "dialog-title", tabindex: "-1" }, title);

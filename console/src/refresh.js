@@ -48,7 +48,11 @@ export class Refresh {
   async status() {
     await this._once("status", async () => {
       const asked = Date.now();
-      const status = await get("/v1/cluster/status", {}, { timeoutMs: STATUS_MAX_MS });
+      const status = await get("/v1/cluster/status", {}, { timeoutMs: STATUS_MAX_MS }).catch((error) => {
+        this._store.set("statusFailures", this._store.statusFailures + 1);
+        throw error;
+      });
+      this._store.statusFailures = 0;
       this._store.statusAt = asked;
       this._store.set("status", status);
     });

@@ -13,6 +13,7 @@ export class Store {
     this.joiners = [];
     this.status = null;
     this.statusAt = 0;
+    this.statusFailures = 0;
     this.me = null;
     this.link = { phase: "connecting", since: Date.now(), heard: 0 };
     this.tasksOfNode = new Map();

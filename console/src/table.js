@@ -16,8 +16,9 @@ const REST = 3;
 const AGES_MS = 5000;
 
 export class Table {
-  constructor({ name, columns, items, idOf, empty, values = {}, sort = columns[0].key }) {
+  constructor({ name, columns, items, idOf, empty, isLoaded, values = {}, sort = columns[0].key }) {
     Object.assign(this, { _columns: columns, _items: items, _idOf: idOf, _name: name, _empty: empty, _standard: sort });
+    this._isLoaded = isLoaded;
     this._shown = [];
     this._rows = new Map();
     this._active = null;
@@ -110,7 +111,8 @@ export class Table {
     this._bar.hidden = !all.length && !this._query && !this._always;
     this._none.hidden = found.length > 0;
     this._box.hidden = found.length === 0;
-    say(this._none, all.length ? `No rows match “${this._query}”.` : this._empty);
+    const empty = this._isLoaded() ? this._empty : "The list has not been loaded yet.";
+    say(this._none, all.length ? `No rows match “${this._query}”.` : empty);
     this._draw();
     this._wait = Math.max(100, REST * (performance.now() - startedAt));
   }

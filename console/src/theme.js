@@ -8,7 +8,7 @@ export function init(button) {
   const show = () => {
     document.documentElement.dataset.theme = now;
     button.textContent = { auto: "◐ Auto", light: "○ Light", dark: "● Dark" }[now];
-    button.setAttribute("aria-label", `Switch theme (current: ${now})`);
+    button.setAttribute("aria-label", `${button.textContent}: switch the theme`);
     button.title = "Switch between the system, light and dark themes";
   };
   button.addEventListener("click", () => {

@@ -97,6 +97,14 @@ _HEADERS: dict[str, Schema] = {
 }
 
 
+def build_role_document(routes: tuple[Route, ...]) -> str:
+    """Return only the `x-role` fields of the document. The web console needs them before it can show any page."""
+    paths: dict[str, dict[str, Any]] = {}
+    for route in routes:
+        paths.setdefault(_template(route), {})[route.verb.lower()] = {"x-role": _role(route)}
+    return json.dumps({"paths": paths})
+
+
 def build_document(routes: tuple[Route, ...]) -> str:
     """Return the OpenAPI document for `routes` as a JSON string."""
     paths: dict[str, dict[str, Any]] = {path: {"get": _page(path, text)} for path, text in PAGES.items()}

@@ -11,6 +11,7 @@ const WORKLOAD_PATH = "/v1/workloads/{namespace}/{name}";
 const link = (label, href, operation) => ({ label, href, operation });
 const volumePage = link("Open volume", ({ namespace, name }) => to("volumes", namespace, name));
 const logs = link("View logs", ({ namespace, name }) => logsHref(namespace, name));
+const consoleAddress = link("Console address", () => "#/settings/address", "GET /v1/console/address");
 const settings = (label, tab, method) => link(label, () => to("settings", tab), `POST /v1/${method}`);
 
 // Each entry is [command, the field of the problem that lists the command's targets, action]. The first match applies.
@@ -39,9 +40,11 @@ const COMMANDS = [
   [/^backup key$/, "cluster", VOLUME_ACTIONS.showRecoveryKey],
   [/^backup target add/, "cluster", settings("Backup targets", "backups", "VolumeBackupService/SetBackupTarget")],
   [/^notify (test|add)/, "cluster", settings("Notifications", "notifications", "NotificationService/SetDestination")],
+  [/^console status/, "cluster", consoleAddress],
   [/^node list$/, "cluster", link("View nodes", () => "#/nodes")],
 ];
-const KINDS_WITH_LOGS = new Set(["workload-crash-looping", "workload-failed", "workload-degraded", "rollout-failed"]);
+const CRASH_KINDS = new Set(["workload-crash-looping", "workload-failed"]);
+const KINDS_WITH_LOGS = new Set([...CRASH_KINDS, "workload-degraded", "rollout-failed"]);
 
 export function logsHref(namespace, workload) {
   return to("projects", namespace, "logs") + (workload ? `?workload=${encodeURIComponent(workload)}` : "");
@@ -52,6 +55,7 @@ export function buildFix(context, problem) {
   const controls = new Map();
   const offer = (action, target) => controls.set(action.label, buildControl(context, action, target));
   if (KINDS_WITH_LOGS.has(problem.kind)) offer(logs, parseName(problem.workloads[0]));
+  if (problem.kind?.startsWith("console-") && context.access.may(consoleAddress.operation)) offer(consoleAddress, {});
   const text = (problem.fix ?? "").split(/((?:\b[Rr]un )?`[^`]+`)/).map((part, index) => {
     if (index % 2 === 0) return part;
     const [verb, command] = part.split("`");
@@ -62,6 +66,7 @@ export function buildFix(context, problem) {
     if (action.operation && !context.access.may(action.operation, target.namespace)) {
       return [replaceVerb(verb, "ask an admin to choose "), label];
     }
+    if (action.href?.(target) === location.hash.split("?")[0]) return [replaceVerb(verb, "read "), "the details below"];
     offer(action, target);
     return [replaceVerb(verb, "choose "), label];
   });
@@ -71,7 +76,11 @@ export function buildFix(context, problem) {
 function findAction(problem, command) {
   const [program, ...words] = command.split(" ");
   const entry = program === "cloudless" && COMMANDS.find(([pattern]) => pattern.test(words.join(" ")));
-  return entry ? { action: entry[2], target: findTarget(problem, entry[1], words) } : {};
+  if (!entry) return {};
+  const [, scope, action] = entry;
+  // In the CLI, the explanation of a crashed workload contains its last output.
+  const showsOutput = CRASH_KINDS.has(problem.kind) && words[1] === "explain";
+  return { action: showsOutput ? logs : action, target: findTarget(problem, scope, words) };
 }
 
 // An action applies only to an object that the problem lists, so quoted text cannot direct it at another object.

@@ -52,10 +52,7 @@ export class ProblemList {
       redraw(this.element, shown.map((problem) => item(this._context, problem)),
         this._buildFooter(problems.length - COLLAPSED_MAX, Number(omitted)));
     }
-    this.element.querySelectorAll("time").forEach((element, index) => {
-      const sinceMs = Number(shown[index].sinceMs);
-      say(element, sinceMs ? `for ${age(sinceMs)}` : "");
-    });
+    for (const time of this.element.querySelectorAll("time")) say(time, `for ${age(time.dataset.sinceMs)}`);
   }
 
   _buildFooter(collapsible, omitted) {
@@ -80,7 +77,8 @@ function moveWarningsLast(problems) {
 
 function item(context, problem) {
   const { text, controls } = buildFix(context, problem);
-  const since = h("time", { title: moment(Number(problem.sinceMs)) });
+  const sinceMs = Number(problem.sinceMs);
+  const since = sinceMs > 0 && h("time", { title: moment(sinceMs), "data-since-ms": sinceMs }, `for ${age(sinceMs)}`);
   return h("li", { "data-problem": problem.id, "data-key": problem.id },
     h("div", { class: "severity dim" }, badge(problem.severity), since),
     h("div", {},

@@ -36,7 +36,7 @@ async function listRoutes(namespace, signal) {
 function routeTable(rows) {
   const target = ({ namespace, workload, port, redirect }) => (redirect
     ? `Redirects to ${redirect}`
-    : [h("a", { href: to("workloads", namespace, workload) }, workload), `, port ${port}`]);
+    : h("p", {}, h("a", { href: to("workloads", namespace, workload) }, workload), `, port ${port}`));
   const diagnose = (route) => button("Diagnose", () => showDiagnosis(route), { label: `Diagnose ${route.url}` });
   return dataTable({
     name: "Routes", rows, empty: "This project has no routes. A route makes a service reachable at a host name.",

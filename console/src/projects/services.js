@@ -11,6 +11,7 @@ import { badge, button, buttonRow, dataTable, emptyState, linkButton, panel } fr
 import { redraw } from "../ui/live.js";
 import { VOLUME_ACTIONS } from "../volumes/actions.js";
 import { FilteredList } from "./filtered_list.js";
+import { imageSection } from "./images.js";
 import { watchProjects } from "./source.js";
 import { DEPLOY_OPERATION, dataFact, fact, readiness, releaseFact, urlList } from "./summary.js";
 
@@ -31,9 +32,10 @@ export function servicesTab(context, { namespace }, values) {
       ({ ...service, routes: project.routes.filter((route) => route.workload === service.name) })));
   });
   const services = panel({ title: "Services", actions: [list.filter] }, list.element);
-  const page = new Page("Services", source.element, problems.element, summary, services);
+  const images = imageSection(namespace);
+  const page = new Page("Services", source.element, problems.element, summary, services, images.element);
   page.take = (next) => list.take(next);
-  return page.also(source.end, context.store.on("workloads", () => list.update()));
+  return page.also(source.end, images.end, context.store.on("workloads", () => list.update()));
 }
 
 function summaryCard(context, project) {

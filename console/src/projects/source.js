@@ -1,28 +1,38 @@
 // Poll the project summaries, and combine them with the cluster's problems.
 
 import { pages } from "../api.js";
-import { fill, h } from "../dom.js";
+import { h } from "../dom.js";
 import { errorState, notice } from "../ui/components.js";
 import { redraw } from "../ui/live.js";
 import { poll } from "../ui/poll.js";
 import { assessProject } from "./health.js";
+
+const STATUS_FAILURES_MIN = 2;
 
 // Call `show(projects)` whenever the projects or their problems may have changed. An empty `namespace` selects all
 // projects. The returned element shows the progress of the first read, and any error.
 export function watchProjects(store, namespace, show) {
   const element = h("div", { class: "stack" }, h("p", { class: "dim loading" }, "Loading…"));
   let summaries = null;
-  const update = () => summaries && show(summaries.map((summary) => assessProject(summary, store.status)));
+  let failure = null;
+  const update = () => {
+    if (failure?.status === 404) redraw(element, upgradeNotice());
+    else if (failure) redraw(element, errorState(failure, { stale: Boolean(summaries) }));
+    else if (summaries) redraw(element, store.statusFailures >= STATUS_FAILURES_MIN && statusNotice());
+    if (summaries) show(summaries.map((summary) => assessProject(summary, store.status)));
+  };
   const poller = poll((signal) => listProjects(namespace, signal), {
     onData: (projects) => {
       summaries = projects;
-      fill(element);
+      failure = null;
       update();
     },
-    onError: (error) =>
-      redraw(element, error.status === 404 ? upgradeNotice() : errorState(error, { stale: Boolean(summaries) })),
+    onError: (error) => {
+      failure = error;
+      update();
+    },
   });
-  const unsubscribe = store.on("status", update);
+  const unsubscribe = store.on(["status", "statusFailures"], update);
   return { element, end: () => { poller.end(); unsubscribe(); } };
 }
 
@@ -30,6 +40,10 @@ async function listProjects(namespace, signal) {
   const projects = [];
   for await (const page of pages("/v1/projects", "projects", { namespace }, signal)) projects.push(...page.items);
   return projects;
+}
+
+function statusNotice() {
+  return notice("odd", "The list of problems could not be updated, so this page may omit problems. Retrying.");
 }
 
 function upgradeNotice() {

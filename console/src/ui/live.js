@@ -7,6 +7,17 @@ import { poll } from "./poll.js";
 const FOCUSABLE = "a, button, summary, [tabindex]";
 const SCROLLABLE = "pre, .databox, .plainbox";
 
+// A click is lost if its target is replaced while the pointer is down, so such a redraw waits for the release.
+const postponed = new Map();
+let pressed = null;
+addEventListener("pointerdown", (event) => { pressed = event.target; }, true);
+for (const type of ["pointerup", "pointercancel", "contextmenu"]) {
+  addEventListener(type, () => {
+    pressed = null;
+    setTimeout(() => [...postponed].forEach(([parent, children]) => redraw(parent, children)));
+  }, true);
+}
+
 // Poll `load(signal)` and show `render(data)`. After a failed read, an error appears above the last content.
 export function live(load, render, { everyMs } = {}) {
   const failure = h("div", { class: "failure" });
@@ -17,7 +28,7 @@ export function live(load, render, { everyMs } = {}) {
     onData: (data) => {
       redraw(content, render(data));
       loaded = true;
-      fill(failure);
+      redraw(failure);
     },
     onError: (error) => {
       if (!loaded) fill(content);
@@ -30,11 +41,17 @@ export function live(load, render, { everyMs } = {}) {
 // Replace the children of `parent` if the new children look different. Pass only newly created elements, and no form
 // fields. Unchanged content keeps its old listeners, so a listener must read current data when it runs.
 export function redraw(parent, ...children) {
+  if (parent.contains(pressed)) {
+    postponed.set(parent, children);
+    return;
+  }
+  postponed.delete(parent);
   const draft = fill(parent.cloneNode(false), ...children);
   for (const details of parent.querySelectorAll("details")) {
     const summary = findCounterpart(details.firstElementChild, parent, draft, "summary");
     if (summary) summary.parentElement.open = details.open;
   }
+  findCounterpart(parent.querySelector("[data-opener]"), parent, draft, FOCUSABLE)?.setAttribute("data-opener", "");
   if (draft.isEqualNode(parent)) return;
   const focused = findCounterpart(document.activeElement, parent, draft, FOCUSABLE);
   const positions = [...parent.querySelectorAll(SCROLLABLE)].map((box) => [box.scrollLeft, box.scrollTop]);

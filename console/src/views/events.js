@@ -18,6 +18,7 @@ const PROJECT_TABS = {
 export function events({ store, access }, parts, values) {
   const severity = (event) => word(event.severity, "SEVERITY_") || "info";
   const table = new Table({
+    isLoaded: () => store.listed,
     name: "Events", values, sort: "-time", items: () => store.events, idOf: (event) => event.id,
     empty: access.watches ? "No events yet." : "No events in your namespaces yet.",
     columns: [
@@ -31,7 +32,7 @@ export function events({ store, access }, parts, values) {
   });
   const page = new Page("Events", h("h1", {}, "Events"), table.element);
   page.take = (next) => table.take(next);
-  return page.also(store.on("events", () => table.update()), () => table.end());
+  return page.also(store.on(["events", "listed"], () => table.update()), () => table.end());
 }
 
 // Return the link to an event's subject. For example, "workload/default/web" links to #/workloads/default/web.

@@ -11,6 +11,7 @@ import { eventsOf } from "./events.js";
 
 export function members({ store }, parts, values) {
   const table = new Table({
+    isLoaded: () => store.listed,
     name: "Coordinators", values, items: () => coordinatorsOf(store), idOf: (one) => one.name, empty: "No coordinators yet.",
     columns: [
       { key: "name", title: "Name", text: (one) => one.name, href: (one) => to("members", one.name) },

@@ -19,6 +19,7 @@ const zoneOf = (node) => [node.info?.region, node.info?.zone].filter(Boolean).jo
 
 export function nodes({ store }, parts, values) {
   const table = new Table({
+    isLoaded: () => store.listed,
     name: "Nodes", values, items: () => [...store.nodes.values()], idOf: (node) => node.id,
     empty: "No nodes yet. To add a node, first create a join token: cloudless token create --role agent",
     columns: [
@@ -85,7 +86,7 @@ export function node({ store, access, announce }, { id }) {
   return new Page(id, heading(id, h("a", { href: "#/nodes" }, "Nodes")), bar.element, absent, problems.element, facts.element,
     usage.element, graphs.element, section("Tasks", tasks.element), events.element)
     .also(store.on(["nodes", "status"], update), store.on("node-tasks", (changes) => changes.get("node-tasks").has(id) && tasks.update()),
-      () => usage.end(), () => graphs.end(), () => tasks.end(), () => events.end());
+      store.on("listed", () => tasks.update()), () => usage.end(), () => graphs.end(), () => tasks.end(), () => events.end());
 }
 
 function nodeUsage({ usage, diskFreeBytes, diskTotalBytes }) {

@@ -19,6 +19,7 @@ const toneOf = (record) => phase(record);
 
 export function rollouts({ store }, parts, values) {
   const table = new Table({
+    isLoaded: () => store.listed,
     name: "Rollouts", values, sort: "-began", idOf: ([id]) => id, empty: "No rollouts yet.",
     items: () => [...store.rollouts],
     columns: [
@@ -34,7 +35,7 @@ export function rollouts({ store }, parts, values) {
   askForOpen(store);
   const page = new Page("Rollouts", h("h1", {}, "Rollouts"), table.element);
   page.take = (next) => table.take(next);
-  return page.also(store.on("rollouts", () => table.update()), store.on("listed", () => askForOpen(store)), () => table.end());
+  return page.also(store.on(["rollouts", "listed"], () => table.update()), store.on("listed", () => askForOpen(store)), () => table.end());
 }
 
 export async function askForOpen(store) {

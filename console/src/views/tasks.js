@@ -25,6 +25,7 @@ export function taskTable(store, name, items, values = {}, without = [], sort = 
     { key: "message", title: "Message", kind: "wide", text: (task) => task.observed?.message || (ended(task) ? task.desired.reason : "") || "" },
   ];
   return new Table({
+    isLoaded: () => store.listed,
     name, values, items, idOf: (task) => task.desired.id, empty: "No tasks.", sort,
     columns: columns.filter((column) => !without.includes(column.key)),
   });
@@ -40,7 +41,7 @@ export function tasks({ store }, parts, values) {
   table.addTool(h("label", { class: "check" }, endedToo, "Show finished tasks"));
   const page = new Page("Tasks", h("h1", {}, "Tasks"), table.element);
   page.take = (next) => table.take(next);
-  return page.also(store.on(["tasks", "nodes"], () => table.update()), () => table.end());
+  return page.also(store.on(["tasks", "nodes", "listed"], () => table.update()), () => table.end());
 }
 
 export function task({ store, access }, { id }) {

@@ -77,7 +77,7 @@ export function workload({ store, access, announce }, { namespace, name }) {
   return new Page(name, heading(name, ...trail), bar.element, absent, body, events.element)
     .also(store.on(["workloads", "rollouts"], (changes) => [...changes.values()].some((ids) => ids.has(id)) && changed()),
       store.on("status", showProblems),
-      store.on("listed", () => { fetchRollout(store, id, path); changed(); }),
+      store.on("listed", () => { fetchRollout(store, id, path); changed(); tasks.update(); }),
       store.on("workload-tasks", (changes) => {
         if (!changes.get("workload-tasks").has(id)) return;
         tasks.update();

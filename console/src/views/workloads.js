@@ -11,6 +11,7 @@ const summary = (workload) => workload.summary ?? {};
 
 export function workloads({ store }, parts, values) {
   const table = new Table({
+    isLoaded: () => store.listed,
     name: "Workloads", values, items: () => [...store.workloads.values()], idOf: workloadId,
     empty: "No workloads yet. You can deploy an application on the Projects page.",
     columns: [

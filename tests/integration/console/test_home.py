@@ -87,3 +87,38 @@ def test_a_page_whose_code_fails_to_load_offers_a_reload(browser):
         page.get_by_role("button", name="Reload").click()
         page.wait_for_selector("[data-coordinator]")
         page.context.close()
+
+
+def test_a_live_update_loses_neither_a_click_nor_the_button_that_opened_a_dialog(browser):
+    with crowd(tasks_count=1) as (_, address):
+        page = open_page(browser, address)
+        page.evaluate("""async () => {
+          const {redraw} = await import('/console/ui/live.js');
+          const {button} = await import('/console/ui/components.js');
+          const {showInfo} = await import('/console/dialog.js');
+          const parent = document.createElement('div');
+          document.body.prepend(parent);
+          window.update = (text) => redraw(parent, button('Inspect', () => showInfo('Details')), text);
+          update('first');
+        }""")
+        page.get_by_role("button", name="Inspect").hover()
+        page.mouse.down()
+        page.evaluate("update('second')")
+        page.mouse.up()
+        page.wait_for_selector("dialog[open]")
+        page.get_by_text("second").wait_for()
+        page.keyboard.press("Escape")
+        page.wait_for_selector("button:focus >> text=Inspect")
+        page.context.close()
+
+
+def test_a_failed_release_offers_a_rollback_even_if_the_problem_list_is_unavailable(browser):
+    release = {"number": "2", "status": "RELEASE_STATUS_FAILED", "reason": "db crashed", "createdBy": "person/ann"}
+    with crowd(tasks_count=1, projects=[build_project("shop") | {"lastRelease": release}]) as (_, address):
+        page = open_page(browser, address)
+        page.route("**/v1/cluster/status", lambda route: route.abort())
+        page.get_by_text("The list of problems could not be updated").wait_for()
+        page.get_by_text("Release 2 of shop has failed: db crashed.").wait_for()
+        with page.expect_request(lambda request: "/v1/releases/shop" in request.url):
+            page.get_by_role("button", name="Roll back").click()
+        page.context.close()
