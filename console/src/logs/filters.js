@@ -48,6 +48,7 @@ export class LogFilters {
   }
 
   set values({ search = "", workload = "", task = "", attempt = "", range = "", from, to }) {
+    clearTimeout(this._timer);
     const texts = { search, attempt, range, from: toLocalInput(from), to: toLocalInput(to) };
     for (const [name, text] of Object.entries(texts)) this._fields[name].input.value = text;
     this._seenTasks.clear();

@@ -6,6 +6,7 @@ import { Terminal } from "../vendor/xterm.js";
 
 const terminal = new Terminal({
   fontFamily: getComputedStyle(frameElement ?? document.body).fontFamily,
+  disableStdin: true,
   fontSize: 13,
   scrollback: 5000,
   minimumContrastRatio: 4.5,
@@ -14,7 +15,7 @@ const terminal = new Terminal({
 
 // The browser handles the keys that leave the terminal, paste, and copy a selection.
 function isBrowserKey({ key, shiftKey, ctrlKey, altKey }) {
-  if (key === "Tab") return shiftKey;
+  if (key === "Tab") return shiftKey || terminal.options.disableStdin;
   return ctrlKey && !altKey && (key === "v" || (key === "c" && terminal.hasSelection()));
 }
 

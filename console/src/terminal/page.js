@@ -14,7 +14,7 @@ import { TerminalSession } from "./session.js";
 useStyles(import.meta.resolve("./terminal.css"));
 
 const title = "Terminal";
-const description = "Each connection is recorded as an event under your name. Leaving this page stops its processes.";
+const description = "Each connection is recorded under your name. Your commands stop when you leave this page.";
 
 export function terminalTab({ store }, { namespace }, { workload } = {}) {
   const select = field({ label: "Task", type: "select" });

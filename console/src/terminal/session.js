@@ -1,7 +1,8 @@
 // The form that starts and stops a command, and the command's status.
 //
 // A mode provides the rest: `labels`, an `input` field, the `element` for the output, an optional promise `ready`,
-// `prepare()`, which returns the command's settings, and `write(bytes, stream)`, which shows output.
+// `prepare()`, which returns the command's settings, `write(bytes, stream)`, which shows output, and an optional
+// `finish()`.
 
 import { open } from "../api.js";
 import { fill, h, say } from "../dom.js";
@@ -57,13 +58,14 @@ export class TerminalSession {
   }
 
   _start() {
-    const { labels, prepare, write } = this._mode;
+    const { labels, prepare, write, finish } = this._mode;
     fill(this._failure);
     this._connection = new ExecConnection({ taskId: this._task.read(), ...prepare() }, {
       onStart: ({ taskId, nodeId }) => this._update(`${labels.running} task ${taskId} on node ${nodeId}.`),
       onOutput: write,
       onEnd: ({ exitCode, error }) => {
         this._connection = null;
+        finish?.();
         this._update(exitCode === undefined ? labels.stopped : `The command exited with code ${exitCode}.`);
         if (error) this._showError(error);
       },

@@ -26,15 +26,18 @@ export function shellMode(getConnection) {
   return {
     labels: { start: "Connect", stop: "Disconnect", running: "Connected to", stopped: "Disconnected." },
     input: shell,
-    element: h("div", {}, frame, h("div", { class: "terminal-help" },
+    // The terminal consumes the Tab key, so it must be the last control on the page.
+    element: h("div", {}, h("div", { class: "terminal-help" },
       h("p", { class: "dim" }, "Press ", h("kbd", {}, "Shift+Tab"), " to move the focus out of the terminal."),
-      screenReader.element)),
+      screenReader.element), frame),
     ready: new Promise((resolve) => frame.addEventListener("load", resolve)).then(attach),
     prepare() {
       terminal.reset();
+      terminal.options.disableStdin = false;
       terminal.focus();
       return { command: shell.read().match(/\S+/g) ?? DEFAULT_SHELL, stdin: true, terminal: getSize() };
     },
     write: (bytes) => new Promise((resolve) => terminal.write(bytes, resolve)),
+    finish() { terminal.options.disableStdin = true; },
   };
 }

@@ -2,12 +2,14 @@
 // usage and logs.
 
 import { ActionBar, WORKLOAD } from "../actions.js";
-import { get } from "../api.js";
+import { get, query } from "../api.js";
 import { h } from "../dom.js";
 import { Facts, Loaded, Page, heading, section } from "../facts.js";
 import { ended } from "../fold.js";
 import { cores, megabytes, moment, word, workloadState } from "../format.js";
 import { workloadPath } from "../refresh.js";
+import { TERMINAL_OPERATION } from "../terminal/permission.js";
+import { buttonRow, linkButton } from "../ui/components.js";
 import { LazyView } from "../ui/lazy.js";
 import { to } from "../router.js";
 import { eventsOf } from "./events.js";
@@ -46,10 +48,13 @@ export function workload({ store, access, announce }, { namespace, name }) {
   const history = new Loaded("Revisions", async () => revisions(await get(`${path}/revisions`)));
   const manifest = new Loaded("Manifest", async () => h("details", {}, h("summary", {}, "Show manifest"),
     h("pre", { tabindex: "0", "aria-label": "Manifest" }, (await get(path, { withManifest: true })).manifest ?? "")));
+  const terminal = access.may(TERMINAL_OPERATION, namespace)
+    && buttonRow(linkButton("Open terminal", to("projects", namespace, "terminal") + query({ workload: name })));
   const logs = new LazyView("logs/viewer.js#logsSection", { store }, { namespace, workload: name });
   const graphs = new LazyView("graphs/sections.js#workloadGraphs", namespace, name);
   const events = eventsOf({ store, access }, [`workload/${id}`]);
   const body = h("div", { class: "page" }, problems.element, facts.element, why.element, exposed.element, rolloutSection, section("Tasks", tasks.element),
+    terminal,
     logs.element, reached.element, kept.element, uses.element, graphs.element, history.element, manifest.element);
   const update = () => {
     const one = held();

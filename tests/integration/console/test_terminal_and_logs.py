@@ -23,6 +23,14 @@ def deploy(team, tmp_path, name, script, replicas=1):
     team.run(f"workload apply -f {path}")
 
 
+def open_as_operator(team, tmp_path, route):
+    """Open a page as the user bob, who is restricted to the namespace shop."""
+    token = team.read_json("token create --role operator --name bob --namespace shop")["token"]
+    address = team.cluster.coordinators[0].address("enrol")
+    team.run(f"login --token {token} --name bob --as bob --join-address {address}", CONFIG=tmp_path, CONTEXT="")
+    return team.open(route, CONFIG=tmp_path, CONTEXT="bob")
+
+
 def see(locator, text):
     expect(locator).to_contain_text(text, timeout=SHOWN_MS)
 
@@ -35,7 +43,8 @@ def test_the_terminal_and_single_commands(team, tmp_path):
     if "vendor/xterm.js" not in Assets().names:
         pytest.skip("xterm.js is not bundled; install npm and run scripts/setup")
     deploy(team, tmp_path, "web", "true")
-    page = team.open("projects/shop/terminal")
+    page = open_as_operator(team, tmp_path, "workloads/shop/web")
+    page.get_by_role("link", name="Open terminal").click()
     status, screen = page.locator(".terminal-status"), page.frame_locator("iframe").locator(".xterm-rows")
     see(page.get_by_label("Task", exact=True), "web/0 on agent-1")
     task_id = page.get_by_label("Task", exact=True).input_value()
@@ -52,11 +61,13 @@ def test_the_terminal_and_single_commands(team, tmp_path):
     page.wait_for_function("() => frames[0].terminal.cols < 80")
     size = page.evaluate("() => `${frames[0].terminal.rows} ${frames[0].terminal.cols}`")
     enter("echo size=$(stty size)", f"size={size}")
-    enter("stty raw -echo; echo paste$((1+1)); head -c 700000 | wc -c | sed s/^/got/; stty sane", "paste2")
+    enter("sleep 4711 & stty raw -echo; echo paste$((1+1)); head -c 700000 | wc -c | sed s/^/got/", "paste2")
     page.evaluate("() => frames[0].terminal.paste('x'.repeat(700000))")
     see(screen, "got700000")
-    enter("sleep 4711 & echo started$((1+1)); wait", "started2")
+    assert "sleep 4711" in team.run(f"task exec {task_id} -- ps")
 
+    page.keyboard.press("Shift+Tab")
+    expect(page.get_by_label("Screen reader support")).to_be_focused()
     page.keyboard.press("Shift+Tab")
     expect(page.get_by_role("button", name="Disconnect")).to_be_focused()
     page.keyboard.press("Enter")
@@ -71,16 +82,15 @@ def test_the_terminal_and_single_commands(team, tmp_path):
     click(page, "Run")
     see(status, "exited with code 3")
     see(page.get_by_role("log"), f"42{HOSTILE}")
-    events = page.evaluate("async () => (await (await import('./api.js')).get('/v1/events')).events")
+    events = page.evaluate("async () => (await (await import('./api.js')).get('/v1/events?namespace=shop')).events")
     actors = [event["actor"] for event in events if "ran the program 'sh'" in event["message"]]
-    assert len(actors) == 2
-    assert all(actors)
+    assert actors == ["person/bob"] * 2
     assert page.complaints == []
 
 
 def test_the_logs_of_a_project(team, tmp_path):
     deploy(team, tmp_path, "db", f"echo 'Crash (é) {HOSTILE}' >&2; seq 2500")
-    page = team.open("projects/shop/logs")
+    page = open_as_operator(team, tmp_path, "projects/shop/logs")
     logs, status, search = page.get_by_role("log"), page.locator(".log-status"), page.get_by_label("Search")
     see(logs, " 2500")
     see(status, "Earlier lines are not shown")
@@ -110,6 +120,7 @@ def test_the_logs_of_a_project(team, tmp_path):
     page.get_by_label("Attempt").fill("1")
     see(status, "1 matching line.")
     search.fill("")
+    see(status, "Earlier lines are not shown")
     with page.expect_download() as download:
         click(page, "Download")
     assert len(download.value.path().read_text().splitlines()) == 2501
@@ -124,4 +135,7 @@ def test_the_logs_of_a_project(team, tmp_path):
 
     go(page, "workloads/shop/web")
     see(status, "Following. 2 lines.")
+    read = "async path => (await import('./api.js')).get(path).catch(error => error.code)"
+    for namespace in ("payroll", ""):
+        assert page.evaluate(read, f"/v1/logs?namespace={namespace}&allWorkloads=true&history=true") == "denied"
     assert page.complaints == []
