@@ -41,7 +41,7 @@ async function explainTasks(nodeId, signal) {
   const names = new Set(tasks.map(({ desired }) => `${desired.namespace}/${desired.workload}`));
   return Promise.all([...names].map(async (name) => {
     const { verdict, waiting } = await get(`/v1/workloads/${name}/explain`, {}, { signal });
-    const reasons = [verdict, ...waiting.filter((reason) => !verdict.includes(reason))];
+    const reasons = [...verdict.split("\n"), ...waiting.filter((reason) => !verdict.includes(reason))];
     return h("p", {}, link(name, "workloads", ...name.split("/")), ": ", sentence(reasons.join("; ")));
   }));
 }
