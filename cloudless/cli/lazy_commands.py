@@ -60,8 +60,6 @@ class LazyGroup(click.Group):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         rows = [(name, text) for name, (_, text) in self._lazy.items()]
         rows += [(name, command.get_short_help_str(_SHORT_HELP_LENGTH_MAX)) for name, command in self.commands.items()]
-        if not rows:
-            return
         with formatter.section("Commands"):
             formatter.write_dl(rows)
 

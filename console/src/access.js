@@ -16,7 +16,7 @@ export class Access {
   }
 
   async load() {
-    const [me, document] = await Promise.all([get("/v1/whoami"), get("/openapi.json")]);
+    const [me, document] = await Promise.all([get("/v1/whoami"), get("/openapi.json", { view: "roles" })]);
     this.identity = me;
     this.role = (me.role ?? "ROLE_UNSPECIFIED").replace("ROLE_", "").toLowerCase();
     this.namespaces = me.namespaces ?? [];
@@ -34,7 +34,8 @@ export class Access {
     if (!this._roles.has(operation)) return false;
     if (this.role === "unspecified") return true;
     const needed = this._roles.get(operation);
-    if (needed !== "anyone" && !(RANKS.indexOf(this.role) >= RANKS.indexOf(needed) && RANKS.includes(needed))) return false;
+    const hasRole = RANKS.includes(needed) && RANKS.indexOf(this.role) >= RANKS.indexOf(needed);
+    if (needed !== "anyone" && !hasRole) return false;
     if (!this.namespaces.length) return true;
     return namespace ? this.namespaces.includes(namespace) : false;
   }

@@ -25,6 +25,7 @@ SINGLE = (
     Kind.AUTOPILOT_STATUS,
     Kind.SCHEDULER,
     Kind.KEY_ROTATION,
+    Kind.OIDC_PROVIDER,
     Kind.NETWORK,
     Kind.PUBLISHED_CONSOLE,
     Kind.CLAIMS,

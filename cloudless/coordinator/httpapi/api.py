@@ -34,6 +34,7 @@ from cloudless.adapters.http.messages import (
     is_websocket_handshake,
 )
 from cloudless.coordinator.httpapi.allowed_origins import CLIENT_HEADER, OriginPolicy
+from cloudless.coordinator.httpapi.openapi import build_role_document
 from cloudless.coordinator.httpapi.problem_details import describe_error, to_problem
 from cloudless.coordinator.httpapi.request_decoding import build_request, read_timeout
 from cloudless.coordinator.httpapi.routes import Route, Router
@@ -218,6 +219,8 @@ class HttpApi:
     async def _show_document(self, http_request: HttpRequest) -> HttpResponse:
         if http_request.secure:
             self._authorize_page(http_request.path, http_request.caller)
+        if http_request.query == "view=roles":
+            return HttpResponse(200, build_role_document(self._router.routes), JSON)
         if self._document is None:
             self._document = asyncio.create_task(asyncio.to_thread(self._build_document))
         return HttpResponse(200, await asyncio.shield(self._document), JSON)

@@ -42,7 +42,7 @@ export function usersTab({ store }) {
         name !== store.me.name && button("Remove", open(dialogs.removeUser), { label: `Remove ${name}` }));
     };
     const columns = [
-      { title: "Name", cell: ({ record }) => [h("strong", {}, record.name), record.name === store.me.name && " (you)"] },
+      { title: "Name", cell: ({ record: { name } }) => [h("strong", {}, name), name === store.me.name && " (you)"] },
       { title: "Role", cell: ({ record }) => dialogs.describeAccess(record) },
       { title: "Access", cell: ({ record }) => (record.consoleOnly ? "Console" : "Console and CLI") },
       { title: "Added", cell: ({ record }) => timeAgo(record.enrolledAtMs) },

@@ -36,6 +36,8 @@ def find_command(words: list[str]) -> tuple[click.Command, list[str]]:
     found: click.Command = cli
     rest = words[1:]
     while isinstance(found, click.Group) and rest and rest[0] != "…":
+        if found.name == "console" and rest[0].startswith("-"):  # this group also runs without a subcommand
+            break
         word = rest.pop(0)
         if word in ("--help", "--version"):
             return found, []
@@ -62,7 +64,7 @@ def check_complete(command: str) -> None:
     """Fail unless the CLI accepts `command` as written; `a|b` means either value, and `[…]` is optional."""
     for one in spell_out(command):
         found, rest = find_command(shlex.split(one))
-        assert not isinstance(found, click.Group), "half a command"
+        assert not isinstance(found, click.Group) or found.name == "console", "half a command"
         try:
             found.make_context(found.name, rest)
         except click.exceptions.Exit:

@@ -1,3 +1,5 @@
+"""The fixture of a published console that has one admin."""
+
 import pytest
 
 from tests.unit.coordinator.identity.serving import serving
