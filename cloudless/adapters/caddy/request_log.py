@@ -37,7 +37,7 @@ class RequestLog:
     def poll(self) -> None:
         """Count the new lines. This call blocks."""
         try:
-            with suppress(FileNotFoundError):  # Caddy creates the file for the first request
+            with suppress(FileNotFoundError):  # Caddy has not created the file yet, or is rotating it
                 self._follow()
             self._has_polled = True
             if not os.statvfs(self._path.parent).f_bavail:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from cloudless.core.tasks.resource_usage import UNKNOWN
 from cloudless.core.usage_history.series import ABSENT, DAY, Series, SeriesKey
 
 SERIES_MAX = 3000
@@ -23,6 +24,7 @@ class UsageHistory:
 
     def record(self, minute: int, values: Mapping[SeriesKey, float]) -> None:
         """Record the values of all workloads and routes that are on the node in this minute."""
+        is_first_sample = not self.series
         for key, series in self.series.items():
             series.record(minute, values.get(key, ABSENT))
         new_keys = [key for key in values if key not in self.series]
@@ -30,6 +32,8 @@ class UsageHistory:
         free = max(0, self._series_max - len(self.series))
         for key in new_keys[:free]:
             self.series[key] = Series(minute)
+            if is_first_sample:  # the earlier minutes of this step must not count as zero
+                self.series[key].record(minute - minute % DAY.step_minutes, UNKNOWN)
             self.series[key].record(minute, values[key])
         self.omitted_owners = {key.owner for key in new_keys[free:]}
 

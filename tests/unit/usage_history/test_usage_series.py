@@ -31,6 +31,12 @@ def test_minutes_without_a_sample_are_unknown_and_do_not_lower_the_average():
     assert list(series.read(DAY, 5)[-2:]) == [15, UNKNOWN]
 
 
+def test_the_time_before_the_first_sample_does_not_lower_the_average():
+    history = UsageHistory()
+    history.record(4, build_values("a"))
+    assert history.series["a", "", CPU].day[-1] == 1
+
+
 def test_a_task_that_moves_is_counted_once():
     nodes = build_series(100, 100, ABSENT, ABSENT, ABSENT), build_series(ABSENT, ABSENT, 100, 100, 100)
     assert sum_series([series.read(DAY, 4)[-1:] for series in nodes]) == ([100], [])
