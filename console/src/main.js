@@ -18,6 +18,7 @@ import { Store } from "./store.js";
 import * as theme from "./theme.js";
 
 const SHORTCUTS = [{ id: "", title: "Projects", key: "p" }, ...CLUSTER_TABS];
+const FEED_DELAY_MAX_MS = 2000;
 const AGAIN_MS = 1000;
 const $ = (id) => document.getElementById(id);
 
@@ -135,10 +136,12 @@ addEventListener("online", () => feed.hurry());
 store.on("link", showLink);
 store.on("status", showLink);
 setInterval(showLink, 1000);
-waitForAccess().then((granted) => {
+waitForAccess().then(async (granted) => {
   if (!granted) return;
   showWho();
   if (access.identity.sessionId) followSession(access.identity);
-  router.show();
+  refresh.status();
+  // Listing all workloads and tasks would delay the data of the first page.
+  await Promise.race([router.show(), new Promise((resolve) => setTimeout(resolve, FEED_DELAY_MAX_MS))]);
   feed.run();
 });

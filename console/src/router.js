@@ -35,6 +35,7 @@ export class Router {
     if (view !== this._view) return;
     document.title = view.title ? `${view.title} – cloudless` : "cloudless";
     if (fromTab && document.activeElement === this._outlet) document.querySelector(".subtabs [aria-current]")?.focus();
+    await view.loaded;
   }
 
   // Close the current view, and ignore navigation until `show` is called again.

@@ -178,7 +178,7 @@ def test_a_workload_page_shows_a_node_problem_whose_list_of_workloads_is_shorten
         page = open_page(browser, address)
         go(page, "workloads/default/work-1")
         page.wait_for_selector("h1 >> text=work-1")
-        assert "full" in page.wait_for_selector('[data-problem="disk-pressure/node-1"]').inner_text()
+        assert "Full." in page.wait_for_selector('[data-problem="disk-pressure/node-1"]').inner_text()
         page.context.close()
 
 

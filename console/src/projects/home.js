@@ -35,6 +35,7 @@ export function home(context, parts, values) {
   const header = h("div", { class: "page-header" }, h("div", {}, h("h1", {}, "Projects"), headline),
     buttonRow(list.filter, mayDeploy && linkButton("New project", "#/deploy", { kind: "primary" })));
   const page = new Page("Projects", header, problems.element, source.element, list.element);
+  page.loaded = source.loaded;
   page.take = (next) => list.take(next);
   return page.also(source.end, store.on("status", showProblems));
 }

@@ -33,7 +33,7 @@ export function watchProjects(store, namespace, show) {
     },
   });
   const unsubscribe = store.on(["status", "statusFailures"], update);
-  return { element, end: () => { poller.end(); unsubscribe(); } };
+  return { element, loaded: poller.loaded, end: () => { poller.end(); unsubscribe(); } };
 }
 
 async function listProjects(namespace, signal) {

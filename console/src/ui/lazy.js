@@ -29,6 +29,8 @@ export class LazyView {
 
   get title() { return this._view?.title; }
 
+  get loaded() { return this._view?.loaded; }
+
   take(values) { this.ready.then(() => this._ended || this._view?.take?.(values)); }
 
   end() {

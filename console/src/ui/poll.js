@@ -3,7 +3,7 @@
 const SLOW_REQUEST_FACTOR = 4;
 
 // Call `load(signal)` now and then periodically, and pass the outcome to `onData` or `onError`. `refresh()` reads
-// again without waiting for the interval. No callback runs after `end()`.
+// again without waiting for the interval. `loaded` resolves after the first read. No callback runs after `end()`.
 export function poll(load, { onData, onError, everyMs = 2000 }) {
   const controller = new AbortController();
   const { signal } = controller;
@@ -34,6 +34,5 @@ export function poll(load, { onData, onError, everyMs = 2000 }) {
   }
 
   document.addEventListener("visibilitychange", refreshIfVisible, { signal });
-  refresh();
-  return { refresh, end: () => controller.abort() };
+  return { loaded: refresh(), refresh, end: () => controller.abort() };
 }
