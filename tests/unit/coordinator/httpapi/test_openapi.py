@@ -102,3 +102,14 @@ async def test_a_coordinator_publishes_it() -> None:
     async with serving() as served:
         status, document, headers = await served.ask("GET", "/openapi.json")
         assert (status, document, headers["Content-Type"]) == (200, DOCUMENT, "application/json; charset=utf-8")
+
+
+async def test_the_role_view_has_the_same_roles_as_the_full_document() -> None:
+    async with serving() as served:
+        full = (await served.ask("GET", "/openapi.json"))[1]["paths"]
+        roles = (await served.ask("GET", "/openapi.json?view=roles"))[1]["paths"]
+    assert roles == {
+        path: {verb: {"x-role": operation["x-role"]} for verb, operation in verbs.items()}
+        for path, verbs in full.items()
+        if path.startswith("/v1/")
+    }

@@ -290,7 +290,7 @@ def test_a_dead_voter_is_removed_only_when_that_helps_and_harms_nobody(
     ("settings", "changes", "why"),
     [
         ({"cleanup_dead_voters": False}, {}, "is disabled"),
-        ({"dead_after_s": 20_000.0}, {}, "for less than 20000 s"),
+        ({"dead_after_s": 20_000.0}, {}, "waits 20000 s"),
         ({}, {"changed_s": NOW_S - 9}, "changed less than 10 s ago"),
     ],
 )
