@@ -29,7 +29,7 @@ class ListProjectsRequest(_message.Message):
     LIMIT_FIELD_NUMBER: _builtins.int
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
-    """Default: all namespaces that the caller may see."""
+    """Default: all namespaces."""
     limit: _builtins.int
     """The maximum number of projects to return."""
     page_token: _builtins.str

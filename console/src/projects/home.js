@@ -25,7 +25,7 @@ export function home(context, parts, values) {
   let projectProblems = [];
   const showProblems = () =>
     problems.update([...problemsOf(store.status), ...projectProblems], store.status?.clusterProblemsOmitted);
-  const source = watchProjects(store, "", (listed) => {
+  const source = watchProjects(store, access.queries("projects"), (listed) => {
     const projects = [...listed, ...listUnusedNamespaces(access, listed)];
     projectProblems = projects.flatMap((project) => project.ownProblems);
     showProblems();

@@ -25,7 +25,7 @@ export function servicesTab(context, { namespace }, values) {
     textOf: ({ name, label, image }) => `${name} ${label} ${image}`,
     render: (services) => serviceTable(context, namespace, services),
   });
-  const source = watchProjects(context.store, namespace, ([project]) => {
+  const source = watchProjects(context.store, [{ namespace }], ([project]) => {
     problems.update(project?.problems ?? []);
     redraw(summary, project && summaryCard(context, project));
     list.update((project?.services ?? []).map((service) =>

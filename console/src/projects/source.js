@@ -9,9 +9,9 @@ import { assessProject } from "./health.js";
 
 const STATUS_FAILURES_MIN = 2;
 
-// Call `show(projects)` whenever the projects or their problems may have changed. An empty `namespace` selects all
-// projects. The returned element shows the progress of the first read, and any error.
-export function watchProjects(store, namespace, show) {
+// Call `show(projects)` whenever the projects or their problems may have changed. `queries` selects the
+// namespaces. The returned element shows the progress of the first read, and any error.
+export function watchProjects(store, queries, show) {
   const element = h("div", { class: "stack" }, h("p", { class: "dim loading" }, "Loading…"));
   let summaries = null;
   let failure = null;
@@ -21,9 +21,9 @@ export function watchProjects(store, namespace, show) {
     else if (summaries) redraw(element, store.statusFailures >= STATUS_FAILURES_MIN && statusNotice());
     if (summaries) show(summaries.map((summary) => assessProject(summary, store.status)));
   };
-  const poller = poll((signal) => listProjects(namespace, signal), {
-    onData: (projects) => {
-      summaries = projects;
+  const poller = poll((signal) => Promise.all(queries.map((query) => listProjects(query, signal))), {
+    onData: (lists) => {
+      summaries = lists.flat();
       failure = null;
       update();
     },
@@ -36,9 +36,9 @@ export function watchProjects(store, namespace, show) {
   return { element, loaded: poller.loaded, end: () => { poller.end(); unsubscribe(); } };
 }
 
-async function listProjects(namespace, signal) {
+async function listProjects(query, signal) {
   const projects = [];
-  for await (const page of pages("/v1/projects", "projects", { namespace }, signal)) projects.push(...page.items);
+  for await (const page of pages("/v1/projects", "projects", query, signal)) projects.push(...page.items);
   return projects;
 }
 
