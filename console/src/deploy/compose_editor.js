@@ -14,6 +14,7 @@ import { PLAN_TIMEOUT_MS, reviewForm } from "./review_form.js";
 const EXAMPLE = `services:
   web:
     image: nginx:\${TAG}
+    restart: unless-stopped
     ports: ["8000:80"]`;
 
 const composePath = (namespace, action) => `/v1/compose/${encodeURIComponent(namespace)}/${action}`;

@@ -58,7 +58,7 @@ def find_local_dependencies(project: Project, conversion: Conversion, inventory:
             if folder is not None and not (folder.missing and folder.name in inventory.folders):
                 cause = find_cause(conversion, service, f"spec.volumes[{index}]")
                 hint = "use a named volume for data, or a config with `content` for a file"
-                yield reject(cause.path if cause else ("services", service), f"{folder.path} is a local path", hint)
+                yield reject(cause.path[:4] if cause else ("services", service), f"{folder.path} is a local path", hint)
     for name, secret in needs.secrets.items():
         if secret.file:
             hint = "use `environment: NAME`, and set the variable NAME"
