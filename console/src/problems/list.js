@@ -26,7 +26,8 @@ export const plain = (text) => text.replaceAll("`", "");
 // Return the problems that affect a workload, preceded by their causes. A problem in the status lists only its first
 // workloads, so the problems that the workload's explanation names are selected too.
 export function problemsOfWorkload(status, id, explained) {
-  const selected = [...problemsOf(status).filter((problem) => problem.workloads?.includes(id)), ...problemsOf(explained)];
+  const named = problemsOf(status).filter((problem) => problem.workloads?.includes(id));
+  const selected = [...named, ...problemsOf(explained)];
   const ids = new Set(selected.flatMap((problem) => [problem.id, ...(problem.causes ?? [])]));
   const listed = problemsOf(status).filter((problem) => ids.has(problem.id));
   if (!Number(status?.clusterProblemsOmitted ?? 0)) return listed;
