@@ -15,4 +15,5 @@ def find_console_problems(view: View, now_ms: int) -> Iterator[ClusterProblem]:
     if status.state in (ConsoleState.DEGRADED, ConsoleState.UNAVAILABLE):
         state = status.state.value.lower()
         message = f"the published console is {state}: {status.problem}"
-        yield build_problem(f"console-{state}", "", message, f"{status.hint[:1].upper()}{status.hint[1:]}.")
+        fix = f"{status.hint[:1].upper()}{status.hint[1:]}. For details, run `cloudless console status`."
+        yield build_problem(f"console-{state}", "", message, fix)

@@ -7,7 +7,7 @@ import { errorState } from "../ui/components.js";
 import { field, readFields } from "../ui/fields.js";
 
 export const ADDRESS_PATH = "/v1/console/address";
-export const ISSUERS = { ACME: "the ACME server", INTERNAL: "the cluster's internal CA", OWN: "your own CA" };
+export const ISSUERS = { ACME: "the ACME server", INTERNAL: "the cluster's internal CA", OWN: "your upload" };
 
 const CUSTOM = "ROUTE_TLS_OWN";
 const TLS_OPTIONS = [

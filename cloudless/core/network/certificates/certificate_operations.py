@@ -10,9 +10,9 @@ from cloudless.core.model import CertificateChain, ClaimsMark, IssuedCertificate
 from cloudless.core.network.certificates.certificate_catalog import find_issued, list_custom, plan_put, unchanged
 from cloudless.core.network.certificates.clock_skew import is_not_yet_valid
 from cloudless.core.network.certificates.issuance import MINUTE_MS, allowed_from_ms, request_renewal
-from cloudless.core.network.certificates.status import find_order_blocker
+from cloudless.core.network.certificates.status import REPUBLISH_HINT, find_order_blocker
 from cloudless.core.network.certificates.tls_hosts import TlsHost, map_tls_hosts
-from cloudless.core.network.console.publication import list_reserved_hosts
+from cloudless.core.network.console.publication import CONSOLE_NAMESPACE, list_reserved_hosts
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
@@ -110,7 +110,8 @@ def plan_renewal(view: View, tls_host: TlsHost, now_ms: int) -> Change:
     """
     if not tls_host.issuer:
         message = f"host {tls_host.host} uses a custom certificate, which the cluster cannot renew"
-        raise Conflict(message, hint="store a new certificate with `cloudless certificate set`")
+        hint = "store a new certificate with `cloudless certificate set`"
+        raise Conflict(message, hint=REPUBLISH_HINT if tls_host.namespace == CONSOLE_NAMESPACE else hint)
     if (obstacle := find_order_blocker(view, tls_host, now_ms)) is not None:
         raise Conflict(obstacle.problem, hint=obstacle.hint)
     record = find_issued(view, tls_host.host) or IssuedCertificate(host=tls_host.host)

@@ -24,6 +24,7 @@ CUSTOM_EXPIRY_WARNING_MS = 21 * DAY_MS
 """
 PROXY_START_WAIT_MS = 2 * MINUTE_MS
 """How long a host's first order waits for proxies that are still starting, once another proxy is listening."""
+REPUBLISH_HINT = "publish the console again with a new certificate"
 _SET_COMMAND = "run `cloudless certificate set NAME CERT_FILE KEY_FILE -n {}` to store a new certificate"
 
 
@@ -181,7 +182,7 @@ def describe_certificate(view: View, tls_host: TlsHost, now_ms: int) -> Certific
 
 
 def _evaluate_custom(status: CertificateStatus, now_ms: int) -> CertificateStatus:
-    command = _SET_COMMAND.format(status.namespace)
+    command = REPUBLISH_HINT if status.namespace == CONSOLE_NAMESPACE else _SET_COMMAND.format(status.namespace)
     if not status.name:
         problem = f"no certificate in namespace {status.namespace} covers this host"
         return replace(status, state=CertificateState.MISSING, problem=problem, hint=command)

@@ -9,7 +9,7 @@ from enum import Enum
 from cloudless.core.model import NodeNetwork, PublishedConsole
 from cloudless.core.network.certificates.certificate_catalog import find_issued
 from cloudless.core.network.certificates.status import CertificateState, CertificateStatus, describe_certificate
-from cloudless.core.network.certificates.tls_hosts import CertificateSource, build_console_tls_host
+from cloudless.core.network.certificates.tls_hosts import build_console_tls_host
 from cloudless.core.network.console.coordinator_hosts import list_candidates
 from cloudless.core.network.console.publication import LEVEL, find_published_console, list_console_nodes
 from cloudless.core.state.cluster_view import Node, View
@@ -70,8 +70,6 @@ def describe_console(view: View, now_ms: int) -> ConsoleStatus:
 
 def _describe_certificate(view: View, console: PublishedConsole, now_ms: int) -> CertificateStatus:
     status = describe_certificate(view, build_console_tls_host(view, console), now_ms)
-    if status.source is CertificateSource.OWN and status.problem:
-        return replace(status, hint="publish the console again with a new certificate")
     issued = find_issued(view, console.host)
     if issued and issued.order and status.problem and status.problem == issued.order.error:
         hint = (

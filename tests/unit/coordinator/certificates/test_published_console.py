@@ -257,3 +257,14 @@ async def test_the_status_follows_the_reports_of_the_proxy(tmp_path):
         await rig.cluster.set_reachable("c1", False)
         await later(rig)
         assert (await observe())[0] == "UNAVAILABLE"
+
+
+@virtually
+async def test_the_console_can_be_unpublished_while_the_store_is_full(tmp_path):
+    async with two_hosts(tmp_path) as rig:
+        await publish(rig)
+        async with rig.leading():
+            await later(rig)
+        rig.cluster.memory.full = True
+        await call(rig, "UnpublishConsole")
+        assert (find_published_console(rig.view), find_issued(rig.view, HOST)) == (None, None)
