@@ -13,7 +13,7 @@ OPEN_TERMINAL = """([origin, taskId]) => new Promise((resolve) => {
   const command = ["sh", "-c", "echo $$; exec cat"];
   window.socket = socket;
   socket.onopen = () => socket.send(JSON.stringify({ start: { taskId, command, stdin: true } }));
-  socket.onmessage = ({ data }) => JSON.parse(data).stdout && resolve(Number(atob(JSON.parse(data).stdout)));
+  socket.onmessage = ({ data }) => JSON.parse(data).output && resolve(Number(atob(JSON.parse(data).output.data)));
   socket.onclose = () => resolve(null);
 })"""
 OPEN_STREAMS = """async () => {
