@@ -14,6 +14,7 @@ from cloudless.client.transport.sync_client import Client
 from cloudless.errors import CloudlessError, MethodNotAllowed
 from cloudless.rpc.v1 import console_address_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
+from cloudless.rpc.v1.objects_pb2 import RouteTls
 
 if TYPE_CHECKING:
     from cloudless.adapters.pki.certificate_files import ServerCertificate
@@ -28,7 +29,7 @@ def publish_console(
     client: Client, host: str, tls: str | None, bundle: ServerCertificate | None
 ) -> pb.PublishConsoleResponse:
     """Publish the console. `tls` is "auto" or "internal", or None to use `bundle` or keep the current setting."""
-    request = pb.PublishConsoleRequest(host=host, tls=f"ROUTE_TLS_{tls.upper()}" if tls else None)
+    request = pb.PublishConsoleRequest(host=host, tls=RouteTls.Value(f"ROUTE_TLS_{tls or 'unspecified'}".upper()))
     if bundle is not None:
         request.certificate, request.private_key = bundle.chain.pem, bundle.key_pem.decode()
         warn_about_incomplete_chain(bundle)
