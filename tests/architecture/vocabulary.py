@@ -42,7 +42,7 @@ def find_terms(text: str) -> Iterator[tuple[int, str, str]]:
 
 
 def list_checked_files() -> list[Path]:
-    paths = {path for pattern in _CHECKED for path in ROOT.glob(pattern)}
+    paths = {path for pattern in _CHECKED for path in ROOT.glob(pattern) if "console_vendor" not in path.parts}
     return sorted(path for path in paths if path.is_file() and path.suffix in _SUFFIXES and "_pb2" not in path.name)
 
 

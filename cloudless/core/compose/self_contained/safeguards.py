@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from cloudless.core.compose.bind_mounts import read_annotation
 from cloudless.core.compose.convert.local_paths import is_system_path
@@ -26,7 +26,7 @@ def find_blockers(desired: DesiredProject, observed: ObservedProject, record: Pr
     mounted = (read_annotation(workload.record.annotations) for workload in observed.services.values())
     if checkout := next(filter(None, (record.bind_mounts, *record.removed_bind_mounts.values(), *mounted)), None):
         yield SourceProblem(f"the project has bind mounts from {checkout}", hint="deploy it from that checkout")
-    checks = (
+    checks: tuple[tuple[Callable[[], None], str], ...] = (
         (lambda: require_no_foreign_workload(observed, services), "rename the service, or delete the workload"),
         # An orphan that the same transaction deletes would still be running when the new service starts.
         (lambda: require_no_orphan_writer(desired, observed), "delete the old service first, which keeps its data"),
