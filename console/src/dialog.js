@@ -45,7 +45,7 @@ export function openDialog({ title, wide = false, focus, onClose }, ...content) 
 export function ask({ title, text = [], content, fields = [], verb, danger = false, wide, onClose, run }) {
   const controls = fields.map(({ match, ...options }) => ({ match, ...field(options) }));
   const problem = h("p", { class: "problem", role: "alert", hidden: true });
-  const confirm = h("button", { type: "submit", class: danger ? "danger" : "primary" }, verb);
+  const confirm = submitButton(verb, danger);
   const cancel = button("Cancel", () => handle.close());
   const form = h("form", { method: "dialog", on: { submit, input: updateButton } },
     [text].flat().map((line) => h("p", {}, line)), content, controls.map((control) => control.element), problem,
@@ -57,6 +57,7 @@ export function ask({ title, text = [], content, fields = [], verb, danger = fal
 
   function updateButton() {
     confirm.disabled = running || controls.some(({ match, read }) => match && read() !== match);
+    cancel.disabled = running; // Closing the dialog does not stop the action.
     say(confirm, running ? `${verb} …` : verb);
   }
 
@@ -77,6 +78,12 @@ export function ask({ title, text = [], content, fields = [], verb, danger = fal
       if (!handle.isOpen()) handle = openDialog({ title, wide, focus: cancel }, form);
     }
   }
+}
+
+export function submitButton(text, danger = false) {
+  // The second click of a double click could otherwise hit the button of the next step.
+  const click = (event) => event.detail > 1 && event.preventDefault();
+  return h("button", { type: "submit", class: danger ? "danger" : "primary", on: { click } }, text);
 }
 
 export function showInfo(title, ...content) {

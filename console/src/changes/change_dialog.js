@@ -4,7 +4,7 @@
 // applied, so the user can return to it after an error or a concurrent edit.
 
 import { ApiError, call, newKey } from "../api.js";
-import { describe, openDialog } from "../dialog.js";
+import { describe, openDialog, submitButton } from "../dialog.js";
 import { fill, h } from "../dom.js";
 import { button, notice } from "../ui/components.js";
 import { field } from "../ui/fields.js";
@@ -19,7 +19,8 @@ export class InputError extends Error {}
 //   request         {method, path, body, revision}, or null if there is nothing to apply
 //   verb, danger    the text and the style of the confirmation button
 //   typedName       a name that the user must type to confirm (optional)
-//   showResult      a function that receives the response and returns {element, end}
+//   showResult      a function that receives the response and returns {element, end}. It is called even if the user
+//                   has closed the dialog, because it may continue the change.
 export function openChangeDialog({ title, loadForm, loadPlan }) {
   return new ChangeDialog(title, loadForm, loadPlan).start();
 }
@@ -62,22 +63,26 @@ class ChangeDialog {
     const plan = await this._loadPlan(this._form);
     const key = newKey();
     const confirm = plan.request && submitButton(plan.verb, plan.danger);
+    const cancel = this._closeButton(confirm ? "Cancel" : "Close");
     const buttons = [
       this._form && button("Back", () => this._isBusy || this._showForm()),
-      this._closeButton(confirm ? "Cancel" : "Close"),
+      cancel,
       confirm,
     ];
     const content = [plan.content, confirm && plan.typedName && confirmationField(plan.typedName, confirm)];
-    const apply = () => this._run(() => this._apply(plan, key), (error) => this._showApplyError(error));
-    this._showStep("plan", content, buttons, apply);
+    const apply = () => {
+      cancel.disabled = true; // A request that was sent cannot be canceled.
+      return this._apply(plan, key).finally(() => { cancel.disabled = false; });
+    };
+    this._showStep("plan", content, buttons, () => this._run(apply, (error) => this._showApplyError(error)));
   }
 
   async _apply({ request: { method = "POST", path, body, revision }, showResult }, key) {
     const headers = { "Idempotency-Key": key, ...(revision ? { "If-Match": `"${revision}"` } : {}) };
     const response = await call(method, path, { headers, body });
-    if (!this._handle.isOpen()) return;
     this._result = showResult(response);
-    this._showStep("result", this._result.element, [this._closeButton("Close")]);
+    if (this._handle.isOpen()) this._showStep("result", this._result.element, [this._closeButton("Close")]);
+    else this._result.end?.();
   }
 
   // The focus never starts on a button, so that a second press of Enter cannot confirm a plan that nobody has read.
@@ -134,12 +139,6 @@ class ChangeDialog {
   _showProblem(...content) {
     fill(this._problem, notice("bad", content)).scrollIntoView({ block: "nearest" });
   }
-}
-
-function submitButton(text, danger = false) {
-  // The second click of a double click could otherwise hit the button of the next step.
-  const click = (event) => event.detail > 1 && event.preventDefault();
-  return h("button", { type: "submit", class: danger ? "danger" : "primary", on: { click } }, text);
 }
 
 function confirmationField(name, confirm) {

@@ -61,15 +61,19 @@ function showProgress({ announce }, removal, onRemoved) {
 
   async function run() {
     const report = (text) => show("pending", "busy", `${text} Keep this browser tab open.`);
+    const warnBeforeLeaving = (event) => event.preventDefault();
+    addEventListener("beforeunload", warnBeforeLeaving);
     report("Removing the project.");
     try {
       await removeServices(removal, report);
-      if (removal.deletesData) await deleteData(removal, report);
-      show("succeeded", "good", `Project ${removal.namespace} was removed.`);
+      const kept = removal.deletesData ? await deleteData(removal, report) : [];
+      const note = kept.length ? ` These volumes changed after the plan, and were kept: ${kept.join(", ")}.` : "";
+      show("succeeded", note ? "odd" : "good", `Project ${removal.namespace} was removed.${note}`);
       onRemoved?.();
     } catch (error) {
       show("failed", "bad", `The removal of ${removal.namespace} is incomplete: ${describe(error)}`);
     }
+    removeEventListener("beforeunload", warnBeforeLeaving);
   }
 
   run();
@@ -86,13 +90,17 @@ async function removeServices({ path, plan }, report) {
   }
 }
 
-// Volumes are selected by ID, so only the volumes that the plan has listed can be deleted.
+// Volumes are selected by ID, so only the volumes that the plan has listed can be deleted. Return the names of the
+// remaining volumes of the project.
 async function deleteData({ namespace, path, plan, key }, report) {
   const remove = (target, step) => call("DELETE", target, { headers: { "Idempotency-Key": `${key}-${step}` } });
   for (const [index, [name, id]] of Object.entries(plan.volumes ?? {}).entries()) {
     report(`Deleting volume ${name}.`);
-    await remove(`/v1/volumes/${namespace}/${encodeURIComponent(name)}${query({ id })}`, index);
+    await remove(`/v1/volumes/${namespace}/${encodeURIComponent(name)}${query({ id })}`, index).catch((error) => {
+      if (error.code !== "not-found") throw error;
+    });
   }
   await remove(`/v1/releases/${namespace}`, "releases");
-  await call("POST", path, { body: { planRevision: plan.header.revision, deleteSource: true } });
+  const { volumes } = await call("POST", path, { body: { planRevision: plan.header.revision, deleteSource: true } });
+  return Object.keys(volumes ?? {}).sort();
 }

@@ -29,8 +29,7 @@ export function openDrain(context, { nodeId }) {
 
 // `previews` contains one prediction for each value of `hasDeadline`.
 function confirmDrain(node, previews, predict) {
-  const write = createWriter("NodeService/UpdateNode");
-  let isSent = false;
+  const write = createWriter("NodeService/UpdateNode", { check });
   const preview = stack();
   const hasDeadline = () => deadline.read() !== "0";
   const showPreview = () => redraw(preview, describePreview(previews[hasDeadline()]));
@@ -38,17 +37,18 @@ function confirmDrain(node, previews, predict) {
     label: "Deadline", type: "select", options: DEADLINES, on: { change: showPreview },
     hint: "At the deadline, all remaining tasks stop, even if they have no replacement.",
   });
-  async function run() {
-    const [variant, drainDeadlineS] = [hasDeadline(), Number(deadline.read())];
+  async function check({ drainDeadlineS }) {
+    const variant = drainDeadlineS > 0;
     const accepted = new Set(listRisks(previews[variant]));
     previews[variant] = await predict(variant);
     if (listRisks(previews[variant]).some((risk) => !accepted.has(risk))) {
       showPreview();
       throw rejection("The cluster has changed. Review the updated preview, and confirm again.");
     }
-    if (!isSent) await requireSameDrain(node);
-    isSent = true;
-    await write({ nodeId: node.id, draining: true, drainDeadlineS });
+    await requireSameDrain(node);
+  }
+  async function run() {
+    await write({ nodeId: node.id, draining: true, drainDeadlineS: Number(deadline.read()) });
     followDrain(node.id);
   }
   showPreview();

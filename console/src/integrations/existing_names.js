@@ -2,15 +2,11 @@
 
 import { rejection } from "../operations/requests.js";
 
-export function guardExistingNames(write, noun, listExisting) {
-  // A retry after a lost response must not be rejected because of the object that the first attempt created.
-  const sentNames = new Set();
-  return async (request) => {
-    const { name } = request;
-    if (!sentNames.has(name) && (await listExisting()).some((existing) => existing.name === name)) {
+// Return a check for `createWriter`.
+export function requireNewName(noun, listExisting) {
+  return async ({ name }) => {
+    if ((await listExisting()).some((existing) => existing.name === name)) {
       throw rejection(`${noun} ${name} already exists. Choose another name.`);
     }
-    sentNames.add(name);
-    return write(request);
   };
 }

@@ -7,7 +7,7 @@ import { callMethod, createWriter } from "../operations/requests.js";
 import { prepare } from "../operations/steps.js";
 import { badge, button, dataTable, notice, panel, timeAgo } from "../ui/components.js";
 import { live } from "../ui/live.js";
-import { guardExistingNames } from "./existing_names.js";
+import { requireNewName } from "./existing_names.js";
 
 const listDestinations = async (signal) => (await get("/v1/notification-destinations", {}, { signal })).destinations;
 
@@ -39,8 +39,8 @@ function stateCell({ paused, lastError, lastSentAtMs }) {
 }
 
 function openDestination(existing, refresh) {
-  const replace = createWriter("NotificationService/SetDestination");
-  const write = existing ? replace : guardExistingNames(replace, "Destination", listDestinations);
+  const check = existing ? null : requireNewName("Destination", listDestinations);
+  const write = createWriter("NotificationService/SetDestination", { check });
   ask({
     title: existing ? `Replace the URL of ${existing.name}` : "Add a destination",
     text: "The URL is stored encrypted and is never shown again.",

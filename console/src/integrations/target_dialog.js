@@ -8,7 +8,7 @@ import { createWriter } from "../operations/requests.js";
 import { notice } from "../ui/components.js";
 import { field, readFields } from "../ui/fields.js";
 import { pendingKeyNotice } from "../volumes/recovery_key.js";
-import { guardExistingNames } from "./existing_names.js";
+import { requireNewName } from "./existing_names.js";
 
 export const SET_TARGET = "VolumeBackupService/SetBackupTarget";
 
@@ -57,8 +57,8 @@ const listTargets = async () => (await get("/v1/backup-targets")).targets;
 
 export function openTarget(context, existing, refresh) {
   const title = existing ? `Replace the credentials of ${existing.name}` : "Add a backup target";
-  const replace = createWriter(SET_TARGET, { timeoutS: 180 });
-  const write = existing ? replace : guardExistingNames(replace, "Target", listTargets);
+  const check = existing ? null : requireNewName("Target", listTargets);
+  const write = createWriter(SET_TARGET, { check, timeoutS: 180 });
   const forms = Object.fromEntries(Object.entries(TYPES).map(([id, fields]) => [id, buildForm(fields, existing)]));
   const selected = h("div");
   const showForm = () => selected.replaceChildren(forms[type.read()].element);

@@ -1,6 +1,7 @@
 // Run a workload once, and follow the run to its result.
 
 import { get } from "../api.js";
+import { pathOf, readWorkload } from "../changes/workloads.js";
 import { ask } from "../dialog.js";
 import { h } from "../dom.js";
 import { word } from "../format.js";
@@ -12,29 +13,27 @@ const START_RUN = "RunService/StartRun";
 const ACTIVE_STATES = ["PENDING", "RUNNING", "UNKNOWN"];
 export const RUN_OPERATION = operationOf(START_RUN);
 
-const pathOf = ({ namespace, name }) => `/v1/workloads/${encodeURIComponent(namespace)}/${encodeURIComponent(name)}`;
 export const readRuns = (subject, signal) => get(`${pathOf(subject)}/runs`, {}, { signal });
 export const logLink = (run) => run.taskId && link(`Logs of run ${run.number}`, "tasks", run.taskId);
 
 export function openRun(context, { namespace, name }) {
   const subject = { namespace, name };
   const title = `Run ${namespace}/${name} now`;
-  const write = createWriter(START_RUN);
-  const readRecord = async () => (await get(pathOf(subject))).workload.record;
-  let isSent = false;
-  prepare(title, () => Promise.all([readRecord(), readRuns(subject)]), ([record, { runs }]) => ask({
-    title,
-    text: "The run uses the workload's image, variables and volumes, and receives no traffic.",
-    content: describePlan(record.spec, runs),
-    verb: "Run now",
-    async run() {
-      const current = isSent ? record : await readRecord();
-      if (current.taskGeneration !== record.taskGeneration) throw concurrentEdit(`Workload ${name}`);
-      isSent = true;
+  const load = () => Promise.all([readWorkload(subject), readRuns(subject)]);
+  prepare(title, load, ([{ record }, { runs }]) => {
+    const write = createWriter(START_RUN, { check: () => requireSameTemplate(record) });
+    async function run() {
       const { number } = await write(subject);
       followProgress(title, async (signal) => describeRun(await readRuns(subject, signal), number));
-    },
-  }));
+    }
+    const text = "The run uses the workload's image, variables and volumes, and receives no traffic.";
+    ask({ title, text, content: describePlan(record.spec, runs), verb: "Run now", run });
+  });
+}
+
+async function requireSameTemplate(record) {
+  const { uid, taskGeneration } = (await readWorkload(record)).record;
+  if (uid !== record.uid || taskGeneration !== record.taskGeneration) throw concurrentEdit(`Workload ${record.name}`);
 }
 
 function describePlan(spec, runs) {

@@ -40,12 +40,21 @@ export async function callMethod(method, body, { timeoutS = 25, headers } = {}) 
 }
 
 // Return a function that calls a method. If a call repeats the previous request, the change takes effect once.
-export function createWriter(method, options = {}) {
-  let previous = {};
-  return (body) => {
+//
+// `check(body)` runs before each attempt, and throws if it finds a concurrent edit. It is skipped if an earlier attempt
+// may have been applied, because it would then mistake that attempt for a concurrent edit.
+export function createWriter(method, { check, ...options } = {}) {
+  let request = {};
+  return async (body) => {
     const content = JSON.stringify(body);
-    if (content !== previous.content) previous = { content, key: newKey() };
-    return callMethod(method, body, { ...options, headers: { "Idempotency-Key": previous.key } });
+    if (content !== request.content) request = { content, key: newKey(), mayBeApplied: false };
+    if (!request.mayBeApplied) await check?.(body);
+    try {
+      return await callMethod(method, body, { ...options, headers: { "Idempotency-Key": request.key } });
+    } catch (error) {
+      request.mayBeApplied ||= !(error instanceof ApiError) || error.status >= 500;
+      throw error;
+    }
   };
 }
 

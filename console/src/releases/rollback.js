@@ -67,7 +67,7 @@ function listAwaited({ changes, workloads }, deployed) {
   const isRemoved = (record) => removedServices.includes(getServiceName(record)) || Number(record.deletedAtMs) > 0;
   const removed = records.filter(isRemoved).map((record) => record.name);
   const names = new Set([...workloads, ...records.map((record) => record.name)]);
-  return [...names].map((name) => ({ name, removed: removed.includes(name) }));
+  return [...names].map((name) => ({ name, removed: removed.includes(name) && !workloads.includes(name) }));
 }
 
 async function planUndo(context, target, toGeneration) {

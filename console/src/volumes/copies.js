@@ -31,7 +31,8 @@ export function openDelete({ announce }, copy) {
   const title = `Delete a copy of ${namespace}/${name}`;
   const inspect = () => callMethod("VolumeService/InspectVolumes", { namespace, ids: [id] });
   prepare(title, () => Promise.all([requireCopy(copy), inspect()]), ([volumes, inspected]) => {
-    const write = createVolumeWriter(VOLUME_ACTIONS.deleteCopy, copy, volumes);
+    // If only copies of the volume exist, there is no revision to compare.
+    const write = createVolumeWriter(VOLUME_ACTIONS.deleteCopy, copy, volumes, { check: () => requireCopy(copy) });
     const details = inspected.volumes.find((volume) => volume.nodeId === nodeId);
     ask({
       title,
@@ -43,11 +44,7 @@ export function openDelete({ announce }, copy) {
       fields: [{ name: "confirmation", label: `Type ${name} to confirm`, match: name }],
       verb: "Delete copy",
       danger: true,
-      async run() {
-        if (!findVolume(volumes, name)) await requireCopy(copy); // There is no revision to compare.
-        await write({ id, nodeId });
-        announce("The copy is deleted");
-      },
+      run: () => write({ id, nodeId }).then(() => announce("The copy is deleted")),
     });
   });
 }

@@ -48,7 +48,7 @@ function buildFields(policy, targets) {
 }
 
 function confirmPolicy(context, subject, title, policy, settings) {
-  const write = createWriter(VOLUME_ACTIONS.enableBackups.method);
+  const write = createWriter(VOLUME_ACTIONS.enableBackups.method, { check });
   const changes = Object.fromEntries(Object.entries(settings).filter(([name, value]) => value !== policy[name]));
   const keepsFewer = Object.keys(PERIODS).some((name) => Number(settings[name]) < Number(policy[name]));
   const compare = (describe) =>
@@ -60,11 +60,10 @@ function confirmPolicy(context, subject, title, policy, settings) {
       ["Target", compare(({ target }) => target || "Default")],
       ["Retention", compare(describeRetention)]),
     (keepsFewer || !policy.enabled) && notice("odd", "Backups beyond this retention will be deleted permanently."));
+  async function check() {
+    if ((await readPolicy(subject)).updatedAtMs !== policy.updatedAtMs) throw concurrentEdit("The backup settings");
+  }
   async function run() {
-    // After a lost response, the policy may already have the new settings.
-    const current = await readPolicy(subject);
-    const isApplied = current.enabled && Object.keys(settings).every((name) => current[name] === settings[name]);
-    if (current.updatedAtMs !== policy.updatedAtMs && !isApplied) throw concurrentEdit("The backup settings");
     showEnabled(context, title, await write({ namespace: subject.namespace, volume: subject.name, ...changes }));
   }
   ask({ title, content, verb: policy.enabled ? "Save" : "Enable backups", danger: keepsFewer, run });

@@ -43,9 +43,9 @@ function getBackupState(info, snapshot) {
 }
 
 // Return a function that performs an action, unless the volume has changed since `volumes` was read.
-export function createVolumeWriter(action, { namespace, name }, volumes) {
+export function createVolumeWriter(action, { namespace, name }, volumes, options) {
   const revision = findVolume(volumes, name)?.revision;
-  const write = createWriter(action.method);
+  const write = createWriter(action.method, options);
   return async (fields) => {
     try {
       return await write({ namespace, name, ...fields, options: { ifRevision: revision } });

@@ -1,0 +1,89 @@
+"""Rollbacks that change services and volumes, rollout controls, and interrupted dialogs, in Chromium."""
+
+import json
+
+from tests.docker_engine import IMAGE
+from tests.integration.console.dialog_steps import click, close_after, submit, wait_for_text
+from tests.integration.console_page import go
+
+SERVICE = {"image": IMAGE, "command": ["sleep", "999"], "init": True, "x-cloudless": {"rollout": {"minReady": "0s"}}}
+
+
+def deploy(team, directory, **services):
+    file = directory / "compose.yaml"
+    file.write_text(json.dumps({"name": "shop", "services": services, "volumes": {"data": {}}}))
+    team.run(f"compose -f {file} up -d")
+
+
+def roll_back_a_service_and_a_volume(page):
+    click(page, "Roll back to release 1")
+    wait_for_text(page, "will be removed")
+    submit(page, "Roll back", {"Type shop to confirm": "shop"})
+    wait_for_text(page, "The workload was deleted")
+    close_after(page, "Release 3 is complete")
+
+
+def reapply_after_a_deletion(page):
+    go(page, "workloads/shop/web")
+    click(page, "Delete")
+    submit(page, "Delete", {"Type web to confirm": "web"})
+    close_after(page, "The change is complete")
+    go(page, "projects/shop/releases")
+    click(page, "Reapply release 3")
+    wait_for_text(page, "will be created")
+    submit(page, "Roll back")
+    close_after(page, "Release 4 is complete")
+
+
+def close_the_dialog_during_a_removal(page, team):
+    go(page, "projects/shop/deploy")
+    click(page, "Remove project")
+    page.get_by_label("Also delete the volumes").check()
+    submit(page, "Review changes")
+    wait_for_text(page, "deleted with their data: data")
+    team.run("volume delete data -n shop --yes")
+
+    def close_and_continue(route):
+        page.keyboard.press("Escape")
+        route.continue_()
+
+    page.route("**/remove", close_and_continue, times=1)
+    submit(page, "Remove project", {"Type shop to confirm": "shop"})
+    page.get_by_text("Project shop was removed.", exact=True).wait_for(state="attached")
+
+
+def test_a_project_is_rolled_back_reapplied_and_removed(team, tmp_path):
+    deploy(team, tmp_path, web=SERVICE)
+    deploy(team, tmp_path, web={**SERVICE, "volumes": ["data:/data"]}, worker=SERVICE)
+    page = team.open("projects/shop/releases")
+    roll_back_a_service_and_a_volume(page)
+    reapply_after_a_deletion(page)
+    close_the_dialog_during_a_removal(page, team)
+    assert page.complaints == []
+
+
+def test_a_canary_is_paused_resumed_and_promoted(team, tmp_path):
+    rollout = {"minReady": "0s", "strategy": "CANARY", "canary": 1}
+    deploy(team, tmp_path, web={**SERVICE, "scale": 2, "x-cloudless": {"rollout": rollout}})
+    page = team.open("workloads/shop/web")
+    click(page, "Variables")
+    submit(page, "Review changes", {"Name": "MODE", "Value of MODE": "new"})
+    submit(page, "Apply")
+    close_after(page, "Release 2 is in progress")
+    page.get_by_role("button", name="Promote rollout").wait_for()
+    for action in ("Pause rollout", "Resume rollout", "Promote rollout"):
+        click(page, action)
+        submit(page, action)
+        page.get_by_role("dialog").wait_for(state="hidden")
+    go(page, "projects/shop/releases")
+    page.get_by_role("row").filter(has_text="(latest)").get_by_text("healthy").wait_for()
+
+    go(page, "settings/notifications")
+    click(page, "Add destination")
+    submit(page, "Save", {"Name": "chat", "URL": "invalid"})
+    page.get_by_role("dialog").get_by_role("alert").wait_for()
+    listed = {"destinations": [{"name": "chat"}]}  # Another admin adds this destination after the rejected attempt.
+    page.route("**/notification-destinations", lambda route: route.fulfill(json=listed))
+    submit(page, "Save")
+    wait_for_text(page, "Destination chat already exists")
+    assert page.complaints == []
