@@ -63,7 +63,7 @@ def plan_manifests(view: View, changes: Sequence[ManifestChange], now_ms: int) -
             unplaced=to_diagnoses(preview.plan.unplaced),
             waiting=preview.plan.waiting,
             overwritten_edits=list_overwritten_edits(
-                item.existing.record if item.existing else None, item.change.record
+                view, item.existing.record if item.existing else None, item.change.record
             ),
             kept_defaults=_to_fields(item.kept_defaults),
             warnings=(*writers.get((item.manifest.namespace, item.manifest.name), ()), *_find_warnings(view, item)),
@@ -72,12 +72,14 @@ def plan_manifests(view: View, changes: Sequence[ManifestChange], now_ms: int) -
     ]
 
 
-def list_overwritten_edits(before: WorkloadRecord | None, after: WorkloadRecord | None) -> list[pb.ConsoleEdit]:
+def list_overwritten_edits(
+    view: View, before: WorkloadRecord | None, after: WorkloadRecord | None
+) -> list[pb.ConsoleEdit]:
     if before is None or after is None or EDITS_ANNOTATION not in before.annotations:
         return []
     from cloudless.core.compose.console_edits import find_overwritten_edits
 
-    edits = find_overwritten_edits(before, after)
+    edits = find_overwritten_edits(view, before, after)
     return [pb.ConsoleEdit(field=field, edited_by=user) for field, user in edits.items()]
 
 

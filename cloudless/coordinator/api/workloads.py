@@ -236,7 +236,7 @@ class WorkloadHandlers:
             )
             result.warnings.extend(() if dry_run and result.action != "unchanged" else describe_outdated(view, *ref))
             result.warnings.extend(list_interruption_warnings(before, after) if after else ())
-            if edited := ", ".join(edit.field for edit in list_overwritten_edits(before, after)):
+            if edited := ", ".join(edit.field for edit in list_overwritten_edits(view, before, after)):
                 result.warnings.append(f"this deployment overwrites the console edits of {edited}")
             if (exposure := exposures.find(after)) is not None:
                 result.exposure.CopyFrom(exposure)

@@ -1,8 +1,9 @@
 """Record which fields of a Compose service were edited in the console, and find the edits that an apply overwrites.
 
-The edits are stored in an annotation of the service, as a JSON object that maps each user to a list of field paths. The
-annotation contains no values, so viewers may read it. `compose up` replaces all annotations and a project rollback
-restores them, so neither needs code for edits, even in an older client.
+The edits are stored in an annotation of the service, as a JSON object. Its `fields` maps each user to a list of field
+paths, and its `release` is the release before the first edit. The annotation contains no values, so viewers may read
+it. `compose up` replaces all annotations and a project rollback restores them, so neither needs code for edits, even in
+an older client.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from cloudless.core.manifest.declarations import ANNOTATION_LENGTH_MAX, ANNOTATI
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.orchestration import SpecChange
 from cloudless.core.state.cluster_view import View, feature_level_of
-from cloudless.core.state.releases import is_compose_service
+from cloudless.core.state.releases import find_project, find_release, is_compose_service
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.versions import has_reached
 
@@ -35,27 +36,46 @@ def record_edits(view: View, updates: Sequence[SpecChange], actor: str) -> list[
     return [replace(update, record=_annotate(view, update.record, actor)) for update in updates]
 
 
-def find_overwritten_edits(before: WorkloadRecord, after: WorkloadRecord) -> Edits:
+def find_overwritten_edits(view: View, before: WorkloadRecord, after: WorkloadRecord) -> Edits:
     """Return the edited fields that `after` changes. A record that keeps the annotation is itself an edit."""
     if EDITS_ANNOTATION in after.annotations:
         return {}
+    edits, release = _read_annotation(before)
     changed = _list_changed_fields(before, after)
+    if (original := _find_released(view, before, release)) is not None:
+        changed &= _list_changed_fields(original, before)  # The other fields have their original values again.
     changed |= set(map(_without_variable_name, sorted(changed)))
-    return {field: escape_controls(user) for field, user in sorted(_read_edits(before).items()) if field in changed}
+    return {field: escape_controls(user) for field, user in sorted(edits.items()) if field in changed}
 
 
 def _annotate(view: View, record: WorkloadRecord, actor: str) -> WorkloadRecord:
     existing = view.workloads.get((record.namespace, record.name))
     if existing is None or not is_compose_service(record):
         return record
-    edits = {**_read_edits(existing.record), **dict.fromkeys(_list_changed_fields(existing.record, record), actor)}
-    text = _format_edits(edits)
+    earlier, release = _read_annotation(existing.record)
+    if not earlier:
+        release = _find_matching_release(view, existing.record)
+    edits = {**earlier, **dict.fromkeys(_list_changed_fields(existing.record, record), actor)}
+    text = _format_annotation(edits, release)
     if len(text) > ANNOTATION_LENGTH_MAX:
-        text = _format_edits({_without_variable_name(field): user for field, user in edits.items()})
+        text = _format_annotation({_without_variable_name(field): user for field, user in edits.items()}, release)
     annotations = {**record.annotations, EDITS_ANNOTATION: text}
     # The manifest must stay valid, also after `compose stop` and `compose up` have added one annotation each.
     fits = len(text) <= ANNOTATION_LENGTH_MAX and len(annotations) + 2 <= ANNOTATIONS_MAX
     return replace(record, annotations=annotations) if edits and fits else record
+
+
+def _find_matching_release(view: View, record: WorkloadRecord) -> int:
+    """Return the number of the newest release if the service still matches that release, and 0 otherwise."""
+    project = find_project(view, record.namespace)
+    number = project.releases[-1].number if project is not None else 0
+    released = _find_released(view, record, number)
+    return number if released is not None and not _list_changed_fields(released, record) else 0
+
+
+def _find_released(view: View, record: WorkloadRecord, number: int) -> WorkloadRecord | None:
+    release = find_release(view, record.namespace, number) if number > 0 else None
+    return next((service for service in release.services if service.name == record.name), None) if release else None
 
 
 def _list_changed_fields(before: WorkloadRecord, after: WorkloadRecord) -> set[str]:
@@ -70,17 +90,18 @@ def _without_variable_name(field: str) -> str:
     return "env" if field.startswith("env.") else field
 
 
-def _format_edits(edits: Edits) -> str:
+def _format_annotation(edits: Edits, release: int) -> str:
     fields_by_user: dict[str, list[str]] = {}
     for field, user in sorted(edits.items()):
         fields_by_user.setdefault(user, []).append(field)
-    return json.dumps(fields_by_user)
+    return json.dumps({"release": release, "fields": fields_by_user})
 
 
-def _read_edits(record: WorkloadRecord) -> Edits:
-    """Parse the annotation. Users can change it in a manifest, so an invalid value is ignored."""
+def _read_annotation(record: WorkloadRecord) -> tuple[Edits, int]:
+    """Return the edits and the release. Users can change the annotation, so an invalid value is ignored."""
     try:
-        fields_by_user = json.loads(record.annotations.get(EDITS_ANNOTATION, "{}"))
-        return {str(field): user for user, fields in fields_by_user.items() for field in fields}
-    except (ValueError, TypeError, AttributeError, RecursionError):
-        return {}
+        document = json.loads(record.annotations[EDITS_ANNOTATION])
+        edits = {str(field): user for user, fields in document["fields"].items() for field in fields}
+        return edits, int(document["release"])
+    except (KeyError, ValueError, TypeError, AttributeError, OverflowError, RecursionError):
+        return {}, 0

@@ -17,9 +17,11 @@ from cloudless.coordinator.api.compose_deploy import project_store
 from cloudless.coordinator.api.compose_deploy.values import PLACEHOLDER_HINT, ValuePlanner
 from cloudless.coordinator.api.compose_plan.observation import list_outdated, observe_volumes
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.plan_preview import list_overwritten_edits
 from cloudless.coordinator.api.releases.transactions import add_history, fits, merge
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.workers.manifest_cache import Manifests
+from cloudless.core.artifacts.pinned_versions import list_pins
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.metadata import build_deployment_record, merge_records, record_removal
 from cloudless.core.compose.plan.steps import ApplyMode
@@ -50,7 +52,7 @@ from cloudless.core.state.pending_view import with_pending_writes
 from cloudless.core.state.releases import find_project
 from cloudless.errors import Conflict, Denied, InvalidSpec, TooLarge
 from cloudless.rpc.compose_startup import build_startup
-from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, ComposeStartup
+from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, ComposeStartup, ConsoleEdit
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,10 +113,18 @@ class Deployment:
                 "the next deployment from the checkout would overwrite your changes"
             )
         confirmations += describe_detached_data(self.volumes, self._applied.values())
-        return confirmations + self.values.confirmations
+        return [*confirmations, *self.values.confirmations, *self._submission.contents.confirmations]
+
+    def list_overwritten_edits(self, name: str) -> list[ConsoleEdit]:
+        """Return the edits that a workload loses, even if the deployment itself is recorded as an edit."""
+        existing, after = self._view.workloads.get((self._namespace, name)), self._applied.get(name)
+        if existing is None or after is None:
+            return []
+        annotations = {key: value for key, value in after.annotations.items() if key != EDITS_ANNOTATION}
+        return list_overwritten_edits(self._view, existing.record, replace(after, annotations=annotations))
 
     def compute_token(self) -> str:
-        """Return a digest of the state and the files that the plan depends on. It does not depend on secret values."""
+        """Return a digest of the state and the files that the plan depends on. It contains no secret values."""
         view, namespace, submission = self._view, self._namespace, self._submission
         names = sorted(workload.record.name for workload in self.observed.services.values())
         stored = (entry for kind in (Kind.SECRET, Kind.CONFIG) for entry in list_secrets(view, namespace, kind))
@@ -122,7 +132,7 @@ class Deployment:
             [(name, view.workloads[namespace, name].mod_revision) for name in names],
             [(entry.record.name, entry.newest.number, entry.newest.id) for entry in stored],
             [orphan.record.uid for orphan in self._removals],
-            sorted(self._applied),
+            {name: [pin.digest for pin in list_pins(record.spec)] for name, record in self._applied.items()},
             self.values.written,
             self.list_confirmations(),
             submission.contents.compose_file,

@@ -148,7 +148,7 @@ class ComposeDeployHandler:
         deployment.build_transaction()
         response.plan_token = deployment.compute_token()
         response.confirmations.extend(map(escape_controls, deployment.list_confirmations()))
-        response.plan.warnings.extend(converted.warnings)
+        response.plan.warnings.extend((*submission.contents.warnings, *converted.warnings))
         response.plan.notes.extend((*converted.notes, *describe_adoptions(deployment.volumes)))
         response.plan.notes.extend(
             f"image {requirement.name} is not built or pulled; the copy that was pushed to the cluster is used"
@@ -160,7 +160,11 @@ class ComposeDeployHandler:
             for requirement in converted.requirements
             if (requirement.kind, requirement.name) in deployment.values.written
         ]
+        edits = {manifest.name: deployment.list_overwritten_edits(manifest.name) for manifest in deployment.manifests}
         plans = dict(zip(converted.manifests, await self._preview(deployment), strict=True))
+        for plan in plans.values():
+            plan.ClearField("overwritten_edits")
+            plan.overwritten_edits.extend(edits[plan.name])
         add_services(response.plan, converted, desired, deployment.observed, plans, written, deployment.outdated)
         return ()
 

@@ -80,7 +80,8 @@ class ComposeRemovalHandler:
         if not request.delete_source or observed.services or not record.name:
             return WriteDecision(None, {})
         change = merge(self._plan_cleanup(view, namespace, record), guard)
-        return WriteDecision(change if change.keys() else None, {})
+        # If the store is full, the metadata keeps the names of the deleted volumes.
+        return WriteDecision(change if change.keys() else None, {}, replace(change, puts=()))
 
     def _plan_cleanup(self, view: View, namespace: str, record: ProjectRecord) -> Change:
         remaining = set(map(strip_slot, _map_volume_ids(view, namespace)))

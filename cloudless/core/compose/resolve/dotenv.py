@@ -86,6 +86,12 @@ def read_raw(text: str, file: str, environment: Mapping[str, str], findings: Dia
     return nodes
 
 
+def read_templates(text: str) -> dict[str, str]:
+    """Return the value of each variable in a dotenv file before interpolation."""
+    entries = _list_entries(_normalize_newlines(text), "", Diagnostics())
+    return {name: template for _, name, template, _ in entries if template}
+
+
 def replace_values(text: str, names: Collection[str], replacement: str) -> str:
     """Replace the values of the given variables in a dotenv file. All other text is preserved."""
     text = _normalize_newlines(text)

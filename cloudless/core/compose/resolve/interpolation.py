@@ -76,6 +76,11 @@ def interpolate_string(
         return None
 
 
+def list_references(text: str) -> set[str]:
+    """Return the names of the variables that a text refers to."""
+    return {name for match in _DOLLAR.finditer(text) if (name := match["bare"] or match["name"])}
+
+
 def _substitute(text: str, variables: Mapping[str, str], warn: Callable[[str], None], depth: int) -> str:
     if not depth:
         raise ValueError(f"variables are nested more than {DEPTH_MAX} levels deep; reduce the nesting")

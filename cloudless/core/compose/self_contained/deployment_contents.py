@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.inventory import Inventory, list_contents
@@ -18,7 +18,11 @@ from cloudless.core.compose.self_contained.inputs_and_outputs import (
     SubmittedValue,
 )
 from cloudless.core.compose.self_contained.requirements import read_value
-from cloudless.core.compose.self_contained.stored_source import redact_files
+from cloudless.core.compose.self_contained.stored_source import (
+    describe_remaining_secrets,
+    map_secret_values,
+    redact_files,
+)
 from cloudless.core.compose.self_contained.virtual_directory import VirtualDirectory
 from cloudless.core.keys import Kind
 
@@ -38,7 +42,27 @@ def build_contents(
     secrets = [secret.text for secret in conversion.prerequisites.secrets.values()]
     files = submitted.files
     compose_file, env_file = redact_files(files[MAIN_FILE].decode(), files[ENV_FILE].decode(), project, secrets)
-    return DeploymentContents(values=values, images=list_images(project), compose_file=compose_file, env_file=env_file)
+    secret_values = map_secret_values(files[ENV_FILE].decode(), project)
+    return DeploymentContents(
+        values=values,
+        images=list_images(project),
+        compose_file=compose_file,
+        env_file=env_file,
+        confirmations=tuple(describe_remaining_secrets({MAIN_FILE: compose_file, ENV_FILE: env_file}, secret_values)),
+        warnings=tuple(_describe_plaintext_uses(conversion, values, secret_values)),
+    )
+
+
+def _describe_plaintext_uses(
+    conversion: Conversion, values: Sequence[SubmittedValue], secret_values: Mapping[str, str]
+) -> Iterator[str]:
+    """Find the secrets that also reach a config or a service's environment, for example through `env_file: .env`."""
+    texts = {f"config {entry.name}": entry.value.decode() for entry in values if not entry.is_secret}
+    for service, manifest in conversion.manifests.items():
+        texts[f"the environment of service {service}"] = "\0".join(map(str, manifest["spec"].get("env", {}).values()))
+    for subject, text in texts.items():
+        if names := ", ".join(name for name, value in secret_values.items() if value in text):
+            yield f"{subject} contains the secret value of {names} in plaintext, so viewers may be able to read it"
 
 
 def find_local_dependencies(project: Project, conversion: Conversion, inventory: Inventory) -> Iterator[SourceProblem]:

@@ -92,12 +92,18 @@ class SubmittedValue:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeploymentContents:
-    """What a deployment stores in addition to the workloads. The two files contain no values of secrets."""
+    """What a deployment stores in addition to the workloads.
+
+    The secrets in the two files are redacted. `confirmations` describes the copies of secrets that remain in the files,
+    and `warnings` describes the copies in services and configs.
+    """
 
     values: tuple[SubmittedValue, ...]
     images: Mapping[str, str]
     compose_file: str = field(repr=False)
     env_file: str = field(repr=False)
+    confirmations: tuple[str, ...]
+    warnings: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -21,11 +21,12 @@ from cloudless.core import keys
 from cloudless.core.compose.project_record import RECORD_CONFIG, encode_record
 from cloudless.core.compose.self_contained.conversion import convert_submitted
 from cloudless.core.identity.authorization import Caller
-from cloudless.core.model import ClusterRecord, VolumeRecord
+from cloudless.core.model import ArtifactHolder, ArtifactRecord, ArtifactVersion, ClusterRecord, VolumeRecord
 from cloudless.core.secrets import find_secret
 from cloudless.rpc.v1 import compose_pb2 as pb
 from cloudless.rpc.v1.secret_pb2 import SetConfigRequest, SetSecretRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, ScaleWorkloadRequest
+from tests.harness.builders import build_node
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context, serving
 
 
@@ -81,6 +82,13 @@ class Shop:
 
     async def add_volume(self, name):
         await self.put(keys.volume("shop", name), VolumeRecord(namespace="shop", name=name, id=name, node_id="n1"))
+
+    async def push(self, kind, name, digest):
+        await self.put(keys.node_info("n1"), node := replace(build_node("n1"), executors=("docker",)))
+        await self.service.cluster.set_reachable("n1", True)
+        version = ArtifactVersion(digest=digest, holders=(ArtifactHolder(node_id="n1", agent_id=node.agent_id),))
+        record = ArtifactRecord(namespace="shop", kind=kind, name=name, versions=(version,))
+        await self.put(keys.artifact("shop", kind.value, name), record)
 
     async def set_secret(self, name, value):
         request = SetSecretRequest(namespace="shop", name=name, value=value)

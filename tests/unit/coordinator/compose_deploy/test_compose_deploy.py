@@ -241,6 +241,8 @@ async def test_a_paste_over_a_checkout_keeps_its_name_and_claims_and_counts_as_a
     await shop.deploy(SHOP, ENV + "TAG=2")
     assert "image" in shop["web"].annotations[EDITS_ANNOTATION]
     assert list_actions(await shop.plan(SHOP, ENV + "TAG=2"))["web"] == "unchanged"
+    services = (await shop.plan(SHOP, ENV)).plan.services
+    assert [edit.field for service in services for edit in service.plan.overwritten_edits] == ["image"]
     await shop.change_metadata(bind_mounts=BindMounts(node="n1", directory="/src/shop", home="/root"))
     assert "bind mounts" in (await shop.plan(SHOP, ENV)).plan.problems[0].message
 

@@ -145,6 +145,18 @@ async def test_a_plan_reports_only_the_edits_that_the_file_does_not_contain(tmp_
 
 
 @virtually
+async def test_an_edit_that_was_undone_is_not_reported(tmp_path):
+    async with deploy(tmp_path) as shop:
+        await edit(shop, set_env={"A": "3"}, replicas=2)
+        await edit(shop, set_env={"A": "2"})
+        updated_file = build_manifest("web", env={**ENV, "A": "4"})
+        assert await list_overwritten(shop, updated_file) == {"replicas": "ann"}
+        await shop.up(updated_file)
+        await edit(shop, set_env={"A": "2"})
+        assert await list_overwritten(shop, updated_file) == {"env.A": "ann"}
+
+
+@virtually
 async def test_deploying_a_file_that_contains_the_edit_restarts_nothing(tmp_path):
     async with deploy(tmp_path) as shop:
         edited = await edit(shop, set_env={"A": "3"})
@@ -177,7 +189,7 @@ async def test_many_edits_keep_the_manifest_valid(tmp_path):
         assert await list_overwritten(shop) == {"env": "ann"}
 
 
-@pytest.mark.parametrize("text", ["", "[]", '{"ann": 1}', "[" * 4000], ids=["empty", "list", "number", "nested"])
+@pytest.mark.parametrize("text", ["", "[]", '{"fields": 1}', "[" * 4000], ids=["empty", "list", "number", "nested"])
 @virtually
 async def test_an_invalid_annotation_is_ignored(tmp_path, text):
     manifest = build_manifest("web")
