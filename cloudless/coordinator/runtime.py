@@ -153,6 +153,7 @@ class Coordinator:
             on_ci_use=self._record_ci_use,
             auth_disabled=not self._credentials.api,
             read_manifests=self._manifests.read,
+            get_staleness_s=lambda: self._components.replica.staleness_s if self._components else float("inf"),
         )
         await self._listen_http(stack, authorizer)
         await self._start_dns_server(stack)

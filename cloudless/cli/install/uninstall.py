@@ -136,7 +136,8 @@ def _sign_out(context: Context, previous: str) -> None:
             client.call(REVOKE_IDENTITY, request)
     except Denied:
         click.echo(
-            f"user {person} (context {name}) was not signed out, because this user is the cluster's only admin",
+            f"user {person} (context {name}) was not signed out, because this user is the cluster's only admin "
+            "with a certificate",
             err=True,
         )
     except CloudlessError as error:

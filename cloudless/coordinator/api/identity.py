@@ -10,13 +10,14 @@ any coordinator and still creates only one token.
 from __future__ import annotations
 
 import secrets
+from dataclasses import replace
 from typing import Any
 
 from cloudless.adapters.pki.certificate_authority import LEAF_LIFETIME_MAX_S, LEAF_LIFETIME_MIN_S
 from cloudless.coordinator.api.enrollment import build_authorities, parse_role, to_wire_role
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, serialize_request, with_puts
 from cloudless.coordinator.identity.ca_rotation import build_next_authorities
-from cloudless.coordinator.identity.caller import current_actor
+from cloudless.coordinator.identity.caller import current_actor, find_current_caller
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.core.identity.ca_rotation import find_issuing, find_rotations, plan_rotation, plan_rotation_start
 from cloudless.core.identity.credential_lifecycle import (
@@ -62,7 +63,7 @@ class IdentityAdmin:
         def decide(view: View) -> WriteDecision:
             event = self._access.event("TokenCreated", f"token/{token.id}", _describe_token(record))
             answer = {"id": token.id, "sealed": encrypted, "expires_at_ms": record.expires_at_ms}
-            return WriteDecision(with_puts(plan_token(view, record), event), answer)
+            return WriteDecision(with_puts(_plan_token(view, record), event), answer)
 
         written = await self._access.write(request.options, serialize_request(request), decide, context)
         answer = written.answer
@@ -185,6 +186,16 @@ class IdentityAdmin:
         if change is None:
             return WriteDecision(None, {})
         return WriteDecision(with_puts(change, self._access.event(kind, subject, message)), {})
+
+
+def _plan_token(view: View, record: TokenRecord) -> Change:
+    creator = find_current_caller()
+    if creator is None or not creator.session_id:
+        return plan_token(view, record)
+    from cloudless.core.identity.session_revocation import guard_token_creation
+
+    guard = guard_token_creation(view, record, creator.session_token)
+    return merge_changes(plan_token(view, replace(record, session_id=creator.session_id)), guard)
 
 
 def _check_rotation(request: pb.RotateCaRequest) -> list[AuthorityPurpose]:

@@ -21,9 +21,9 @@ from cloudless.coordinator.api.sign_in.sessions import SIGN_IN_PAGE
 from cloudless.coordinator.httpapi.allowed_origins import CLIENT_HEADER, require_same_origin
 from cloudless.coordinator.httpapi.sign_in_endpoints import SESSION_COOKIE, read_cookie, serve_sign_in
 from cloudless.core.identity.rate_limit import AttemptLimiter
-from cloudless.core.identity.sessions import find_by_token
+from cloudless.core.identity.sessions import find_by_token, get_session
 from cloudless.core.model import ConsoleSession
-from cloudless.core.network.console.publication import find_published_console
+from cloudless.core.network.console.publication import find_published_console, list_proxy_hosts
 from cloudless.core.state import View
 from cloudless.errors import NotFound, RateLimited, Unauthenticated
 
@@ -81,9 +81,7 @@ class PublicGateway:
         session = _find_session(sign_in, request)
         if session is None and self._refresh_limiter.take(request.caller.address, sign_in.clock.monotonic_s()):
             await sign_in.refresh_state()
-            session = _find_session(sign_in, request)
-        if session is None:
-            raise Unauthenticated("your session has expired or was revoked", hint="sign in again")
+        session = session or get_session(sign_in.view, token, sign_in.clock.wall_ms())
         return replace(request, caller=replace(request.caller, session_token=token, session_user=session.user))
 
     @contextmanager
@@ -116,9 +114,7 @@ def _require_published_host(view: View, request: HttpRequest) -> None:
 def _find_client_address(view: View, request: HttpRequest) -> str:
     """Return the address that the proxy reports, if the request comes from a host that may run the console's proxy."""
     peer = request.caller.address
-    console = find_published_console(view)
-    hosts = [node.host for node in console.nodes] if console else []
     with suppress(ValueError):
-        if ipaddress.ip_address(peer).is_loopback or peer in hosts:
+        if ipaddress.ip_address(peer).is_loopback or peer in list_proxy_hosts(view):
             return str(ipaddress.ip_address(request.headers[CLIENT_HEADER].partition("%")[0]))
     return peer

@@ -45,6 +45,8 @@ DenialCallback = Callable[[str, str, str, str], None]
 CERTIFICATE_KEY = "x509_pem_cert"
 SESSION_KEY = "console_session"
 """The key of a session token in a call's auth context. Only the HTTP API sets it."""
+SESSION_STALENESS_MAX_S = 30.0
+"""This limits how long a revoked session keeps its streams on a coordinator that is cut off from the quorum."""
 
 
 class Authorizer:
@@ -65,6 +67,7 @@ class Authorizer:
         auth_disabled: bool = False,
         clock: Clock | None = None,
         read_manifests: ReadManifests = parse_inline,
+        get_staleness_s: Callable[[], float] = lambda: 0.0,
     ) -> None:
         self._find_view, self._find_cluster_id, self._on_denied, self._auth_disabled = (
             find_view,
@@ -75,6 +78,7 @@ class Authorizer:
         self._on_ci_use = on_ci_use
         self._clock = clock or SystemClock()
         self._read_manifests = read_manifests
+        self._get_staleness_s = get_staleness_s
 
     def enter(self, method: str, context: Any) -> None:
         """Authenticate the caller and check that the caller may invoke the API method. Raises Unauthenticated or
@@ -163,10 +167,13 @@ class Authorizer:
         view = self._find_view()
         if view is None:
             raise Unavailable("this coordinator has not loaded the cluster state yet", hint="try again shortly")
-        result = authenticate_session(view, token, self._clock.wall_ms())
-        if isinstance(result, Forbidden):
-            raise Unauthenticated(result.reason, hint=result.hint)
-        return AuthenticatedCaller(result, None, session_id=parse_session_id(token), session_token=token)
+        if self._get_staleness_s() > SESSION_STALENESS_MAX_S:
+            raise Unavailable(
+                "this coordinator cannot verify your session, because it has lost contact with the quorum",
+                hint="try again shortly",
+            )
+        caller = authenticate_session(view, token, self._clock.wall_ms())
+        return AuthenticatedCaller(caller, None, session_id=parse_session_id(token), session_token=token)
 
     def _find_record(self, peer: Peer) -> IdentityRecord | None:
         """Return the caller's identity record. Return None if the record does not exist or the cluster state is not

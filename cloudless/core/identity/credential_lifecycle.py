@@ -16,6 +16,8 @@ from cloudless.core.state.cluster_view import Enrolment, Token, View
 from cloudless.errors import Conflict, Denied, NotFound, Problem
 
 TOKENS_MAX = 1_000
+TOKEN_REVOCATIONS_MAX = 100
+"""The number of tokens that one transaction revokes."""
 NAMES_MAX = 100
 DESCRIPTION_LENGTH_MAX = 200
 TOKEN_RETENTION_MS = 86_400_000
@@ -132,6 +134,12 @@ def plan_token(view: View, record: TokenRecord) -> Change:
     )
 
 
+def list_usable_tokens(view: View, now_ms: int) -> list[TokenRecord]:
+    """Return the join tokens that are not used up, expired or revoked."""
+    tokens = (entry.record for _, entry in sorted(view.tokens.items()))
+    return [token for token in tokens if token.uses_left and token.expires_at_ms > now_ms and not token.revoked_at_ms]
+
+
 def plan_token_revocation(view: View, token_id: str, now_ms: int) -> tuple[Token, Change | None]:
     """Plan the immediate revocation of a token. Raises NotFound."""
     token = view.tokens.get(token_id)
@@ -161,7 +169,8 @@ def plan_identity_revocation(
         raise NotFound(f"{kind} {name} is not enrolled", hint="run `cloudless identity list` to list the identities")
     if existing.record.revoked_at_ms:
         return existing, None
-    if list_certificate_admins(view) == [name] and existing.record.role is Role.ADMIN:
+    admin_guard = guard_remaining_admin(view, existing.record)
+    if admin_guard is None:
         raise Denied(
             f"cannot revoke {name}, who is the only admin with a certificate",
             hint="add another admin first; create a join token for the new admin with `cloudless token create "
@@ -170,7 +179,7 @@ def plan_identity_revocation(
     key = keys.identity(kind, name)
     change = Change(
         puts=(PutRecord(key, replace(existing.record, revoked_at_ms=now_ms, revoked_reason=reason)),),
-        preconditions=(Precondition(key, existing.mod_revision),),
+        preconditions=(Precondition(key, existing.mod_revision), *admin_guard),
         reason=f"revoke {kind}/{name}: {reason or 'no reason given'}",
     )
     return existing, change
@@ -225,10 +234,19 @@ def plan_identity_reap(view: View, now_ms: int) -> tuple[Change, ...]:
     return tuple(changes)
 
 
-def list_certificate_admins(view: View) -> list[str]:
-    """Return the admins who keep their access if the console is unpublished or their sessions expire."""
-    return [
-        name
-        for (_, name), entry in sorted(view.identities.items())
-        if entry.record.role is Role.ADMIN and not entry.record.revoked_at_ms and not entry.record.console_only
-    ]
+def guard_remaining_admin(view: View, removed: IdentityRecord) -> tuple[Precondition, ...] | None:
+    """Return the preconditions for revoking or demoting an identity, or None for the last admin with a certificate.
+
+    The preconditions prevent two concurrent requests from removing the last two of these admins.
+    """
+    if not _is_certificate_admin(removed):
+        return ()
+    for (kind, name), entry in sorted(view.identities.items()):
+        if name != removed.name and _is_certificate_admin(entry.record):
+            return (Precondition(keys.identity(kind, name), entry.mod_revision),)
+    return None
+
+
+def _is_certificate_admin(record: IdentityRecord) -> bool:
+    """Return whether the identity is an admin who keeps access if the console is unpublished."""
+    return record.role is Role.ADMIN and not record.revoked_at_ms and not record.console_only

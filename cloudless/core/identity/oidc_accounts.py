@@ -12,7 +12,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from cloudless.core import keys
-from cloudless.core.identity.session_lifecycle import CLEANUP_BATCH_SIZE, plan_session_deletion
+from cloudless.core.identity.session_lifecycle import CLEANUP_BATCH_SIZE
+from cloudless.core.identity.session_revocation import Revocation, plan_revocation
 from cloudless.core.identity.sessions import find_user, list_sessions
 from cloudless.core.model import IdentityRecord, OidcAccount
 from cloudless.core.plan import Change, Precondition, PutRecord, merge_changes
@@ -89,14 +90,15 @@ def plan_account_assignment(view: View, account_id: str, user: IdentityRecord) -
     return plan_account(view, replace(account, user=user.name, user_enrolled_at_ms=user.enrolled_at_ms))
 
 
-def plan_account_deletion(view: View, account: OidcAccount) -> Change:
+def plan_account_deletion(view: View, account: OidcAccount, now_ms: int) -> Revocation:
     deletion = Change(
         deletes=(keys.oidc_account(account.id),),
         preconditions=(_require_unchanged(view, account.id),),
         reason=f"delete OIDC account {account.id}",
     )
     sessions = [session for session in list_sessions(view) if session.account_id == account.id]
-    return merge_changes(deletion, plan_session_deletion(view, sessions))
+    revocation = plan_revocation(view, sessions, now_ms)
+    return replace(revocation, change=merge_changes(deletion, revocation.change))
 
 
 def _require_unchanged(view: View, account_id: str) -> Precondition:

@@ -1,4 +1,4 @@
-"""Plan the creation, activation and revocation of console sessions.
+"""Plan the creation, activation and deletion of console sessions.
 
 A one-time link is a pending session. Using the link replaces its token in one conditional write, so only one browser
 can use it. Each new session also deletes invalid sessions, so no controller is needed to bound their number.
@@ -19,7 +19,7 @@ from cloudless.core.identity.sessions import (
     parse_session_id,
 )
 from cloudless.core.model import ConsoleSession, IdentityRecord
-from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.plan import Change, Precondition, PutRecord, merge_changes
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import Conflict, Unauthenticated
 
@@ -30,7 +30,8 @@ OIDC_SESSION_TTL_S = 12 * 3_600
 """This limits how long a user keeps access after the provider has disabled the user's account."""
 SESSIONS_MAX = 2_000
 SESSIONS_PER_USER_MAX = 20
-LINKS_PER_SESSION_MAX = 50
+LINKS_PER_CREATOR_MAX = 100
+"""This limits the links from all sessions of one user, so that a revocation fits in one transaction."""
 CLEANUP_BATCH_SIZE = 30
 
 
@@ -69,12 +70,13 @@ def plan_session(view: View, session: ConsoleSession) -> Change:
     for existing in list_sessions(view):
         (valid if is_valid(view, existing, session.created_at_ms) else invalid).append(existing)
     deleted = [*invalid[:CLEANUP_BATCH_SIZE], *_select_evictions(valid, session)]
-    return Change(
+    change = Change(
         puts=(PutRecord(keys.console_session(session.id), session),),
         deletes=tuple(keys.console_session(existing.id) for existing in deleted),
         preconditions=tuple(_require_unchanged(view, record.id) for record in (session, *deleted)),
         reason=f"create session {session.id} of user {session.user}",
     )
+    return merge_changes(change, touch_session(view, session.parent_id)) if session.parent_id else change
 
 
 def _select_evictions(valid: list[ConsoleSession], session: ConsoleSession) -> list[ConsoleSession]:
@@ -83,8 +85,9 @@ def _select_evictions(valid: list[ConsoleSession], session: ConsoleSession) -> l
     hint = "revoke the sessions and links that are no longer needed"
     if evicted and depends_on_parent(session):  # the oldest session may be the parent
         raise Conflict(f"user {session.user} has reached the limit of {SESSIONS_PER_USER_MAX} sessions", hint=hint)
-    if session.parent_id and len(_select_links_of(valid, session.parent_id)) >= LINKS_PER_SESSION_MAX:
-        raise Conflict(f"your session has reached the limit of {LINKS_PER_SESSION_MAX} unused links", hint=hint)
+    links = [link for link in valid if link.pending and link.parent_id and link.created_by == session.created_by]
+    if session.parent_id and len(links) >= LINKS_PER_CREATOR_MAX:
+        raise Conflict(f"you have reached the limit of {LINKS_PER_CREATOR_MAX} unused links", hint=hint)
     if len(valid) - len(evicted) >= SESSIONS_MAX:
         raise Conflict(f"the cluster has reached the limit of {SESSIONS_MAX} sessions", hint=hint)
     return evicted
@@ -114,18 +117,8 @@ def plan_activation(view: View, session: ConsoleSession) -> Change:
     )
 
 
-def plan_sign_out(view: View, session: ConsoleSession) -> Change:
-    """Plan to delete a session. The links that it created for other users stay valid."""
-    return plan_session_deletion(view, [session])
-
-
-def plan_session_revocation(view: View, session: ConsoleSession, now_ms: int) -> Change:
-    """Plan to delete a session that may have been stolen, and the unused links that it created."""
-    links = [link for link in _select_links_of(list_sessions(view), session.id) if link.expires_at_ms > now_ms]
-    return plan_session_deletion(view, [session, *links])
-
-
 def plan_session_deletion(view: View, sessions: list[ConsoleSession]) -> Change:
+    """Plan to delete sessions. Their join tokens and their links for other users stay valid."""
     return Change(
         deletes=tuple(keys.console_session(session.id) for session in sessions),
         preconditions=tuple(_require_unchanged(view, session.id) for session in sessions),
@@ -133,8 +126,9 @@ def plan_session_deletion(view: View, sessions: list[ConsoleSession]) -> Change:
     )
 
 
-def _select_links_of(sessions: list[ConsoleSession], parent_id: str) -> list[ConsoleSession]:
-    return [session for session in sessions if session.pending and session.parent_id == parent_id]
+def touch_session(view: View, session_id: str) -> Change:
+    """Make the creation of a link or join token conflict with a concurrent revocation of the creator's session."""
+    return Change(touches=(keys.console_session(session_id),), preconditions=(_require_unchanged(view, session_id),))
 
 
 def _require_unchanged(view: View, session_id: str) -> Precondition:

@@ -11,11 +11,12 @@ from __future__ import annotations
 import hashlib
 import hmac
 
-from cloudless.core.identity.authorization import Caller, Forbidden
+from cloudless.core.identity.authorization import Caller
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.keys import Kind
 from cloudless.core.model import ConsoleSession, IdentityRecord, OidcProvider, PublishedConsole, Role
 from cloudless.core.state.cluster_view import View
+from cloudless.errors import Unauthenticated
 
 LEVEL = "0.11"
 
@@ -88,9 +89,15 @@ def find_by_token(view: View, token: str, now_ms: int, *, pending: bool = False)
     return session if is_valid(view, session, now_ms) else None
 
 
-def authenticate_session(view: View, token: str, now_ms: int) -> Caller | Forbidden:
+def get_session(view: View, token: str, now_ms: int) -> ConsoleSession:
+    """Return the valid session for a token. Raises Unauthenticated."""
     session = find_by_token(view, token, now_ms)
-    user = find_user(view, session.user) if session is not None else None
-    if user is None:
-        return Forbidden("your session has expired or was revoked", "sign in again", known=False)
+    if session is None:
+        raise Unauthenticated("your session has expired or was revoked", hint="sign in again")
+    return session
+
+
+def authenticate_session(view: View, token: str, now_ms: int) -> Caller:
+    """Return the user of a session, with the user's current permissions. Raises Unauthenticated."""
+    user = view.identities[IdentityKind.PERSON.value, get_session(view, token, now_ms).user].record
     return Caller(user.name, user.role, user.namespaces)

@@ -7,8 +7,10 @@ from dataclasses import dataclass, replace
 
 from cloudless.core import keys
 from cloudless.core.identity.credential_lifecycle import (
+    TOKEN_REVOCATIONS_MAX,
     check_token_lists,
-    list_certificate_admins,
+    guard_remaining_admin,
+    list_usable_tokens,
     plan_token_revocation,
 )
 from cloudless.core.identity.identity_uri import IdentityKind
@@ -19,7 +21,6 @@ from cloudless.core.state.cluster_view import View
 from cloudless.errors import AlreadyExists, Conflict, InvalidSpec, NotFound, Problem
 
 CONSOLE_USERS_MAX = 1_000
-TOKEN_REVOCATIONS_MAX = 50
 _KIND = IdentityKind.PERSON.value
 
 
@@ -104,20 +105,18 @@ def plan_role_change(view: View, name: str, grant: Grant, now_ms: int) -> Change
     change = _plan_put(view, replace(user, role=grant.role, namespaces=grant.namespaces))
     if user.role is not Role.ADMIN:
         return change
-    others = [admin for admin in list_certificate_admins(view) if admin != name]
-    if not others:
+    admin_guard = guard_remaining_admin(view, user)
+    if admin_guard is None:
         raise Conflict(
             f"cannot change the role of {name}, because no other admin has a certificate",
             hint="first enroll another admin with a token",
         )
-    keep_admin = Change(preconditions=(require_user_unchanged(view, others[0]),))
-    return merge_changes(change, keep_admin, *_plan_token_revocations(view, name, now_ms))
+    return merge_changes(change, Change(preconditions=admin_guard), *_plan_token_revocations(view, name, now_ms))
 
 
 def _plan_token_revocations(view: View, name: str, now_ms: int) -> list[Change]:
     """Revoke the join tokens with which a former admin could regain the admin role."""
-    tokens = (entry.record for _, entry in sorted(view.tokens.items()) if entry.record.created_by == f"{_KIND}/{name}")
-    usable = (token for token in tokens if token.uses_left and token.expires_at_ms > now_ms)
+    usable = (token for token in list_usable_tokens(view, now_ms) if token.created_by == f"{_KIND}/{name}")
     changes = [change for token in usable if (change := plan_token_revocation(view, token.id, now_ms)[1])]
     if len(changes) > TOKEN_REVOCATIONS_MAX:
         raise Conflict(f"user {name} has created {len(changes)} tokens that are still valid", hint="revoke them first")

@@ -99,6 +99,7 @@ class TokenRecord(Evolving):
     `secret_hash` is the hexadecimal SHA-256 hash of the ID and the secret. `names` restricts the names that can enroll
     to exact IDs or to prefixes that end in `*`. If it is empty, any name can enroll. `namespaces` is copied to a user's
     identity, and an empty tuple means all namespaces. `pin` identifies the CA that the token string refers to.
+    `session_id` is the console session that created the token, if any.
     """
 
     id: str
@@ -114,6 +115,7 @@ class TokenRecord(Evolving):
     revoked_at_ms: int = 0
     pin: str = ""
     description: str = ""
+    session_id: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

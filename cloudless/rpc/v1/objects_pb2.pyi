@@ -5158,6 +5158,7 @@ class TokenRecord(_message.Message):
     REVOKED_AT_MS_FIELD_NUMBER: _builtins.int
     PIN_FIELD_NUMBER: _builtins.int
     DESCRIPTION_FIELD_NUMBER: _builtins.int
+    SESSION_ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     secret_hash: _builtins.str
     """The hex-encoded SHA-256 of the secret. The secret itself is never stored."""
@@ -5170,6 +5171,8 @@ class TokenRecord(_message.Message):
     revoked_at_ms: _builtins.int
     pin: _builtins.str
     description: _builtins.str
+    session_id: _builtins.str
+    """The console session that created the token, if any."""
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -5190,10 +5193,11 @@ class TokenRecord(_message.Message):
         revoked_at_ms: _builtins.int = ...,
         pin: _builtins.str = ...,
         description: _builtins.str = ...,
+        session_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "created_by", b"created_by", "description", b"description", "expires_at_ms", b"expires_at_ms", "id", b"id", "names", b"names", "namespaces", b"namespaces", "pin", b"pin", "revoked_at_ms", b"revoked_at_ms", "role", b"role", "secret_hash", b"secret_hash", "uses_left", b"uses_left", "uses_total", b"uses_total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "created_by", b"created_by", "description", b"description", "expires_at_ms", b"expires_at_ms", "id", b"id", "names", b"names", "namespaces", b"namespaces", "pin", b"pin", "revoked_at_ms", b"revoked_at_ms", "role", b"role", "secret_hash", b"secret_hash", "session_id", b"session_id", "uses_left", b"uses_left", "uses_total", b"uses_total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

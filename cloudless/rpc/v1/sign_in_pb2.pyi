@@ -29,12 +29,15 @@ class CreateSignInLinkRequest(_message.Message):
     ROLE_FIELD_NUMBER: _builtins.int
     NAMESPACES_FIELD_NUMBER: _builtins.int
     TTL_S_FIELD_NUMBER: _builtins.int
+    IF_ABSENT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The user who signs in with the link. If empty, the link is for the caller."""
     role: _objects_pb2.Role.ValueType
     """Creates the user with this role. An existing user must already have this role and these namespaces."""
     ttl_s: _builtins.int
     """How long the link can be used, in seconds, up to 7 days. 0 selects the default of one hour."""
+    if_absent: _builtins.bool
+    """Reject the request if the user already exists, even with the same role and namespaces."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
@@ -49,10 +52,11 @@ class CreateSignInLinkRequest(_message.Message):
         role: _objects_pb2.Role.ValueType = ...,
         namespaces: _abc.Iterable[_builtins.str] | None = ...,
         ttl_s: _builtins.int = ...,
+        if_absent: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespaces", b"namespaces", "options", b"options", "role", b"role", "ttl_s", b"ttl_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["if_absent", b"if_absent", "name", b"name", "namespaces", b"namespaces", "options", b"options", "role", b"role", "ttl_s", b"ttl_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -102,6 +102,7 @@ class SignInServiceServicer:
 
     def RevokeSession(self, request, context):
         """Revoke a session or an unused link. Only admins can revoke the sessions of other users.
+        This also revokes the join tokens and unused links that the session created, but no CI credentials or users.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

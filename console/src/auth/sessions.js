@@ -23,7 +23,8 @@ function describeMethod({ method, pending, createdBy }) {
 function revoke({ id, user, pending, current }, onDone) {
   const sessionEffects = [
     `${current ? "This" : "That"} browser is signed out, and its open terminals and log streams are closed.`,
-    "The unused links that the session created stop working, as do the user's sessions that it created.",
+    "The tokens and unused links that the session created stop working, as do the user's sessions that it created.",
+    "If the session added users, hosts or CI credentials, they keep their access until an admin revokes them.",
   ];
   askToSend({
     title: `Revoke this ${pending ? "link" : "session"} of ${user}?`, verb: "Revoke", danger: true, onDone,

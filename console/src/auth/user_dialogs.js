@@ -43,7 +43,7 @@ export function inviteUser(onDone) {
   askForLink({
     title: "Invite a user", text: "This adds the user and creates a one-time link for you to send.",
     fields: [NAME_FIELD, ...buildRoleFields()],
-    toUser: (values) => ({ name: values.name, ...toGrant(values) }), onDone,
+    toUser: (values) => ({ name: values.name, ifAbsent: true, ...toGrant(values) }), onDone,
   });
 }
 
@@ -103,7 +103,10 @@ export function deleteAccount(account, onDone) {
   const effect = account.user ? `loses its sessions and can no longer sign in as ${account.user}` : "gets no access";
   askToSend({
     title: "Delete this account?", verb: "Delete account", danger: true, onDone,
-    text: `The account ${describeAccount(account)} ${effect}. If it signs in again, it is listed without a role.`,
+    text: [
+      `The account ${describeAccount(account)} ${effect}. If it signs in again, it is listed without a role.`,
+      ...(account.user ? ["The tokens and unused links that its current sessions created stop working."] : []),
+    ],
     request: () => ["DELETE", `/v1/console/oidc/accounts/${account.id}`],
   });
 }

@@ -36,7 +36,11 @@ def list_command() -> None:
 @accepts_yes
 @cluster_wide
 def revoke(ids: tuple[str, ...]) -> None:
-    """Revoke sessions or unused links. The open terminals and streams of the sessions are closed."""
+    """Revoke sessions or unused links. The open terminals and streams of the sessions are closed.
+
+    The join tokens and unused links that a session created stop working. The users and CI credentials that it
+    created keep their access; review them with `cloudless identity list`.
+    """
     from cloudless.cli.interaction.batch_errors import defer_errors
     from cloudless.cli.output.formats import show_done
     from cloudless.client.operations.sign_in import revoke_session

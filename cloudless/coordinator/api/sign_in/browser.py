@@ -97,7 +97,7 @@ class BrowserSignIn:
             if session is None:
                 return WriteDecision(None, {})
             event = self._build_event("SignedOut", session, f"signed out of session {session.id}")
-            return WriteDecision(with_puts(lifecycle.plan_sign_out(view, session), event), {})
+            return WriteDecision(with_puts(lifecycle.plan_session_deletion(view, [session]), event), {})
 
         await self._write(decide)
 

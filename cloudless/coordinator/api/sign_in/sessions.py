@@ -16,6 +16,7 @@ from cloudless.coordinator.identity.caller import (
     AuthenticatedCaller,
     current_actor,
     find_current_caller,
+    is_viewer,
     manages_identities,
 )
 from cloudless.core.identity.session_lifecycle import (
@@ -24,15 +25,15 @@ from cloudless.core.identity.session_lifecycle import (
     build_link,
     build_session,
     plan_session,
-    plan_session_revocation,
 )
-from cloudless.core.identity.sessions import LEVEL, find_by_token, find_session, find_user, is_valid, list_sessions
+from cloudless.core.identity.session_revocation import plan_revocation
+from cloudless.core.identity.sessions import LEVEL, find_session, find_user, get_session, is_valid, list_sessions
 from cloudless.core.identity.users import Grant, get_user, parse_grant, plan_user, require_user_unchanged
 from cloudless.core.model import ConsoleSession, IdentityRecord
 from cloudless.core.network.console.publication import find_console_origin
 from cloudless.core.plan import Change, merge_changes
 from cloudless.core.state import View
-from cloudless.errors import Conflict, Denied, InvalidSpec, NotFound, Problem, Unauthenticated
+from cloudless.errors import AlreadyExists, Conflict, Denied, InvalidSpec, NotFound, Problem
 from cloudless.rpc.v1 import sign_in_pb2 as pb
 
 SIGN_IN_PAGE = "/console/sign-in.html"
@@ -55,9 +56,14 @@ class SessionHandlers:
         def decide(view: View) -> WriteDecision:
             require_encryption(view, "sign-in links", LEVEL)
             now_ms = self._access.clock.wall_ms()
+            if request.if_absent and find_user(view, name) is not None:
+                raise AlreadyExists(
+                    f"user {name} already exists", hint="choose another name, or create a new link for that user"
+                )
             user, user_change = self._plan_user(view, name, grant, now_ms)
             session = build_session(view, user, token, now_ms, request.ttl_s or LINK_TTL_DEFAULT_S)
-            link = build_link(session, creator.caller.name, _find_parent(view, creator, now_ms))
+            parent = get_session(view, creator.session_token, now_ms) if creator.session_token else None
+            link = build_link(session, creator.caller.name, parent)
             event = self._access.event("SignInLinkCreated", f"person/{name}", f"created sign-in link {link.id}")
             url = f"{find_console_origin(view)}{SIGN_IN_PAGE}#token={token}"
             answer = {"id": link.id, "expires_at_ms": link.expires_at_ms, "session_limit_ms": link.limit_ms}
@@ -66,7 +72,8 @@ class SessionHandlers:
 
         # Another caller must not be able to obtain the link by repeating the request ID.
         content = f"{current_actor()}/{creator.session_id}/".encode() + serialize_request(request)
-        written = await self._access.write(request.options, content, decide, context, allow_low_space=True)
+        # The reserved space is for the users who can free space.
+        written = await self._access.write(request.options, content, decide, context, allow_low_space=not is_viewer())
         answer = written.answer | {"url": decrypt_token(self._issuer, written.answer["url"])}
         return pb.CreateSignInLinkResponse(header=self._access.header(written.revision), user=name, **answer)
 
@@ -89,9 +96,10 @@ class SessionHandlers:
             session = find_session(view, request.id)
             if session is None or not _may_manage(session):
                 raise NotFound(f"session {request.id[:16]!r} does not exist", hint="it may already have been revoked")
-            change = plan_session_revocation(view, session, self._access.clock.wall_ms())
-            event = self._access.event("SessionRevoked", f"person/{session.user}", f"revoked session {session.id}")
-            return WriteDecision(with_puts(change, event), {})
+            revocation = plan_revocation(view, [session], self._access.clock.wall_ms())
+            message = revocation.describe(f"revoked session {session.id}")
+            event = self._access.event("SessionRevoked", f"person/{session.user}", message)
+            return WriteDecision(with_puts(revocation.change, event), {})
 
         content = serialize_request(request)
         written = await self._access.write(request.options, content, decide, context, allow_low_space=True)
@@ -110,13 +118,6 @@ def _authorize_link(request: pb.CreateSignInLinkRequest) -> AuthenticatedCaller:
             hint="omit the name and the role to create a link for yourself",
         )
     return creator
-
-
-def _find_parent(view: View, creator: AuthenticatedCaller, now_ms: int) -> ConsoleSession | None:
-    parent = find_by_token(view, creator.session_token, now_ms)
-    if creator.session_token and parent is None:
-        raise Unauthenticated("your session has expired or was revoked", hint="sign in again")
-    return parent
 
 
 def _may_manage(session: ConsoleSession) -> bool:

@@ -76,8 +76,10 @@ class UserHandlers:
         def decide(view: View) -> WriteDecision:
             account = get_account(view, request.id)
             subject = f"person/{account.user}" if account.user else "cluster"
-            event = self._access.event("OidcAccountDeleted", subject, f"deleted OIDC account {account.id}")
-            return WriteDecision(with_puts(plan_account_deletion(view, account), event), {})
+            revocation = plan_account_deletion(view, account, self._access.clock.wall_ms())
+            message = revocation.describe(f"deleted OIDC account {account.id}")
+            event = self._access.event("OidcAccountDeleted", subject, message)
+            return WriteDecision(with_puts(revocation.change, event), {})
 
         content = serialize_request(request)
         written = await self._access.write(request.options, content, decide, context, allow_low_space=True)

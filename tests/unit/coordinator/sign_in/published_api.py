@@ -55,6 +55,9 @@ class Client:
     async def create_link(self, **fields):
         return (await self.call("POST", "/v1/console/links", fields))["url"].partition("#token=")[2]
 
+    async def create_token(self):
+        return (await self.call("POST", "/v1/tokens", {"role": "ROLE_ADMIN"}))["id"]
+
     async def is_signed_in(self):
         return {200: True, 401: False}[(await self.send("GET", "/v1/whoami")).status]
 
@@ -82,7 +85,10 @@ class Client:
 class Site:
     def __init__(self, service):
         self.service, self.view = service, service.view
-        self.authorizer = Authorizer(lambda: self.view, lambda: CLUSTER_ID, clock=service.clock)
+        self.staleness_s = 0.0
+        self.authorizer = Authorizer(
+            lambda: self.view, lambda: CLUSTER_ID, clock=service.clock, get_staleness_s=lambda: self.staleness_s
+        )
         self.restart()
 
     def restart(self):
@@ -127,6 +133,9 @@ class Site:
 
     async def sign_in(self, name="ana", role="ROLE_OPERATOR", **fields):
         return await self.use_link(await self.admin.create_link(name=name, role=role, **fields))
+
+    async def list_tokens(self):
+        return {token["id"] for token in (await self.admin.call("GET", "/v1/tokens")).get("tokens", ())}
 
     def advance(self, seconds):
         self.service.clock.ahead_ms += seconds * 1000

@@ -1,5 +1,6 @@
 """Single sign-on against a scripted provider, which can return tokens that a real provider would never issue."""
 
+import ssl
 import time
 from urllib.parse import parse_qsl, urlsplit
 
@@ -11,6 +12,7 @@ from joserfc import jwt
 from joserfc.jwk import ECKey
 
 from cloudless.adapters.pki.encryption import ClusterKey
+from cloudless.adapters.pki.server_certificates import build_root, new_key_pem, sign_host
 from cloudless.coordinator.api.sign_in.browser import ATTEMPT_TTL_S
 from cloudless.coordinator.identity.secret_encryption import plan_secret_reencryption
 from cloudless.core.identity import oidc_accounts
@@ -40,7 +42,7 @@ class Provider:
         return web.json_response({"issuer": self.issuer, **endpoints, **supported})
 
     def _issue(self, form):
-        assert form["client_secret"] == SECRET
+        assert (form["client_id"], form.get("client_secret")) == ("console", self.secret or None)
         assert create_s256_code_challenge(form["code_verifier"]) == self.query["code_challenge"]
         now = int(time.time())
         claims = {"iss": self.issuer, "sub": "1", "aud": "console", "iat": now, "exp": now + 600, "email": "a@b.test"}
@@ -49,10 +51,10 @@ class Provider:
         )
         return {"access_token": "access", "token_type": "Bearer", "id_token": token}
 
-    async def configure(self, path=""):
-        self.issuer = self.url + path
-        settings = {"issuer": self.issuer, "clientId": "console", "clientSecret": SECRET}
-        await self.site.admin.call("PUT", SETTINGS, settings)
+    async def configure(self, path="", secret=SECRET, *, status=200):
+        self.issuer, self.secret = self.url + path, secret
+        settings = {"issuer": self.issuer, "clientId": "console", "clientSecret": secret}
+        return await self.site.admin.call("PUT", SETTINGS, settings, status=status)
 
     async def start(self, browser):
         self.query = dict(parse_qsl(urlsplit((await browser.call("POST", "/auth/oidc/start"))["url"]).query))
@@ -163,3 +165,39 @@ async def test_a_wrong_issuer_keeps_the_previous_settings(site, provider):
         problem = await site.admin.call("PUT", SETTINGS, {"issuer": issuer, "clientId": "console"}, status=400)
         assert reason in problem["detail"]
     await provider.sign_in()
+
+
+async def test_a_public_client_sends_no_secret(provider):
+    await provider.configure(secret="")
+    await provider.add_user()
+
+
+async def test_an_https_provider_must_have_a_trusted_certificate(site, tmp_path, monkeypatch):
+    key, root_key, now_ms = new_key_pem(), new_key_pem(), int(time.time() * 1000)
+    root, root_file, server_file = build_root(root_key, now_ms), tmp_path / "root.pem", tmp_path / "server.pem"
+    root_file.write_text(root)
+    server_file.write_text(sign_host("127.0.0.1", key, root, root_key, now_ms).pem + key.decode())
+    tls, provider = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), Provider(site)
+    tls.load_cert_chain(server_file)
+    server = RawTestServer(provider.handle)
+    await server.start_server(ssl=tls)
+    async with server:
+        provider.url = f"https://127.0.0.1:{server.port}"
+        assert "could not be verified" in (await provider.configure(status=400))["detail"]
+        monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(root_file))
+        await provider.configure()
+        browser, _ = await provider.add_user()
+        callback = await provider.start(browser)
+        monkeypatch.delenv("REQUESTS_CA_BUNDLE")
+        problem = await browser.call("POST", "/auth/oidc/finish", callback, status=503)
+        assert "could not be verified" in problem["detail"]
+
+
+async def test_deleting_an_account_revokes_the_tokens_and_invitations_of_its_sessions(site, provider):
+    ana, account_id = await provider.add_user()
+    await site.admin.call("PUT", "/v1/console/users/ana", {"role": "ROLE_ADMIN"})
+    await ana.create_token()
+    invitation = await ana.create_link(name="root")
+    await site.admin.call("DELETE", f"{SETTINGS}/accounts/{account_id}")
+    assert not await site.list_tokens()
+    await site.use_link(invitation, status=401)

@@ -1,13 +1,14 @@
 """One-time links and sessions grant no more access, and no longer access, than their creator has."""
 
 import asyncio
+from unittest.mock import Mock
 
 import pytest
 
 from cloudless.adapters.pki.csr import build_csr, new_key
 from cloudless.core.identity.session_lifecycle import LINK_SESSION_TTL_S, LINK_TTL_DEFAULT_S, SESSIONS_PER_USER_MAX
 from cloudless.core.identity.sessions import list_sessions
-from cloudless.errors import Denied, Unauthenticated, Unavailable
+from cloudless.errors import Denied, NoSpace, Unauthenticated, Unavailable
 from cloudless.offline.member_rebuild import invalidate_outdated_records
 from cloudless.rpc.v1.workload_pb2 import ListWorkloadsRequest
 from tests.unit.coordinator.sign_in.published_api import Client
@@ -174,3 +175,17 @@ async def test_invalid_requests_and_an_unfinished_upgrade_store_nothing(site):
     await site.set_level("0.10")
     await site.admin.call("POST", LINKS, {}, status=409)
     assert not list_sessions(site.view)
+
+
+async def test_an_invitation_for_a_new_user_never_signs_in_as_an_existing_user(site):
+    invitation = {"name": "ana", "role": "ROLE_VIEWER", "ifAbsent": True}
+    for _ in range(2):
+        await site.admin.call("POST", LINKS, invitation, {"idempotency-key": "once"})
+    await site.admin.call("POST", LINKS, invitation, status=409)
+
+
+async def test_a_viewer_cannot_fill_the_reserved_space_with_links(site, monkeypatch):
+    viewer = await site.sign_in(role="ROLE_VIEWER")
+    monkeypatch.setattr(site.service.access, "_require_space", Mock(side_effect=NoSpace("the store is almost full")))
+    assert "almost full" in (await viewer.send("POST", LINKS, {})).text
+    await site.sign_in("bob")
