@@ -17,12 +17,14 @@ class HttpCaller:
     """The address of an HTTP client and its verified PEM certificate, which is empty if the client sent none.
 
     The session fields are set only after a request to the published console has passed its origin check.
+    `is_local` is true if the connection comes from the server's own address.
     """
 
     address: str
     certificate_pem: bytes
     session_token: str = field(default="", repr=False)
     session_user: str = ""
+    is_local: bool = False
 
     @property
     def quota_key(self) -> str:
@@ -30,8 +32,9 @@ class HttpCaller:
         return f"person/{self.session_user}" if self.session_user else self.address
 
     @classmethod
-    def of(cls, address: str, certificate_der: bytes | None) -> HttpCaller:
-        return cls(address, ssl.DER_cert_to_PEM_cert(certificate_der).encode() if certificate_der else b"")
+    def of(cls, address: str, certificate_der: bytes | None, *, is_local: bool = False) -> HttpCaller:
+        certificate_pem = ssl.DER_cert_to_PEM_cert(certificate_der).encode() if certificate_der else b""
+        return cls(address, certificate_pem, is_local=is_local)
 
 
 @dataclass(frozen=True, slots=True)

@@ -212,7 +212,8 @@ def _handler(
 def _caller_of(request: web.Request) -> HttpCaller:
     connection = request.get_extra_info("ssl_object")
     certificate = connection.getpeercert(binary_form=True) if connection is not None else None
-    return HttpCaller.of(request.remote or "", certificate)
+    own_address = (request.get_extra_info("sockname") or ("",))[0]
+    return HttpCaller.of(request.remote or "", certificate, is_local=request.remote == own_address)
 
 
 def _respond(response: HttpResponse) -> web.Response:

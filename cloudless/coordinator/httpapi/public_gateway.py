@@ -115,6 +115,7 @@ def _find_client_address(view: View, request: HttpRequest) -> str:
     """Return the address that the proxy reports, if the request comes from a host that may run the console's proxy."""
     peer = request.caller.address
     with suppress(ValueError):
-        if ipaddress.ip_address(peer).is_loopback or peer in list_proxy_hosts(view):
+        # The proxy on this host may be listed by its DNS name.
+        if request.caller.is_local or ipaddress.ip_address(peer).is_loopback or peer in list_proxy_hosts(view):
             return str(ipaddress.ip_address(request.headers[CLIENT_HEADER].partition("%")[0]))
     return peer

@@ -28,18 +28,18 @@ class Client:
     """A browser with cookies, or a direct client if it has a certificate."""
 
     def __init__(self, site, certificate=b""):
-        self.site, self.certificate, self.cookies, self.address = site, certificate, {}, "127.0.0.1"
+        self.site, self.caller, self.cookies = site, HttpCaller("127.0.0.1", certificate), {}
 
     async def send(self, verb, target, body=None, headers=None):
         async def read():
             return b"" if body is None else json.dumps(body).encode()
 
         cookie = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
-        defaults = {} if self.certificate else {**PUBLIC_HEADERS, "cookie": cookie}
+        defaults = {} if self.caller.certificate_pem else {**PUBLIC_HEADERS, "cookie": cookie}
         merged = {"content-type": "application/json", **defaults, **(headers or {})}
         path, _, query = target.partition("?")
         sent = {name: value for name, value in merged.items() if value is not None}
-        request = HttpRequest(verb, path, query, sent, HttpCaller(self.address, self.certificate), read, secure=True)
+        request = HttpRequest(verb, path, query, sent, self.caller, read, secure=True)
         response = await self.site.api.handle(request)
         assert isinstance(response, HttpResponse)
         if "Set-Cookie" in response.headers:

@@ -1,5 +1,6 @@
 """The published host serves only its own origin, and anonymous clients reach only the sign-in."""
 
+from cloudless.adapters.http.messages import HttpCaller
 from cloudless.coordinator.httpapi.allowed_origins import CLIENT_HEADER
 from cloudless.coordinator.httpapi.sign_in_endpoints import SESSION_COOKIE
 from cloudless.core.identity.rate_limit import SOURCE_BURST
@@ -42,7 +43,7 @@ async def test_the_cookies_of_a_sibling_neither_replace_nor_hide_the_session(sit
 
 async def test_anonymous_requests_are_limited_by_address(site):
     ana, direct = await site.sign_in(), Client(site)
-    direct.address = PUBLIC_HEADERS[CLIENT_HEADER]
+    direct.caller = HttpCaller(PUBLIC_HEADERS[CLIENT_HEADER], b"")
     for number in range(int(SOURCE_BURST)):  # only the proxy can report an address
         await direct.send("GET", "/auth/methods", headers={CLIENT_HEADER: f"198.51.100.{number}"})
     await Client(site).call("GET", "/auth/methods", status=429)
@@ -53,3 +54,11 @@ async def test_anonymous_requests_are_limited_by_address(site):
 async def test_malformed_sign_in_requests_are_client_errors(site):
     for body, status in ((None, 400), ([], 400), ({"token": 1}, 400), ({"token": "\ud800"}, 401), ("x" * 20_000, 413)):
         await Client(site).call("POST", "/auth/link", body, status=status)
+
+
+async def test_the_local_proxy_reports_the_address_even_if_its_own_address_is_not_listed(site):
+    browser = Client(site)
+    browser.caller = HttpCaller("198.51.100.1", b"", is_local=True)
+    await browser.call("POST", "/auth/link", {"token": await site.admin.create_link()})
+    (session,) = (await browser.call("GET", "/v1/console/sessions"))["sessions"]
+    assert session["address"] == PUBLIC_HEADERS[CLIENT_HEADER]
