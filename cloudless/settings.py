@@ -181,6 +181,7 @@ class AgentSettings:
     proxy_host: str = ""
     proxy_http_port: int = 0
     proxy_https_port: int = 0
+    proxy_request_log: bool = True
     disk_reserve_mb: int = 64
     memory_reserve_mb: int = DETECT
     image_retention_s: float | None = 86_400.0
@@ -282,6 +283,7 @@ _AGENT: dict[str, tuple[str, Callable[[str], Any]]] = {
     "PROXY_HOST": ("proxy_host", lambda raw: str(ipaddress.ip_address(raw))),
     "PROXY_HTTP_PORT": ("proxy_http_port", integer_reader(1, 65_535)),
     "PROXY_HTTPS_PORT": ("proxy_https_port", integer_reader(1, 65_535)),
+    "PROXY_REQUEST_LOG": ("proxy_request_log", read_boolean),
     "DISK_RESERVE_MB": ("disk_reserve_mb", integer_reader(0, 1 << 20)),
     "LOG_RETENTION_MB": ("log_retention_mb", integer_reader(0, 1 << 20)),
     "LOG_RETENTION_DAYS": ("log_retention_days", integer_reader(1, 3650)),

@@ -310,7 +310,7 @@ class Components:
         data_dir = self._settings.data_dir
         log = RequestLog(data_dir / proxy_directory.DIRECTORY_NAME)
         self._stack.callback(log.close)
-        routes = RouteSampler(log, self.network.list_routes, self.network.is_proxy_listening)
+        routes = RouteSampler(log, self.network.list_routes, self.network.is_logging_requests)
         self._usage = UsageRecorder(data_dir, ResourceSampler(self.runner, self._clock), routes, self._clock)
         self._stack.push_async_callback(self._usage.save)
 
@@ -476,6 +476,7 @@ class Components:
         self._image_upkeep.set_feature_level(level)
         self._logs.set_feature_level(level)
         self._pool.set_feature_level(level)
+        self.network.set_feature_level(level)
         self._usage.feature_level = level
 
     def _start_standby_downloader(self, downloads: Collection[StandbyDownload]) -> None:

@@ -11,6 +11,7 @@ import asyncio
 import json
 import os
 import re
+import resource
 import select
 import signal
 import subprocess
@@ -27,6 +28,7 @@ from cloudless.adapters.host import procfs
 from cloudless.core.network.proxy.caddy_config_snippets import HOME, OWN, Json
 from cloudless.errors import HostNotReady
 
+FILE_BYTES_MAX = 16 << 20
 _VALIDATE_TIMEOUT_S = 120.0
 _VERSION_TIMEOUT_S = 10.0
 _KILL_TIMEOUT_S = 10.0
@@ -47,6 +49,11 @@ class CaddyProcess:
 
     def is_alive(self) -> bool:
         return not self._wait_for_exit(0)
+
+    def limit_file_size(self) -> None:
+        """Limit Caddy's standard error, which is not rotated and gets a line for each failed write to a log."""
+        with suppress(OSError):  # Caddy has exited, or the agent lacks CAP_SYS_RESOURCE
+            resource.prlimit(self.pid, resource.RLIMIT_FSIZE, (FILE_BYTES_MAX, FILE_BYTES_MAX))
 
     async def stop(self, grace_s: float = 0.0) -> None:
         """Stop Caddy gracefully. Requests in progress have `grace_s` seconds to finish."""

@@ -11,6 +11,7 @@
 from __future__ import annotations
 
 import os
+import stat
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -38,6 +39,20 @@ class ProxyDirectory:
             if self.user is not None:
                 os.chown(self.path / name, -1, self.user)
                 (self.path / name).chmod(mode)
+
+    def prepare_log(self, name: str) -> None:
+        """Create a log file for Caddy if it is missing. Raises OSError if Caddy would be unable to open the file."""
+        self.prepare()
+        path = self.path / name
+        # Caddy's user controls the directory, so only a new file may be given to that user.
+        with suppress(FileExistsError), path.open("xb") as file:
+            os.fchmod(file.fileno(), 0o600)
+            if self.user is not None:
+                os.fchown(file.fileno(), self.user, self.user)
+        status, owner = path.lstat(), os.geteuid() if self.user is None else self.user
+        is_writable = status.st_uid == owner and status.st_mode & stat.S_IWUSR and os.access(path, os.W_OK)
+        if not (stat.S_ISREG(status.st_mode) and is_writable):
+            raise PermissionError(f"{path} is not a file that Caddy can write; delete it")
 
     def sync_files(self, directory: str, files: Mapping[str, str]) -> None:
         """Replace the files in a subdirectory of Caddy's working directory with `files`. Raises OSError.

@@ -40,7 +40,8 @@ class RequestLog:
             with suppress(FileNotFoundError):  # Caddy has not created the file yet, or is rotating it
                 self._follow()
             self._has_polled = True
-            if not os.statvfs(self._path.parent).f_bavail:
+            disk = os.statvfs(self._path.parent)
+            if not disk.f_bavail or (disk.f_files and not disk.f_favail):
                 self._counts.is_complete = False
         except OSError:
             self._counts.is_complete = False

@@ -48,6 +48,7 @@ class Caddy:
         self._home = home
         self.process = process
         self.metadata = note
+        process.limit_file_size()
 
     @classmethod
     async def start(cls, binary: Path, home: ProxyDirectory, apps: Json, note: CaddyMetadata) -> Caddy:

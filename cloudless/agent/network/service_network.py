@@ -119,8 +119,12 @@ class ServiceNetwork(TaskHooks):
     def list_routes(self) -> list[ServedRoute]:
         return self._parts.proxy_control.list_routes() if self._parts.proxy_control is not None else []
 
-    def is_proxy_listening(self) -> bool:
-        return self._parts.proxy is not None and bool(self._parts.proxy.describe(NodeNetwork()).http_port)
+    def is_logging_requests(self) -> bool:
+        return self._parts.proxy_control is not None and self._parts.proxy_control.is_logging_requests()
+
+    def set_feature_level(self, level: str) -> None:
+        if self._parts.proxy_control is not None:
+            self._parts.proxy_control.set_feature_level(level)
 
     def announce_shutdown(self) -> bool:
         """Make the proxy's health endpoint fail. Return whether the node has a proxy that is listening."""

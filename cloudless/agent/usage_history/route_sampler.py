@@ -14,20 +14,23 @@ from cloudless.core.usage_history.series import ERRORS, REQUESTS, SeriesKey
 
 class RouteSampler:
     def __init__(
-        self, log: RequestLog, list_routes: Callable[[], Sequence[ServedRoute]], is_listening: Callable[[], bool]
+        self, log: RequestLog, list_routes: Callable[[], Sequence[ServedRoute]], is_logging: Callable[[], bool]
     ) -> None:
         self._log = log
         self._list_routes = list_routes
-        self._is_listening = is_listening
+        self._is_logging = is_logging
+        self._has_gap = False
 
     async def poll(self) -> None:
         if self._list_routes():
+            self._has_gap |= not self._is_logging()
             await asyncio.to_thread(self._log.poll)
 
     def sample(self, *, is_whole_minute: bool) -> dict[SeriesKey, float]:
         """Return the requests and errors that `poll` has counted since the previous sample."""
         counts = self._log.take_counts()
-        is_known = is_whole_minute and counts.is_complete and self._is_listening()
+        is_known = is_whole_minute and counts.is_complete and not self._has_gap
+        self._has_gap = False
         values: dict[SeriesKey, float] = {}
         for served in self._list_routes():
             name, route_id = get_route_name(served), get_route_id(served)

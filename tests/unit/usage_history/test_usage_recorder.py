@@ -113,6 +113,8 @@ async def test_requests_that_cannot_be_counted_are_unknown_instead_of_zero(agent
         assert await agent.advance(REQUESTS) == [UNKNOWN]
     assert await agent.advance(REQUESTS) == [0]
     agent.is_listening = False
+    await agent.advance(minutes=0)
+    agent.is_listening = True
     assert await agent.advance(REQUESTS) == [UNKNOWN]
 
 

@@ -26,6 +26,7 @@ from cloudless.adapters.caddy.proxy_directory import DIRECTORY_NAME, ProxyDirect
 from cloudless.adapters.process.dynamic_users import ID_MAP_PATHS, find_dynamic_uid_range
 from cloudless.agent.network.dns.server import NameServer
 from cloudless.agent.network.proxy.listen_address import choose_address
+from cloudless.agent.network.proxy.request_log_switch import RequestLogSwitch
 from cloudless.agent.network.proxy.request_tracker import RequestTracker
 from cloudless.agent.network.proxy.supervisor import STOP_GRACE_S, Supervisor
 from cloudless.core.model import NodeCondition, NodeNetwork
@@ -33,6 +34,7 @@ from cloudless.core.network.proxy.caddy_config_snippets import CHALLENGES, NODE_
 from cloudless.core.network.proxy.reverse_proxy_handlers import UPSTREAM_EXPIRY_S
 from cloudless.core.network.proxy.served_routes import (
     Item,
+    RequestLogging,
     ServedRoute,
     has_lost_tasks,
     has_moved_host,
@@ -69,6 +71,7 @@ class Proxy:
         self._on_changed = on_changed
         self._home = ProxyDirectory(settings.data_dir / DIRECTORY_NAME, _find_user())
         self._supervisor = Supervisor(self._home, choose_address(settings, kernel_mode=kernel_mode), hang_timeout_s)
+        self._request_log = RequestLogSwitch(self._home, is_enabled=settings.proxy_request_log)
         self.health = self._supervisor.health
         self.requests = RequestTracker(partial(list_busy_addresses, self._home))
         self._conditions: list[NodeCondition] = []
@@ -106,6 +109,7 @@ class Proxy:
                 self._update_status(await self._reconcile())
                 delay_s = _POLL_S if self._plan else None
             except (CloudlessError, OSError) as error:
+                self._request_log.invalidate()
                 self._update_status(str(error))
                 delay_s = min(2 * delay_s, _RETRY_MAX_S) if delay_s else _POLL_S
             if not self._planned.is_set():
@@ -125,6 +129,12 @@ class Proxy:
 
     def list_routes(self) -> list[ServedRoute]:
         return [item for item in self._plan or () if isinstance(item, ServedRoute)]
+
+    def is_logging_requests(self) -> bool:
+        return self._supervisor.is_logging_requests
+
+    def set_feature_level(self, level: str) -> None:
+        self._request_log.feature_level = level
 
     def announce_shutdown(self) -> bool:
         """Make the health endpoint fail, because the host is shutting down. Return whether the proxy is listening."""
@@ -172,6 +182,8 @@ class Proxy:
                 self._files = {}
             return ""
         await self._names.ensure_running()
+        if self._request_log.should_log():
+            plan = (*plan, RequestLogging())
         rejections = await self._supervisor.serve(plan, self._names.port)
         return self._write_files() or self._names.fault or rejections
 

@@ -23,7 +23,7 @@ from cloudless.agent.network.server_outages import ServerHealth
 from cloudless.core.model import NodeCondition
 from cloudless.core.network.proxy.caddy_config_snippets import Json, ProxyPorts
 from cloudless.core.network.proxy.config import HANDOVER_S, build_apps
-from cloudless.core.network.proxy.served_routes import Item, find_console_host
+from cloudless.core.network.proxy.served_routes import Item, RequestLogging, find_console_host
 from cloudless.errors import HostNotReady
 
 STOP_GRACE_S = 5.0
@@ -58,6 +58,10 @@ class Supervisor:
     @property
     def console_host(self) -> str:
         return find_console_host(self._loaded) if self._caddy else ""
+
+    @property
+    def is_logging_requests(self) -> bool:
+        return self._caddy is not None and RequestLogging() in self._loaded
 
     async def serve(self, plan: tuple[Item, ...], names_port: int) -> str:
         """Load the proxy configuration into Caddy. Return a message that describes any rejected items.

@@ -27,7 +27,9 @@ _NOT_FOUND = page(404, "Not Found: no route has this host and path")
 TO_HTTPS = redirect("https://{http.request.host}" + PORT_SUFFIXES["https"] + "{http.request.uri}")
 
 
-def build_routes(routes: Sequence[ServedRoute], *, secure: bool, trusts_proxies: bool) -> list[Json]:
+def build_routes(
+    routes: Sequence[ServedRoute], *, secure: bool, trusts_proxies: bool, logs_requests: bool
+) -> list[Json]:
     """Build the Caddy routes for the HTTP or HTTPS listener. `secure` selects the HTTPS listener.
 
     If `trusts_proxies` is true, the client's scheme can differ from the scheme of the listener.
@@ -35,9 +37,10 @@ def build_routes(routes: Sequence[ServedRoute], *, secure: bool, trusts_proxies:
     hosts = _by_host_and_path(routes)
 
     def handle(served: ServedRoute, path: str) -> list[Json]:
+        handlers = [*([log_route_id(served)] if logs_requests else []), *_serve(served, path, hosts)]
         if trusts_proxies and not _allows_http(served.route):
-            return [subroute(when(CLIENT_USED_HTTP, TO_HTTPS)), *_serve(served, path, hosts)]
-        return [*_serve(served, path, hosts)] if secure or _allows_http(served.route) else [TO_HTTPS]
+            return [subroute(when(CLIENT_USED_HTTP, TO_HTTPS)), *handlers]
+        return handlers if secure or _allows_http(served.route) else [TO_HTTPS]
 
     def handle_host(paths: dict[str, ServedRoute]) -> list[Json]:
         longest_first = sorted(filter(None, paths), key=len, reverse=True)
@@ -72,7 +75,6 @@ def _by_host_and_path(routes: Sequence[ServedRoute]) -> dict[str, dict[str, Serv
 
 def _serve(served: ServedRoute, path: str, hosts: Collection[str]) -> Iterator[Json]:
     route = served.route
-    yield log_route_id(served)
     if served.refused or not all(map(_HEADER_NAME.fullmatch, [*route.request_headers, *route.response_headers])):
         yield page(503, "Service Unavailable: this route cannot be served")
         return

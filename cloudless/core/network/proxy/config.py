@@ -31,7 +31,7 @@ from cloudless.core.network.proxy.forwarding_headers import build_client_routes,
 from cloudless.core.network.proxy.request_log import ACCESS_LOGGER, REQUEST_LOG_CONFIG
 from cloudless.core.network.proxy.request_paths import build_escape_route
 from cloudless.core.network.proxy.reverse_proxy_handlers import build_forwarders
-from cloudless.core.network.proxy.served_routes import Item, LoadBalancers, ServedRoute
+from cloudless.core.network.proxy.served_routes import Item, LoadBalancers, RequestLogging, ServedRoute
 from cloudless.core.network.service_map import ProxyCertificate, ProxyConsole
 from cloudless.core.text.urls import ANY_HOST
 
@@ -87,7 +87,10 @@ def build_apps(plan: Sequence[Item], ports: ProxyPorts) -> Json:
     policies = _policies(certificates, routes)
     if console and not console.certificate:
         policies.insert(0, {"match": {"sni": [console.host]}, **_DROP})
-    plain, secure = (_server(routes, console, balancers, ports, secure=is_secure) for is_secure in (False, True))
+    plain, secure = (
+        _server(routes, console, balancers, ports, secure=is_secure, logs_requests=RequestLogging() in plan)
+        for is_secure in (False, True)
+    )
     loaded = [
         {"certificate": certificate.chain, "key": certificate.key, "tags": [_tag(certificate)]}
         for certificate in certificates
@@ -118,9 +121,10 @@ def build_config(apps: Json, descriptors: Sequence[int], note: Json) -> Json:
     }
     noted = always({"handler": "vars", "@id": NOTE_ID, "note": note})
     servers["http"]["named_routes"] = {**servers["http"]["named_routes"], "note": noted}
+    request_log = {"requests": REQUEST_LOG_CONFIG} if "logs" in servers["http"] else {}
     return {
         "admin": {"listen": f"unix/{HOME}/{caddy_config_snippets.ADMIN_SOCKET}", "config": {"persist": False}},
-        "logging": {"logs": {"default": _LOG, "requests": REQUEST_LOG_CONFIG}},
+        "logging": {"logs": {"default": _LOG, **request_log}},
         "apps": apps | {"http": apps["http"] | {"servers": servers}},
     }
 
@@ -132,6 +136,7 @@ def _server(
     ports: ProxyPorts,
     *,
     secure: bool,
+    logs_requests: bool,
 ) -> Json:
     may_be_secure = secure or bool(balancers.trusted_proxies)
     return {
@@ -146,11 +151,13 @@ def _server(
             *build_client_routes(ports, secure=secure),
             *([build_console_route(console, may_be_secure=may_be_secure)] if console else []),
             build_escape_route(),
-            *build_routes(routes, secure=secure, trusts_proxies=bool(balancers.trusted_proxies)),
+            *build_routes(
+                routes, secure=secure, trusts_proxies=bool(balancers.trusted_proxies), logs_requests=logs_requests
+            ),
         ],
         "named_routes": build_forwarders(routes, ports.names),
         "errors": _ERRORS,
-        "logs": {},
+        **({"logs": {}} if logs_requests else {}),
         **build_server_options(balancers),
     }
 

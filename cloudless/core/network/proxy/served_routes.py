@@ -35,7 +35,12 @@ class LoadBalancers:
     proxy_protocol_from: tuple[str, ...] = ()
 
 
-Item = ServedRoute | ProxyCertificate | ProxyConsole | LoadBalancers
+@dataclass(frozen=True, slots=True)
+class RequestLogging:
+    """The proxy writes the request log if its plan contains this item."""
+
+
+Item = ServedRoute | ProxyCertificate | ProxyConsole | LoadBalancers | RequestLogging
 """A part of the plan that Caddy can reject independently.
 
 A plan is a tuple of items. An empty plan needs no proxy.
@@ -127,6 +132,8 @@ def describe_item(item: Item) -> str:
         return f"the route of workload {item.owner} for {', '.join(item.route.hosts)}"
     if isinstance(item, ProxyConsole):
         return f"the route of the console for {item.host}"
+    if isinstance(item, RequestLogging):
+        return "the request log"
     if isinstance(item, LoadBalancers):
         return "the settings for trusted proxies and the PROXY protocol"
     return f"the certificate for {', '.join(item.hosts)}"
