@@ -108,5 +108,9 @@ export function openSocket(path) {
 
 // Decode a `bytes` field of a response.
 export function decodeBytes(base64 = "") {
-  return Uint8Array.from(atob(base64), (byte) => byte.charCodeAt(0));
+  const text = atob(base64);
+  const bytes = new Uint8Array(text.length);
+  // `Uint8Array.from` is too slow for large logs.
+  for (let index = 0; index < text.length; index += 1) bytes[index] = text.charCodeAt(index);
+  return bytes;
 }

@@ -11,10 +11,10 @@
 import { ApiError, get, open, pages, proxied, query } from "./api.js";
 import { events } from "./events.js";
 import { KINDS, addEvents, fold, slim } from "./fold.js";
+import { isInBackground, onBackgroundChange } from "./ui/background.js";
 
 export const SIGN_OF_LIFE_S = 0.5;
 export const SILENT_MS = 1500;
-const HIDDEN_MS = 30_000;
 const POLL_MS = 2000;
 const POLL_MAX_MS = 4000;
 const BACKOFF_MS = [20, 150, 300, 600, 1000];
@@ -30,13 +30,13 @@ export class Feed {
     this._revision = 0;
     this._fails = 0;
     this._abort = new AbortController();
-    this._hide = 0;
     this._shown = Promise.resolve();
   }
 
   // Run the list and watch loop for the lifetime of the page.
   async run() {
-    document.addEventListener("visibilitychange", () => this._seen());
+    onBackgroundChange(() => this._pauseInBackground());
+    this._pauseInBackground();
     for (;;) {
       await this._shown;
       try {
@@ -174,19 +174,12 @@ export class Feed {
     }
   }
 
-  // Close the connection while the page is hidden. Browsers allow only six connections per host across all tabs.
-  _seen() {
-    clearTimeout(this._hide);
-    if (!document.hidden) {
-      this._wake?.();
-      return;
-    }
-    this._hide = setTimeout(() => {
-      this._shown = new Promise((resolve) => { this._wake = resolve; });
-      this._say("paused");
-      this._refresh.pause();
-      this._abort.abort("hidden");
-    }, HIDDEN_MS);
+  _pauseInBackground() {
+    if (!isInBackground()) return this._wake?.();
+    this._shown = new Promise((resolve) => { this._wake = resolve; });
+    this._say("paused");
+    this._refresh.pause();
+    this._abort.abort("hidden");
   }
 }
 

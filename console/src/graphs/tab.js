@@ -1,9 +1,9 @@
 // The project tab with the graphs of all services, or of one service. A large project is shown in pages.
 
-import { fill, h } from "../dom.js";
 import { keep } from "../router.js";
 import { button } from "../ui/components.js";
 import { field } from "../ui/fields.js";
+import { setOptions } from "../ui/options.js";
 import { HistoryPanel } from "./history_panel.js";
 
 export function graphsTab({ store }, { namespace }, values) {
@@ -25,16 +25,12 @@ export function graphsTab({ store }, { namespace }, values) {
     const records = [...store.workloads.values()].map(({ record }) => record);
     const existing = records.filter((record) => record.namespace === namespace).map((record) => record.name);
     const names = [...new Set(["", workload, ...existing])].sort();
-    const { options } = service.input;
-    if (names.length === options.length && names.every((name, index) => name === options[index].value)) return;
-    fill(service.input, names.map((name) => h("option", { value: name }, name || "All services")));
-    service.input.value = workload;
+    setOptions(service.input, names.map((name) => [name, name || "All services"]), workload);
   }
 
   function take(query) {
     workload = query.workload ?? "";
     updateOptions();
-    service.input.value = workload;
     nextPage.hidden = true;
     graphs.load({ namespace, workload });
   }

@@ -19,14 +19,18 @@ export function searchPattern(search) {
 
 // Call `onLine(line)` for each new or extended line that matches, `onWarning(text, taskId)` for missing output, and
 // `onHistory()` after the existing output. Throws an error if the stream ends before that point.
-export async function readLogs(selection, { tailLines = -1, follow = false, signal, onLine, onWarning, onHistory }) {
+// Until then, `onProgress(atMs)` receives the time of the output that is being read.
+export async function readLogs(selection, { tailLines = -1, follow = false, signal, ...callbacks }) {
+  const { onLine, onWarning, onHistory, onProgress } = callbacks;
   const { search, fromMs = 0, toMs = Infinity } = selection;
   const pattern = searchPattern(search);
   const splitter = new LineSplitter();
   let hasHistory = false;
   for await (const message of readMessages(buildUrl(selection, tailLines, follow), signal)) {
     for (const chunk of message.batch?.responses ?? [message]) {
-      if (Number(chunk.atMs) > toMs + CLOCK_SKEW_MS) return onHistory?.();
+      if (!hasHistory && Number(chunk.atMs)) onProgress?.(Number(chunk.atMs));
+      // The stream is read to its end, because the nodes report missing output last.
+      if (Number(chunk.atMs) > toMs + CLOCK_SKEW_MS) continue;
       const warning = describeWarning(chunk);
       if (warning) {
         onWarning(warning, chunk.taskId);

@@ -29,6 +29,7 @@ export class LogStream {
     this.canFollow = !selection.attempt && !selection.toMs;
     this.buffer = new LineBuffer();
     this.warnings = new Map();
+    this.progressMs = 0; // Nonzero while only a part of the existing output has been read.
   }
 
   async start(follow) {
@@ -60,10 +61,12 @@ export class LogStream {
     const tailLines = this.selection.search || this.selection.toMs ? -1 : TAIL_LINES;
     const buffer = new LineBuffer(tailLines);
     const warnings = new Map();
+    let isHistory = true;
+    // Large logs take a while, so results appear as they are found, unless they would replace earlier results.
+    if (!this.buffer.lines.length) Object.assign(this, { buffer, warnings });
     await readLogs(this.selection, {
       tailLines, follow, signal,
       onLine: (line) => {
-        const isHistory = this.buffer !== buffer;
         buffer.add(line, isHistory);
         if (!isHistory) warnings.delete(line.taskId); // The task's node is reachable again.
         this._onTask(line.taskId);
@@ -73,7 +76,13 @@ export class LogStream {
         warnings.set(taskId || text, text);
         this._onChange();
       },
+      onProgress: (atMs) => {
+        this.progressMs = atMs;
+        this._onChange();
+      },
       onHistory: () => {
+        isHistory = false;
+        this.progressMs = 0;
         Object.assign(this, { buffer, warnings });
         this._setPhase(follow ? "following" : "loaded");
       },

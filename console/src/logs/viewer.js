@@ -1,8 +1,9 @@
 // The log viewer, as a project tab and as a section of the workload and task pages.
 
 import { fill, h, say } from "../dom.js";
-import { count } from "../format.js";
+import { count, moment } from "../format.js";
 import { keep } from "../router.js";
+import { isInBackground, onBackgroundChange } from "../ui/background.js";
 import { button, errorState, notice, panel } from "../ui/components.js";
 import { useStyles } from "../ui/lazy.js";
 import { redraw } from "../ui/live.js";
@@ -14,7 +15,7 @@ import { LogStream } from "./stream.js";
 useStyles(import.meta.resolve("./logs.css"));
 
 const DRAW_DELAY_MS = 100;
-const HIDDEN_TIMEOUT_MS = 30_000;
+const PROGRESS_DELAY_MS = 1000;
 const PHASES = {
   loading: "Loading…", following: "Following.", reconnecting: "Reconnecting…", paused: "Paused.",
   finished: "End of the logs.",
@@ -51,7 +52,7 @@ class LogViewer {
     this.element = panel({ title: this.title, actions }, this._filters.element, this._downloadFailure, this._notices,
       this._output.element, h("p", { class: "dim log-status" }, this._phase, " ", this._summary));
     this._unsubscribe = store.on(["workloads", "workload-tasks", "listed"], (changes) => this._onStoreChange(changes));
-    document.addEventListener("visibilitychange", () => this._pauseWhileHidden(), { signal: this._lifetime.signal });
+    onBackgroundChange(() => this._pauseInBackground(), this._lifetime.signal);
     this.take(values);
   }
 
@@ -65,18 +66,18 @@ class LogViewer {
     this._unsubscribe();
     this._filters.end();
     this._stream.pause();
-    clearTimeout(this._drawTimer);
-    clearTimeout(this._hiddenTimer);
+    this._cancelDraw();
   }
 
   _load() {
     this._stream?.pause();
     this._stream = new LogStream(this._filters.selection, {
       onTask: (taskId) => this._filters.addTask(taskId),
-      onChange: () => { this._drawTimer ||= setTimeout(() => this._draw(), DRAW_DELAY_MS); },
+      onChange: () => this._scheduleDraw(),
     });
     this._follow.parentElement.hidden = !this._stream.canFollow;
     this._stream.start(this._follow.checked);
+    this._pauseInBackground();
     this._draw();
   }
 
@@ -93,26 +94,35 @@ class LogViewer {
     if (hasChanged && this._follow.checked && ["finished", "failed"].includes(phase)) this._stream.start(true);
   }
 
-  // Browsers allow only six connections to a server, for all tabs together.
-  _pauseWhileHidden() {
-    clearTimeout(this._hiddenTimer);
+  _pauseInBackground() {
     if (!this._follow.checked || !this._stream.canFollow) return;
-    if (document.hidden) this._hiddenTimer = setTimeout(() => this._stream.pause(), HIDDEN_TIMEOUT_MS);
+    if (isInBackground()) this._stream.pause();
     else if (this._stream.phase === "paused") this._stream.start(true);
   }
 
+  // While the logs load, each drawing can replace all lines, which would slow down the loading.
+  _scheduleDraw() {
+    if (this._stream.phase === "loading") this._progressTimer ||= setTimeout(() => this._draw(), PROGRESS_DELAY_MS);
+    else this._drawTimer ||= setTimeout(() => this._draw(), DRAW_DELAY_MS);
+  }
+
+  _cancelDraw() {
+    [this._drawTimer, this._progressTimer].forEach(clearTimeout);
+    this._drawTimer = this._progressTimer = 0;
+  }
+
   _draw() {
-    clearTimeout(this._drawTimer);
-    this._drawTimer = 0;
-    const { phase, error, warnings, buffer, selection } = this._stream;
-    if (buffer !== this._drawnBuffer) this._filters.refresh();
-    this._drawnBuffer = buffer;
+    this._cancelDraw();
+    const { phase, error, warnings, buffer, selection, progressMs } = this._stream;
+    if (phase !== this._drawnPhase) this._filters.refresh();
+    this._drawnPhase = phase;
     this._output.show(buffer.lines, selection.search);
     const missing = Array.from(warnings.values(), (text) => h("li", {}, text));
     redraw(this._notices, error && errorState(error, { stale: buffer.lines.length > 0 }),
       missing.length > 0 && notice("odd", h("p", {}, "Some output may be missing:"), h("ul", {}, missing)));
     say(this._phase, PHASES[phase] ?? "");
-    say(this._summary, error || phase === "loading" ? "" : summarize(buffer, selection));
+    if (progressMs) say(this._summary, `The logs have been read up to ${moment(progressMs)}.`);
+    else say(this._summary, error || phase === "loading" ? "" : summarize(buffer, selection));
   }
 
   async _download() {

@@ -90,7 +90,8 @@ function findTarget(problem, scope, words) {
     const namespace = problem.namespace ?? (problem.workloads?.[0] ?? problem.volumes?.[0])?.split("/")[0];
     return namespace && { namespace };
   }
-  const id = problem[scope]?.find((candidate) => words.some((word) => [word, `default/${word}`].includes(candidate)));
+  const [argument] = words.slice(words[1] === "rollout" ? 3 : 2);
+  const id = problem[scope]?.find((candidate) => [argument, `default/${argument}`].includes(candidate));
   return id && parseName(id);
 }
 

@@ -14,7 +14,7 @@ export const byUrgency = (a, b) => TONES_BY_URGENCY.indexOf(a.tone) - TONES_BY_U
 
 // `status` is null until the cluster status has loaded. In the result, `ownProblems` contains the problems that the
 // cluster status does not list, and `problems` contains all problems that affect the project.
-export function assessProject(summary, status) {
+export function assessProject(summary, status, isStatusCurrent = true) {
   const reported = selectProblems(problemsOf(status), summary.namespace);
   const services = summary.services.map((service) => assessService(summary.namespace, service, reported));
   const ownProblems = [...findDeploymentProblems(summary), ...findRouteProblems(summary)];
@@ -23,7 +23,8 @@ export function assessProject(summary, status) {
   if (problems.length) tones.add("odd");
   const tone = TONES_BY_URGENCY.find((candidate) => tones.has(candidate)) ?? "idle";
   const health = services.length || problems.length ? HEALTH_LABELS[tone] : "no services";
-  const protection = assessProtection(summary, status && reported);
+  const isComplete = isStatusCurrent && !Number(status?.clusterProblemsOmitted);
+  const protection = assessProtection(summary, status && reported, isComplete);
   return { ...summary, services, problems, ownProblems, tone, health, protection };
 }
 
@@ -79,7 +80,7 @@ function findRouteProblems({ namespace, routes }) {
 
 // Return {tone, label, oldestBackupMs, unscheduled}. The label describes the volume with the weakest protection.
 // A standby does not replace backups, because it also replicates deletions.
-function assessProtection({ volumes, usesExternalStorage }, problems) {
+function assessProtection({ volumes, usesExternalStorage }, problems, hasAllProblems) {
   if (!volumes.length) return { tone: "idle", label: usesExternalStorage ? "External storage only" : "No volumes" };
   if (!problems) return { tone: "idle", label: "Checking…" };
   const oldestBackupMs = Math.min(...volumes.map((volume) => Number(volume.lastBackupAtMs)));
@@ -96,5 +97,6 @@ function assessProtection({ volumes, usesExternalStorage }, problems) {
   if (withoutBackup.length) return result("odd", "Standby, but no backup");
   if (unscheduled) return result("odd", "Backups not scheduled");
   if (volumes.some((volume) => volume.standbyState && !hasStandby(volume))) return result("odd", "Standby not ready");
+  if (!hasAllProblems) return result("idle", "Backup health unknown");
   return result("good", volumes.every(hasStandby) ? "Backed up, with standby" : "Backed up");
 }

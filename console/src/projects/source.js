@@ -16,10 +16,11 @@ export function watchProjects(store, queries, show) {
   let summaries = null;
   let failure = null;
   const update = () => {
+    const isStatusCurrent = store.statusFailures < STATUS_FAILURES_MIN;
     if (failure?.status === 404) redraw(element, upgradeNotice());
     else if (failure) redraw(element, errorState(failure, { stale: Boolean(summaries) }));
-    else if (summaries) redraw(element, store.statusFailures >= STATUS_FAILURES_MIN && statusNotice());
-    if (summaries) show(summaries.map((summary) => assessProject(summary, store.status)));
+    else if (summaries) redraw(element, !isStatusCurrent && statusNotice());
+    if (summaries) show(summaries.map((summary) => assessProject(summary, store.status, isStatusCurrent)));
   };
   const poller = poll((signal) => Promise.all(queries.map((query) => listProjects(query, signal))), {
     onData: (lists) => {

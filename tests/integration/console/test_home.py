@@ -122,3 +122,23 @@ def test_a_failed_release_offers_a_rollback_even_if_the_problem_list_is_unavaila
         with page.expect_request(lambda request: "/v1/releases/shop" in request.url):
             page.get_by_role("button", name="Roll back").click()
         page.context.close()
+
+
+def test_backups_are_not_reported_as_healthy_without_the_complete_list_of_problems(browser):
+    with crowd(tasks_count=1, projects=[build_project("shop", build_volume())]) as (_, address):
+        page = open_page(browser, address)
+        status = page.request.get(f"{address}v1/cluster/status").json() | {"clusterProblemsOmitted": 1}
+        for respond in (lambda route: route.fulfill(json=status), lambda route: route.abort()):
+            page.get_by_text("Backed up", exact=True).wait_for()
+            page.route("**/v1/cluster/status", respond)
+            page.get_by_text("Backup health unknown").wait_for()
+            page.unroute("**/v1/cluster/status")
+        page.context.close()
+
+
+def test_a_fix_does_not_apply_to_a_volume_that_is_named_like_a_word_of_the_command(browser):
+    problem = BACKUP_FAILED | {"volumes": ["default/backup", "shop/data"]}
+    with crowd(tasks_count=1, problems=[problem]) as (_, address):
+        page = open_page(browser, address)
+        assert page.locator(".problems button").get_attribute("aria-label") == "Back up now: shop/data"
+        page.context.close()

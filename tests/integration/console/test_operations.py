@@ -1,5 +1,6 @@
 """Manage backups, jobs, tokens and notifications in Chromium."""
 
+import re
 import shutil
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread
@@ -75,10 +76,12 @@ def test_an_operator_of_a_project_backs_up_and_restores_a_volume(team, tmp_path)
     add_target(admin, tmp_path / "target")
     page = invite(team, admin, "operator", tmp_path / "config")
     cluster.until(lambda: "start\n" in read_files(), "the task has written its data")
-    go(page, "projects/default/volumes")
+    page.get_by_role("link", name="1 volume not protected").click()
     click(page, "Back up now")
     submit(page, "Back up")
     close_after(page, "The backup succeeded")
+    go(page, "")
+    page.get_by_role("link", name="Backups not scheduled").click()
     read_files()["start\n"].write_text("damaged")
 
     page.get_by_role("link", name=VOLUME, exact=True).first.press("Enter")
@@ -106,7 +109,8 @@ def test_an_operator_of_a_project_backs_up_and_restores_a_volume(team, tmp_path)
     team.run(f"backup enable {VOLUME} --keep-daily 30")
     submit(page, "Save")
     close_after(page, "changed after you opened this dialog")
-    go(page, "projects/default/volumes")
+    go(page, "")
+    page.get_by_role("link", name=re.compile("^(Backed up|First backup pending)$")).click()
     page.get_by_role("table", name="Recently deleted").locator("time").wait_for()
     click(page, "Undelete")
     submit(page, "Undelete", {"Name": "old-data"})

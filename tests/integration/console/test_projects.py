@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.docker_engine import IMAGE
 from tests.integration.cluster import manifest_of
 from tests.integration.console_page import go
 
@@ -21,6 +22,7 @@ def test_a_bound_user_sees_the_services_problems_routes_and_events_of_their_proj
     apply(team, "shop", "web", ports=[{"name": "http"}], ingress=["shop.localhost"])
     apply(team, "shop", "giant", resources={"requests": {"cpu": 640}})
     apply(team, "payroll", "web", replicas=0)
+    team.run(f"image push -n shop {IMAGE}")
     token = team.read_json("token create --role operator --name bob --namespace shop")["token"]
     address = team.cluster.coordinators[0].address("enrol")
     team.run(f"login --token {token} --name bob --as bob --join-address {address}", CONFIG=tmp_path, CONTEXT="")
@@ -33,6 +35,7 @@ def test_a_bound_user_sees_the_services_problems_routes_and_events_of_their_proj
     page.locator(".heading").get_by_role("link", name="shop").click()
     page.wait_for_selector("tr[data-key=web] [data-action=restart]")
 
+    page.get_by_role("table", name="Pushed images").get_by_text("agent-1").wait_for()
     page.get_by_role("link", name="View routes").click()
     page.get_by_role("button", name="Diagnose").click()
     page.wait_for_selector("dialog >> text=no node is selected to run a proxy")
