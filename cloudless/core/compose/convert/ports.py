@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
@@ -33,13 +34,20 @@ def convert_ports(draft: ManifestDraft, facts: DeploymentFacts) -> None:
         number, _, protocol = str(exposed.value).partition("/")
         # A node without firewall rules cannot keep a declared port private, and its containers can reach each other's
         # ports anyway.
-        if is_number(number) and facts.can_publish_ports:
+        if is_number(number) and (facts.can_publish_ports or _has_route_to_only_exposed_port(draft)):
             declare_port(draft, int(number), protocol or "tcp", exposed)
         else:
             exposed.accept(
                 "the port does not need to be exposed, because other services can reach every port that the "
                 "container listens on"
             )
+
+
+def _has_route_to_only_exposed_port(draft: ManifestDraft) -> bool:
+    extension = draft["x-cloudless"].value
+    if not isinstance(extension, Mapping) or extension.get("ports") or draft["ports"].value:
+        return False
+    return bool(extension.get("ingress")) and len(draft["expose"].value) == 1
 
 
 def list_tcp_ports(draft: ManifestDraft) -> list[int]:

@@ -204,6 +204,12 @@ def test_where_no_node_has_rules_a_port_is_not_opened_unasked(convert):
     assert opened["web"]["ports"] == [{"name": "tcp-5432", "containerPort": 5432, "hostPort": 5432}]
 
 
+def test_a_route_reaches_the_exposed_port_in_a_cluster_without_firewall_rules(convert):
+    converted = convert(web("expose: [80]\n    x-cloudless: {ingress: [app.test]}"), can_publish_ports=False)
+    assert converted["web"]["ports"] == [{"name": "tcp-80", "containerPort": 80}]
+    assert not converted.said("refused")
+
+
 def test_an_ignored_key_has_no_effect_and_one_that_is_not_there_is_named(convert):
     made = convert(web("privileged: true"), ignored=("privileged", "cap_add"))
     assert "securityContext" not in made["web"]
