@@ -3,6 +3,7 @@
 import { ApiError } from "./api.js";
 import { fill, h, say } from "./dom.js";
 import { tone as toneOf } from "./format.js";
+import { dataTable } from "./ui/components.js";
 import { redraw } from "./ui/live.js";
 
 const AGAIN_MS = 500;
@@ -52,7 +53,7 @@ export function section(title, ...content) {
 export class Loaded {
   constructor(title, load, { tools = [], every = 0 } = {}) {
     this._load = load;
-    this._body = h("div", { class: "loaded" }, h("p", { class: "dim" }, "…"));
+    this._body = h("div", { class: "loaded" }, h("p", { class: "dim" }, "Loading…"));
     this.element = h("section", {}, h("div", { class: "titleline" }, h("h2", {}, title), ...tools), this._body);
     this._busy = false;
     this._again = false;
@@ -98,10 +99,9 @@ export class Loaded {
   }
 }
 
-export function plainTable(titles, rows, caption) {
-  return h("div", { class: "plainbox", tabindex: "0" }, h("table", { class: "plain" }, h("caption", { class: "unseen" }, caption),
-    h("thead", {}, h("tr", {}, titles.map((title) => h("th", { scope: "col" }, title)))),
-    h("tbody", {}, rows.map((cells) => h("tr", {}, cells.map((cell) => h("td", {}, cell)))))));
+// Return a table whose rows are arrays of cells.
+export function plainTable(titles, rows, name) {
+  return dataTable({ name, rows, columns: titles.map((title, index) => ({ title, cell: (row) => row[index] })) });
 }
 
 export function none(text) {

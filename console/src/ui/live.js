@@ -5,7 +5,7 @@ import { errorState } from "./components.js";
 import { poll } from "./poll.js";
 
 const FOCUSABLE = "a, button, summary, [tabindex]";
-const SCROLLABLE = "pre, .databox, .plainbox";
+const SCROLLABLE = "pre, .databox";
 
 // A click is lost if its target is replaced while the pointer is down, so such a redraw waits for the release.
 const postponed = new Map();

@@ -4,6 +4,7 @@ from contextlib import closing
 
 import pytest
 
+from cloudless.adapters.http.console_assets import Assets
 from tests.integration.console.published import PublishedTeam
 from tests.integration.console.team import Team
 from tests.integration.console_page import chromium
@@ -28,3 +29,9 @@ def published(tmp_path_factory, binary, docker_daemon, browser, caddy_binary):
     with closing(PublishedTeam(root, binary, docker_daemon, browser, caddy_binary)) as team:
         team.start()
         yield team
+
+
+@pytest.fixture
+def terminal_bundle():
+    if "vendor/xterm.js" not in Assets().names:
+        pytest.skip("xterm.js is not bundled; install npm and run scripts/setup")

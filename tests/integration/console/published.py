@@ -76,6 +76,9 @@ class PublishedTeam(Team):
     def sign_in(self, link_arguments="", route="", **options):
         """Return a page that has signed in with the link from `cloudless console link LINK_ARGUMENTS`."""
         link = next(word for word in self.run(f"console link {link_arguments}").split() if "#token=" in word)
+        return self.open_link(link, route, **options)
+
+    def open_link(self, link, route="", **options):
         page = self.new_page(**options)
         visit(page, link, "button")
         page.get_by_role("button", name="Sign in", exact=True).click()

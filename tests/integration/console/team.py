@@ -2,7 +2,7 @@
 
 import json
 import shlex
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 
 from cloudless.client.transport.rpc_catalog import LIST_NODES
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
@@ -36,7 +36,10 @@ class Team:
         cluster.until(has_docker, "a node can run containers")
 
     def close(self):
-        self.stack.close()
+        """Stop everything. The report of a failed test includes the printed text of the pages."""
+        with self.stack, suppress(Exception):
+            for page in (page for context in self.browser.contexts for page in context.pages):
+                print(page.url, page.inner_text("body")[-3000:])
 
     def run(self, command, **settings):
         """Run a CLI command as the admin, and return its output."""

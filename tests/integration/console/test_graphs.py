@@ -10,6 +10,7 @@ from cloudless.core.usage_history.history import UsageHistory
 from cloudless.core.usage_history.series import CPU, ERRORS, MEMORY, NODE, REQUESTS, SeriesKey
 from cloudless.rpc.v1.usage_pb2 import ReadNodeHistoryRequest
 from tests.integration.cluster import manifest_of
+from tests.integration.console.page_audit import audit
 from tests.integration.console_page import go
 
 pytestmark = pytest.mark.integration
@@ -58,6 +59,8 @@ def test_graphs_show_values_gaps_and_missing_nodes(team):
         page.keyboard.press("PageUp")
     assert page.get_by_role("table", name="CPU").get_by_role("cell").first.inner_text() == "no data"
     assert page.locator(f"[data-metric={CPU}] .chart-plot .chart-line").get_attribute("d").count("M") == 2
+
+    assert audit(page, "graphs") == []
 
     page.get_by_role("button", name="Next services").click()
     assert read_oldest_values(page, "CPU") == "worker-7: 0.5"
