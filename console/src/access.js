@@ -40,6 +40,8 @@ export class Access {
     return namespace ? this.namespaces.includes(namespace) : false;
   }
 
+  getRequiredRole(operation) { return this._roles.get(operation); }
+
   // Return the tabs or actions that have no `operation`, or whose operation the user is permitted to call.
   selectPermitted(entries, namespace = "") {
     return entries.filter(({ operation }) => !operation || this.may(operation, namespace));

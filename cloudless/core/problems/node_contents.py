@@ -11,7 +11,7 @@ from cloudless.core.model import TaskDesired, VolumeRecord
 from cloudless.core.problems.catalog import join_names
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volume_backups.restore_advice import suggest_restore
-from cloudless.core.volumes.standby_state import suggest_failover
+from cloudless.core.volumes.standby_state import describe_pending_failover, suggest_failover
 
 REPLACE_COMMAND = "`cloudless node add --replace root@HOST`"
 
@@ -22,6 +22,7 @@ class NodeContents:
 
     `hidden_volumes` counts the volumes in namespaces that the caller may not see. They are not listed in `volumes`.
     `backed_up` lists those of `volumes` that have a backup, and `replicated` lists the volumes with a standby.
+    `failing_over` lists the volumes whose automatic failover is pending.
     """
 
     tasks: tuple[TaskDesired, ...] = ()
@@ -29,6 +30,7 @@ class NodeContents:
     hidden_volumes: int = 0
     backed_up: tuple[str, ...] = ()
     replicated: tuple[str, ...] = ()
+    failing_over: tuple[str, ...] = ()
 
     def describe_recovery(self, host: str) -> str:
         """Return the advice for a host that cannot be restarted. The advice names the data that would be lost."""
@@ -49,10 +51,12 @@ class NodeContents:
         )
 
     def _describe_other_copies(self) -> Iterator[str]:
-        if self.replicated:
+        if self.failing_over:
+            yield f"Before you replace the host, wait for the automatic failover of {join_names(self.failing_over)}."
+        if manual := [name for name in self.replicated if name not in self.failing_over]:
             yield (
-                f"There are standbys of {join_names(self.replicated)}. Before you replace the host, wait for their "
-                "automatic failover or run `cloudless volume failover VOLUME`."
+                f"There are standbys of {join_names(manual)}. To use them before you replace the host, "
+                "run `cloudless volume failover VOLUME`."
             )
         if self.backed_up:
             yield (
@@ -78,6 +82,7 @@ class ContentsIndex:
             len(records) - len(visible),
             tuple(name for name in visible if suggest_restore(self._view, *name.split("/"))),
             tuple(name for name in visible if suggest_failover(self._view, *name.split("/"))),
+            tuple(name for name in visible if describe_pending_failover(self._view, *name.split("/"))),
         )
 
     @cached_property

@@ -49,7 +49,7 @@ def _find_unsaved_key(view: View) -> Iterator[ClusterProblem]:
             "recovery-key-unsaved",
             "",
             "no admin has received the recovery key, so the backups cannot be read if the cluster is lost",
-            "Run `cloudless backup key` as an admin, and store the key outside the cluster.",
+            "Run `cloudless backup key`. An admin must store the key outside the cluster.",
         )
 
 

@@ -114,7 +114,8 @@ class WorkloadAnalysis:
             message = f"{self._name} is waiting for {node_id}, which holds its {noun}"
             is_offline = causes[0].kind == "node-offline"
             restore = restore or f"{release}, and restore the data from a backup"
-            fix = f"Bring node {node_id} back. If its disk is permanently lost, {restore}." if is_offline else ""
+            condition = "you cannot wait and can lose the latest writes" if failover else "its disk is permanently lost"
+            fix = f"Bring node {node_id} back. If {condition}, {restore}." if is_offline else ""
         return self._report(
             "workload-waiting",
             message,

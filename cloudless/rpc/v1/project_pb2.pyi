@@ -144,6 +144,7 @@ class ServiceOverview(_message.Message):
     RESTARTING_FIELD_NUMBER: _builtins.int
     IMAGE_FIELD_NUMBER: _builtins.int
     ROLLOUT_FAILURE_FIELD_NUMBER: _builtins.int
+    LAST_RUN_FAILED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     state: _builtins.str
     desired: _builtins.int
@@ -155,6 +156,8 @@ class ServiceOverview(_message.Message):
     """Empty for a workload that runs a process."""
     rollout_failure: _builtins.str
     """Why the latest rollout has failed. Absent if it has not failed."""
+    last_run_failed: _builtins.bool
+    """Whether the last run of the workload's current version has failed. Runs with custom arguments are ignored."""
     def __init__(
         self,
         *,
@@ -167,10 +170,11 @@ class ServiceOverview(_message.Message):
         restarting: _builtins.int = ...,
         image: _builtins.str = ...,
         rollout_failure: _builtins.str | None = ...,
+        last_run_failed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_rollout_failure", b"_rollout_failure", "rollout_failure", b"rollout_failure"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rollout_failure", b"_rollout_failure", "desired", b"desired", "image", b"image", "name", b"name", "ready", b"ready", "restarting", b"restarting", "rollout_failure", b"rollout_failure", "running", b"running", "state", b"state", "unknown", b"unknown"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rollout_failure", b"_rollout_failure", "desired", b"desired", "image", b"image", "last_run_failed", b"last_run_failed", "name", b"name", "ready", b"ready", "restarting", b"restarting", "rollout_failure", b"rollout_failure", "running", b"running", "state", b"state", "unknown", b"unknown"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__rollout_failure: _TypeAlias = _typing.Literal["rollout_failure"]  # noqa: Y015
     _WhichOneofArgType__rollout_failure: _TypeAlias = _typing.Literal["_rollout_failure", b"_rollout_failure"]  # noqa: Y015

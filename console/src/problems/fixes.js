@@ -52,6 +52,9 @@ export function logsHref(namespace, workload) {
 
 // Return {text, controls}: the problem's fix, and the buttons and links that the text refers to.
 export function buildFix(context, problem) {
+  if (problem.kind === "coordinator-down" && problem.causes?.some((id) => id.startsWith("node-offline/"))) {
+    return { text: "Its host is offline. Follow the advice for the node of the same name.", controls: [] };
+  }
   const controls = new Map();
   const offer = (action, target) => controls.set(action.label, buildControl(context, action, target));
   if (KINDS_WITH_LOGS.has(problem.kind)) offer(logs, parseName(problem.workloads[0]));
@@ -64,7 +67,8 @@ export function buildFix(context, problem) {
     if (action && command.endsWith(" VOLUME")) return [replaceVerb(verb, "choose "), label, " on the volume's page"];
     if (!target) return [verb, h("code", {}, command)];
     if (action.operation && !context.access.may(action.operation, target.namespace)) {
-      return [replaceVerb(verb, "ask an admin to choose "), label];
+      const role = context.access.getRequiredRole(action.operation) === "operator" ? "an operator" : "an admin";
+      return [replaceVerb(verb, `ask ${role} to choose `), label];
     }
     if (action.href?.(target) === location.hash.split("?")[0]) return [replaceVerb(verb, "read "), "the details below"];
     offer(action, target);

@@ -35,7 +35,9 @@ export function problemsOfWorkload(status, id, explained) {
 }
 
 export class ProblemList {
-  constructor(context) {
+  // With `criticalFirst`, outages and their actions come before their causes.
+  constructor(context, { criticalFirst = false } = {}) {
+    this._criticalFirst = criticalFirst;
     this._context = context;
     this._expanded = false;
     this.element = h("ul", { class: "problems", "aria-label": "Problems" });
@@ -46,12 +48,14 @@ export class ProblemList {
   update(problems, omitted = 0) {
     this._latest = [problems, omitted];
     const sorted = moveWarningsLast(problems);
-    const shown = this._expanded ? sorted : sorted.slice(0, COLLAPSED_MAX);
+    if (this._criticalFirst) sorted.sort((a, b) => (b.severity === "critical") - (a.severity === "critical"));
+    const collapsed = selectCollapsed(sorted);
+    const shown = this._expanded ? sorted : collapsed;
     const content = JSON.stringify([shown, problems.length, omitted]);
     if (content !== this._content) {
       this._content = content;
       redraw(this.element, shown.map((problem) => item(this._context, problem)),
-        this._buildFooter(problems.length - COLLAPSED_MAX, Number(omitted)));
+        this._buildFooter(problems.length - collapsed.length, Number(omitted)));
     }
     for (const time of this.element.querySelectorAll("time")) say(time, `for ${age(time.dataset.sinceMs)}`);
   }
@@ -67,6 +71,12 @@ export class ProblemList {
     return h("li", { class: "more dim" }, collapsible > 0 && button(label, toggle, { kind: "plain" }),
       omitted > 0 && `${count(omitted, "further problem is", "further problems are")} not listed.`);
   }
+}
+
+// A collapsed list shows the first problems, their causes, and every failover, because a failover can lose writes.
+function selectCollapsed(problems) {
+  const ids = new Set(problems.slice(0, COLLAPSED_MAX).flatMap((problem) => [problem.id, ...(problem.causes ?? [])]));
+  return problems.filter((problem) => ids.has(problem.id) || problem.kind === "volume-failed-over");
 }
 
 // A collapsed list must not hide an error behind warnings. A warning that causes another problem keeps its position.

@@ -6,6 +6,7 @@ import { problemsOf } from "../problems/list.js";
 const TONES_BY_URGENCY = ["bad", "odd", "busy", "good", "idle"];
 const HEALTH_LABELS = { bad: "failing", odd: "needs attention", busy: "in progress", good: "healthy", idle: "idle" };
 const BACKUP_FAILURES = new Set(["failed", "overdue", "unverified", "damaged"].map((kind) => `volume-backup-${kind}`));
+const IMAGE_UNAVAILABLE = "workload-image-unavailable";
 const CERTIFICATE_FAULTS = {
   FAILING: "cannot be issued or renewed", EXPIRING: "expires soon", EXPIRED: "has expired", MISSING: "is missing",
 };
@@ -17,7 +18,7 @@ export const byUrgency = (a, b) => TONES_BY_URGENCY.indexOf(a.tone) - TONES_BY_U
 export function assessProject(summary, status, isStatusCurrent = true) {
   const reported = selectProblems(problemsOf(status), summary.namespace);
   const services = summary.services.map((service) => assessService(summary.namespace, service, reported));
-  const ownProblems = [...findDeploymentProblems(summary), ...findRouteProblems(summary)];
+  const ownProblems = [...findDeploymentProblems(summary, reported), ...findRouteProblems(summary)];
   const problems = [...reported, ...ownProblems];
   const tones = new Set(services.map((service) => service.tone));
   if (problems.length) tones.add("odd");
@@ -41,13 +42,17 @@ function assessService(namespace, service, problems) {
   const label = word(workloadState(service));
   if (toneOf(label) === "bad") return { ...service, label, tone: "bad" };
   if (problem?.severity === "critical") return { ...service, label: "down", tone: "bad" };
-  if (problem?.kind === "run-failed") return { ...service, label: "last run failed", tone: "odd" };
-  if (service.rolloutFailure !== undefined) return { ...service, label: "update failed", tone: "odd" };
+  const hasFailedRun = problem?.kind === "run-failed" || (service.lastRunFailed && service.state === "COMPLETED");
+  if (hasFailedRun) return { ...service, label: "last run failed", tone: "odd" };
+  const hasFailedUpdate = service.rolloutFailure !== undefined || problem?.kind === IMAGE_UNAVAILABLE;
+  if (hasFailedUpdate) return { ...service, label: "update failed", tone: "odd" };
   return { ...service, label, tone: toneOf(label) };
 }
 
-function findDeploymentProblems({ namespace, lastRelease: release, services }) {
-  if (release?.status === "RELEASE_STATUS_FAILED" && services.length) {
+function findDeploymentProblems({ namespace, lastRelease: release, services }, reported) {
+  // The problem of a missing image already explains the failure of the release, and offers the rollback.
+  const isExplained = reported.some(({ kind }) => kind === IMAGE_UNAVAILABLE);
+  if (release?.status === "RELEASE_STATUS_FAILED" && services.length && !isExplained) {
     const rollback = `, or run \`cloudless compose rollback -p ${namespace}\``;
     return [{
       id: `release-failed/${namespace}`, kind: "release-failed", severity: "error", namespace,

@@ -18,7 +18,7 @@ export function home(context, parts, values) {
   const { store, access } = context;
   const mayDeploy = access.may(DEPLOY_OPERATION, access.namespaces[0]);
   const headline = h("p", { class: "dim", id: "headline" });
-  const problems = new ProblemList(context);
+  const problems = new ProblemList(context, { criticalFirst: true });
   const render = (projects) =>
     (projects.length ? h("ul", { class: "projects" }, projects.map(projectCard)) : noProjects(mayDeploy));
   const list = new FilteredList({ name: "projects", values, textOf: searchText, render });

@@ -18,7 +18,7 @@ import { DEPLOY_OPERATION, dataFact, fact, readiness, releaseFact, urlList } fro
 const ROW_ACTIONS = WORKLOAD.filter((action) => ["variables", "image", "scale", "restart"].includes(action.id));
 
 export function servicesTab(context, { namespace }, values) {
-  const problems = new ProblemList(context);
+  const problems = new ProblemList(context, { criticalFirst: true });
   const summary = h("div", { class: "stack" });
   const list = new FilteredList({
     name: "services", values,

@@ -42,7 +42,7 @@ def test_the_weakest_volume_determines_whether_data_is_protected(browser):
 
 
 @pytest.mark.parametrize(
-    ("namespaces", "advice", "buttons"), [((), "Choose", ["Back up now"]), (("shop",), "Ask an admin to choose", [])]
+    ("namespaces", "advice", "buttons"), [((), "Choose", ["Back up now"]), (("shop",), "Ask an operator to choose", [])]
 )
 def test_a_fix_is_offered_only_for_an_affected_object_and_a_sufficient_role(browser, namespaces, advice, buttons):
     with crowd(tasks_count=1, problems=[BACKUP_FAILED], namespaces=namespaces) as (_, address):
@@ -141,4 +141,35 @@ def test_a_fix_does_not_apply_to_a_volume_that_is_named_like_a_word_of_the_comma
     with crowd(tasks_count=1, problems=[problem]) as (_, address):
         page = open_page(browser, address)
         assert page.locator(".problems button").get_attribute("aria-label") == "Back up now: shop/data"
+        page.context.close()
+
+
+def build_problem(problem_id, severity, **fields):
+    return {"id": problem_id, "kind": problem_id.split("/")[0], "severity": severity, "message": problem_id, **fields}
+
+
+def test_outages_come_first_without_hiding_their_cause_or_a_failover(browser):
+    node, failover = build_problem("node-offline/h2", "error"), build_problem("volume-failed-over/a/db", "warning")
+    outages = [build_problem(f"workload-waiting/a/{name}", "critical", causes=[node["id"]]) for name in "vwxyz"]
+    coordinator = build_problem("coordinator-down/h2", "error", causes=[node["id"]])
+    with crowd(tasks_count=1, problems=[node, coordinator, *outages, failover]) as (_, address):
+        page = open_page(browser, address)
+        (more := page.get_by_role("button", name="Show 2 more problems")).wait_for()
+        expected = [f"{problem['id']}." for problem in (*outages[:4], node, failover)]
+        assert page.locator(".problems strong").all_inner_texts() == expected
+        more.click()
+        page.get_by_text("Follow the advice for the node").wait_for()
+        page.context.close()
+
+
+def test_a_missing_image_is_one_problem_and_a_failed_run_needs_attention(browser):
+    release = {"number": "2", "status": "RELEASE_STATUS_FAILED", "reason": "no image", "createdBy": ""}
+    shop = build_project("shop", state="UPDATING") | {"lastRelease": release}
+    jobs = build_project("jobs", state="COMPLETED", lastRunFailed=True)
+    problem = build_problem("workload-image-unavailable/shop/db", "error", workloads=["shop/db"])
+    with crowd(tasks_count=1, projects=[shop, jobs], problems=[problem]) as (_, address):
+        page = open_page(browser, address)
+        page.wait_for_selector("[data-project=shop] >> text=update failed")
+        page.wait_for_selector("[data-project=jobs].odd >> text=last run failed")
+        assert page.locator("[data-problem]").count() == 1
         page.context.close()

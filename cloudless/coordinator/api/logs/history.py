@@ -43,6 +43,7 @@ QUEUE_LENGTH_MAX = 32
 CLOCK_SKEW_MS = 10_000
 """The tolerance for comparing times that different coordinators have recorded."""
 
+_OFFLINE = "the node is offline"
 _Send = Callable[[pb.ReadLogsResponse], Awaitable[None]]
 
 
@@ -203,13 +204,15 @@ class HistoryReader:
             if task.id in self._current_ids:
                 await send(pb.ReadLogsResponse(task_id=task.id, stream="error", data=reason.encode()))
         if not self._target.task_id:
+            if node.info is not None and not node.reachable:
+                reason = _OFFLINE  # clients can merge the notices of several workloads only if they are equal
             await send(pb.ReadLogsResponse(notice=f"the logs that node {node.id} has retained are missing: {reason}"))
         elif not tasks:
             await send(pb.ReadLogsResponse(task_id=self._target.task_id, stream="error", data=reason.encode()))
 
     async def _read_node(self, node: Node, tasks: Sequence[Task], send: _Send) -> None:
         if not tasks and not node.reachable and not self._target.task_id:
-            raise AgentUnreachable("the node is offline")
+            raise AgentUnreachable(_OFFLINE)
         target = self._target
         request = agent_pb2.ReadLogHistoryRequest(
             owner=agent_pb2.LogOwner(namespace=target.namespace, workload=target.workload, workload_uid=target.uid),

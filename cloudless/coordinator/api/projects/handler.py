@@ -20,6 +20,7 @@ from cloudless.core.external_access.routes import list_routes
 from cloudless.core.model import RolloutPhase, WorkloadRecord
 from cloudless.core.network.certificates.status import list_certificate_statuses
 from cloudless.core.orchestration.revisions import find_rollout
+from cloudless.core.orchestration.runs.status import find_last_result, read_history
 from cloudless.core.state import View
 from cloudless.core.state.releases import find_project, list_projects
 from cloudless.core.volume_backups.catalog import is_paused, resolve_policy
@@ -68,11 +69,17 @@ class ProjectHandler:
                 restarting=summary.restarting,
                 image=record.spec.image,
                 rollout_failure=_find_rollout_failure(view, record),
+                last_run_failed=_has_last_run_failed(view, record),
             )
 
 
 def _uses_external_storage(record: WorkloadRecord) -> bool:
     return any((mount.host_path or mount.driver) and not mount.read_only for mount in record.spec.volumes)
+
+
+def _has_last_run_failed(view: View, record: WorkloadRecord) -> bool:
+    run = find_last_result(read_history(view, record))
+    return run is not None and run.failed and run.rollout == record.rollout_generation
 
 
 def _find_rollout_failure(view: View, record: WorkloadRecord) -> str | None:

@@ -8,6 +8,7 @@ from cloudless.coordinator.api.projects.handler import ProjectHandler
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.core import keys
 from cloudless.core.model import BackupPolicy, ClusterRecord, RolloutPhase, RolloutRecord, VolumeRecord
+from cloudless.core.model.run import Run, RunHistory, RunState, RunTrigger
 from tests.unit.coordinator.httpapi.serving import serving, stub
 from tests.unit.coordinator.httpapi.test_visibility import ADMIN, BOUND_VIEWER, As, manifest
 
@@ -94,3 +95,15 @@ async def test_only_a_failure_of_the_latest_rollout_is_reported():
         assert (await list_projects(served))["team-a"]["services"][0]["rolloutFailure"] == "crashed"
         await apply(served, args=["3"])
         assert "rolloutFailure" not in (await list_projects(served))["team-a"]["services"][0]
+
+
+async def test_a_failed_manual_run_is_reported_until_another_version_is_deployed():
+    async with serving_projects() as served:
+        await apply(served)
+        record = served.replica.machine.workloads["team-a", "web"].record
+        run = Run(number=1, trigger=RunTrigger.MANUAL, state=RunState.FAILED, rollout=record.rollout_generation)
+        history = RunHistory(namespace="team-a", workload="web", workload_uid=record.uid, runs=(run,))
+        await served.put(keys.runs("team-a", "web"), history)
+        assert (await list_projects(served))["team-a"]["services"][0]["lastRunFailed"]
+        await apply(served, args=["2"])
+        assert not (await list_projects(served))["team-a"]["services"][0]["lastRunFailed"]

@@ -135,6 +135,8 @@ async def test_a_manual_failover_needs_a_confirmation_and_is_listed_until_it_is_
         assert problems["volume-primary-down"].causes == ("node-offline/n1",)
         for kind in ("node-offline", "workload-waiting", "volume-primary-down"):
             assert "cloudless volume failover" in problems[kind].fix
+            assert "automatic" not in problems[kind].fix
+        assert "If you cannot wait" in problems["workload-waiting"].fix
         assert (await api.call("FailOverVolume", dry_run=True)).needs_confirmation
         with pytest.raises(Conflict, match="may still write"):
             await api.call("FailOverVolume")
