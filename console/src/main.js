@@ -51,9 +51,10 @@ function showLink() {
     lost: `Disconnected since ${clock(since)} (${duration((Date.now() - since) / 1000)}). Showing the last known state`,
     denied: "Access denied",
   }[shown]);
+  const server = access.identity.sessionId ? location.host : coordinator;
   const facts = phase === "live"
     ? [coordinator && `via ${coordinator}`, !leader && "no leader", cluster && `cluster ${cluster.slice(0, 8)}`]
-    : [phase === "lost" && coordinator && !proxied() ? `${coordinator} is unreachable` : "", reason];
+    : [phase === "lost" && server && !proxied() ? `${server} is unreachable` : "", reason];
   const text = facts.filter(Boolean).join(" · ");
   if (text !== $("link-facts").dataset.text) {
     $("link-facts").dataset.text = text;

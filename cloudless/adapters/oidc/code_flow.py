@@ -109,7 +109,7 @@ def _require_https(name: str, url: str) -> None:
 
 def _describe_failure(error: Exception) -> str:
     if isinstance(error, requests.exceptions.SSLError):
-        return "the server's TLS certificate could not be verified"
+        return "the server's TLS certificate could not be verified; for a private CA, set REQUESTS_CA_BUNDLE"
     if isinstance(error, requests.ConnectionError | requests.Timeout):
         return "the server is not reachable from the coordinator"
     return "the server's response is invalid"

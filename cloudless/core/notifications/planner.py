@@ -43,6 +43,8 @@ REMINDER_WINDOW_MS = 3_600_000
 EVENTS_PER_MESSAGE = 20
 NAMESPACED_PROBLEMS_MAX = 500
 """Bounds the size of the delivery state. Problems of nodes and of the cluster are sent regardless of this limit."""
+_OUTLASTING_KINDS = FAILED_ATTEMPTS | {"volume-failed-over"}
+"""These problems remain after a node has recovered, so they do not delay its all-clear."""
 
 
 @dataclass(slots=True)
@@ -131,14 +133,15 @@ class NotificationPlanner:
         """Return whether an all-clear would be premature. The other problems of an offline node are unknown."""
         if notified.key in present or outage_key_of(notified.key) in present:
             return True
-        ongoing = (group.root for group in self._unsent.values() if group.root.kind not in FAILED_ATTEMPTS)
+        ongoing = (group.root for group in self._unsent.values() if group.root.kind not in _OUTLASTING_KINDS)
         return is_outage(notified.key) and any(may_result_from(problem, notified) for problem in ongoing)
 
     def _select_resolved(self) -> dict[str, NotifiedProblem]:
         absent_s = {key: self._now_s - at_s for key, at_s in self._last_active_s.items() if at_s < self._now_s}
         if absent_s and min(absent_s.values()) < CLEAR_DELAY_S and max(absent_s.values()) < CLEAR_DELAY_MAX_S:
             return {}
-        return {key: self._notified[key] for key, seconds in absent_s.items() if seconds >= CLEAR_DELAY_S}
+        outages_first = sorted(absent_s, key=is_outage, reverse=True)  # the first problem becomes the title
+        return {key: self._notified[key] for key in outages_first if absent_s[key] >= CLEAR_DELAY_S}
 
     def _select_residual(self, new: dict[str, ProblemGroup]) -> dict[str, ProblemGroup]:
         failed = [key for key, group in self._unsent.items() if group.root.kind in FAILED_ATTEMPTS and key not in new]

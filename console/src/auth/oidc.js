@@ -11,7 +11,7 @@ const TITLE = "Single sign-on";
 
 function configure({ issuer, clientId, hasClientSecret, redirectUri, revision }, onDone) {
   askToSend({
-    title: "Configure single sign-on", verb: "Verify and save", revision, onDone,
+    title: "Configure single sign-on", verb: "Save", revision, onDone,
     text: [
       redirectUri && `At your provider, register a web application with the redirect URI ${redirectUri}`,
       issuer && "If you change the issuer, its users are signed out, and you must assign their new accounts.",
@@ -44,7 +44,7 @@ function renderFacts({ issuer, clientId, hasClientSecret, redirectUri }) {
     ["Status", issuer ? badge("configured", "good") : badge("disabled", "idle")],
     ["Issuer", issuer],
     ["Client ID", clientId],
-    ["Client secret", issuer && (hasClientSecret ? "Stored" : "None")],
+    ["Client secret", issuer && (hasClientSecret ? "Stored. To test the client ID and secret, sign in from a private window." : "None")],
     ["Redirect URI", redirectUri || "Publish the console to get a redirect URI."],
   ].filter(([, value]) => value);
   return h("dl", { class: "facts" }, facts.map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));

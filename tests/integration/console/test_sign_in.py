@@ -43,7 +43,7 @@ def test_single_sign_on_gives_no_access_until_an_admin_grants_a_role(published, 
     press(admin, "Configure")
     for label, value in {"Issuer URL": issuer, "Client ID": "console", "Client secret": SECRET}.items():
         admin.get_by_label(label).fill(value)
-    confirm(admin, "Verify and save")
+    confirm(admin, "Save")
 
     ana = published.new_page()
     visit(ana, f"{published.origin}/console/#/settings/sessions", ".sign-in")
