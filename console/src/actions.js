@@ -5,8 +5,9 @@
 //   question    a function that returns a simple confirmation, after which the operation is called
 //   page        a function that returns the address of a page
 
-import { call, newKey, query } from "./api.js";
+import { ApiError, call, newKey, query } from "./api.js";
 import { openLazily } from "./changes/lazy_dialog.js";
+import { readWorkload } from "./changes/workloads.js";
 import { ask } from "./dialog.js";
 import { h } from "./dom.js";
 import { to } from "./router.js";
@@ -89,15 +90,22 @@ export const MEMBER = [
   },
 ];
 
-// The revision prevents the action from affecting a rollout that starts while the dialog is open.
 function rolloutAction(id, label, text) {
   return {
     id, label, operation: `POST ${WORKLOAD_PATH}/rollout/${id}`,
-    question: ({ record, revision }) => ({
+    question: ({ record }) => ({
       title: `${label} of ${record.namespace}/${record.name}`, verb: label, text,
-      body: { options: { ifRevision: revision } },
+      loadBody: async () => ({ options: { ifRevision: await readRolloutRevision(record) } }),
     }),
   };
+}
+
+// An action must not affect a rollout that starts while the dialog is open. The page's own copy of the revision cannot
+// detect this, because it may not include the user's previous action yet.
+async function readRolloutRevision(shown) {
+  const { record, revision } = await readWorkload(shown);
+  if (record.uid === shown.uid && record.rolloutGeneration === shown.rolloutGeneration) return revision;
+  throw new ApiError({ detail: "Another rollout has started. Close the dialog, and review the new rollout." }, 409);
 }
 
 function unlessDeleted({ offered = () => true, ...action }) {
@@ -142,7 +150,7 @@ export class ActionBar {
   }
 
   _confirmAndRun(action) {
-    const { body = {}, acceptsKey = true, ...question } = action.question(this._object);
+    const { body = {}, loadBody, acceptsKey = true, ...question } = action.question(this._object);
     const [verb, template] = action.operation.split(" ");
     const path = template.replace(/\{(\w+)\}/g, (_, name) => encodeURIComponent(this._names[name]));
     // All attempts from this dialog share an idempotency key, so a double click or a retry after a lost response
@@ -151,7 +159,7 @@ export class ActionBar {
     ask({
       ...question,
       run: async () => {
-        await call(verb, path, { headers, body });
+        await call(verb, path, { headers, body: await loadBody?.() ?? body });
         this._context.announce(`${question.title}: done`);
       },
     });

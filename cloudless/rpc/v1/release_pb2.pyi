@@ -141,6 +141,7 @@ class RestoreReleaseResponse(_message.Message):
     VOLUME_CHANGES_FIELD_NUMBER: _builtins.int
     FOLDER_CHANGES_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
+    FIELDS_FIELD_NUMBER: _builtins.int
     restored_number: _builtins.int
     """The release that is restored."""
     replaced_number: _builtins.int
@@ -165,6 +166,10 @@ class RestoreReleaseResponse(_message.Message):
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Descriptions of what is not restored, such as rotated secrets."""
 
+    @_builtins.property
+    def fields(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestoredField]:
+        """Set in a dry run. The values that would change in the deployed services. Since 0.11."""
+
     def __init__(
         self,
         *,
@@ -177,14 +182,45 @@ class RestoreReleaseResponse(_message.Message):
         volume_changes: _abc.Iterable[_builtins.str] | None = ...,
         folder_changes: _abc.Iterable[Global___FolderChange] | None = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
+        fields: _abc.Iterable[Global___RestoredField] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "folder_changes", b"folder_changes", "header", b"header", "notes", b"notes", "number", b"number", "replaced_number", b"replaced_number", "restored_number", b"restored_number", "volume_changes", b"volume_changes", "workloads", b"workloads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "fields", b"fields", "folder_changes", b"folder_changes", "header", b"header", "notes", b"notes", "number", b"number", "replaced_number", b"replaced_number", "restored_number", b"restored_number", "volume_changes", b"volume_changes", "workloads", b"workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RestoreReleaseResponse: _TypeAlias = RestoreReleaseResponse  # noqa: Y015
+
+@_typing.final
+class RestoredField(_message.Message):
+    """The values use manifest notation and are empty if the field is not set."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    BEFORE_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    path: _builtins.str
+    before: _builtins.str
+    after: _builtins.str
+    def __init__(
+        self,
+        *,
+        service: _builtins.str = ...,
+        path: _builtins.str = ...,
+        before: _builtins.str = ...,
+        after: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "path", b"path", "service", b"service"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestoredField: _TypeAlias = RestoredField  # noqa: Y015
 
 @_typing.final
 class FolderChange(_message.Message):

@@ -10,6 +10,9 @@ import { button, notice } from "../ui/components.js";
 import { field } from "../ui/fields.js";
 import { formatMessage } from "./plan.js";
 
+// Store revisions appear nowhere else in the console, and users mistake them for release numbers.
+const REVISION_MISMATCH = /^the revision does not match: (?:the )?(.+) is at revision \d+, not \d+$/;
+
 // An error in the user's input.
 export class InputError extends Error {}
 
@@ -126,7 +129,7 @@ class ChangeDialog {
     if (error.code === "conflict") {
       this._showProblem(
         h("p", {}, "Your change was not applied, because it conflicts with another change or the current state."),
-        h("p", {}, formatMessage(error.message)),
+        h("p", {}, formatMessage(error.message.replace(REVISION_MISMATCH, "The $1 has changed since this plan."))),
         button("Review again", () => this._run(() => this._showPlan())));
     } else if (error instanceof ApiError) {
       const advice = error.status >= 500 && h("p", {}, "The change may have been applied. You can safely try again.");

@@ -7,7 +7,7 @@ import { panel } from "../ui/components.js";
 import { CodeEditor } from "./code_editor.js";
 import { showDeployment } from "./compose_plan.js";
 import { drafts } from "./drafts.js";
-import { findLine } from "./manifest_lines.js";
+import { addNamespace, findLine } from "./manifest_lines.js";
 import { PLAN_TIMEOUT_MS, reviewForm } from "./review_form.js";
 
 const FILE = "manifest.yaml";
@@ -21,7 +21,9 @@ export async function loadManifestEditor(context, { namespace, workload: name, r
   const editor = new CodeEditor({ label: FILE, value: text, placeholder });
 
   async function loadPlan() {
-    const manifest = editor.text;
+    const project = namespace || (context.access.namespaces.length === 1 && context.access.namespaces[0]);
+    const manifest = project ? addNamespace(editor.text, project) : editor.text;
+    editor.input.value = manifest;
     const { workloads, problems } = await planManifest(manifest, namespace);
     const locate = (problem) => ({ ...problem, file: FILE, line: findLine(manifest, problem) });
     if (problems) return { problems: problems.map(locate) };

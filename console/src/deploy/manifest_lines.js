@@ -1,5 +1,5 @@
-// Map a validation problem to a line of a manifest. Only the indentation is read, so for flow syntax and for a missing
-// field, the result is the line of the nearest parent.
+// Find the fields in the text of a manifest. Only the indentation is read, so for flow syntax and for a missing field,
+// the result is the line of the nearest parent.
 
 // Return the line number, or 0 if it is unknown.
 export function findLine(text, { field = "", message, workload = "" }) {
@@ -10,6 +10,19 @@ export function findLine(text, { field = "", message, workload = "" }) {
   if (candidates.length !== 1) return 0;
   const parents = candidates[0].filter((entry) => `.${path}.`.replaceAll("[", ".[").startsWith(`${entry.path}.`));
   return (parents.at(-1) ?? candidates[0][0])?.line ?? 0;
+}
+
+// Add `metadata.namespace` to each document that has none.
+export function addNamespace(text, namespace) {
+  const lines = text.split("\n");
+  for (const entries of listDocuments(text)) {
+    const [metadata, ...children] = entries.filter(({ path }) => /^\.metadata(\.[^.]+)?$/.test(path));
+    if (!metadata || [metadata, ...children].some(({ content }) => /\bnamespace["']?:/.test(content))) continue;
+    const index = metadata.line - 1;
+    if (/^[^#]*\{/.test(metadata.content)) lines[index] = lines[index].replace("{", `{"namespace": "${namespace}", `);
+    else if (children.length) lines[index] += `\n${/^ */.exec(children[0].content)[0]}namespace: "${namespace}"`;
+  }
+  return lines.join("\n");
 }
 
 function selectDocuments(documents, workload) {

@@ -26,7 +26,8 @@ export function followDrain(nodeId) {
     if (node.phase === "DRAINED" && !remaining.some(isLeaving)) return succeeded(`node ${nodeId} is drained`, notes);
     const taskCount = Number(node.tasksLive);
     const step = taskCount ? `the node still has ${count(taskCount, "task")}` : "copying data to other nodes";
-    return pending(progressNotice(step), await explainTasks(nodeId, signal), notes);
+    const moving = remaining.filter((volume) => volume.move && !volume.move.fault);
+    return pending(progressNotice(step), await explainTasks(nodeId, moving, signal), notes);
   });
 }
 
@@ -36,12 +37,17 @@ function describeVolume({ namespace, name, move }) {
   return progressNotice(`${subject} is moving to node ${move.nodeId}`, move.copiedBytes, move.sizeBytes);
 }
 
-async function explainTasks(nodeId, signal) {
+async function explainTasks(nodeId, movingVolumes, signal) {
   const { tasks } = await get("/v1/tasks", { nodeId, limit: TASKS_EXPLAINED_MAX }, { signal });
-  const names = new Set(tasks.map(({ desired }) => `${desired.namespace}/${desired.workload}`));
-  return Promise.all([...names].map(async (name) => {
-    const { verdict, waiting } = await get(`/v1/workloads/${name}/explain`, {}, { signal });
-    const reasons = [...verdict.split("\n"), ...waiting.filter((reason) => !verdict.includes(reason))];
-    return h("p", {}, link(name, "workloads", ...name.split("/")), ": ", sentence(reasons.join("; ")));
+  const taskIds = new Map(tasks.map(({ desired }) => [`${desired.namespace}/${desired.workload}`, desired.id]));
+  return Promise.all([...taskIds].map(async ([name, taskId]) => {
+    const volume = movingVolumes.find((moving) => moving.taskIds.includes(taskId));
+    const reason = volume ? `waiting for volume ${volume.name} to move` : await explainWorkload(name, signal);
+    return h("p", {}, link(name, "workloads", ...name.split("/")), ": ", sentence(reason));
   }));
+}
+
+async function explainWorkload(name, signal) {
+  const { verdict, waiting } = await get(`/v1/workloads/${name}/explain`, {}, { signal });
+  return [...verdict.split("\n"), ...waiting.filter((reason) => !verdict.includes(reason))].join("; ");
 }

@@ -38,7 +38,7 @@ export function askAddress(status, onDone) {
   ask({
     title: host ? "Change the console's address" : "Publish the console",
     content: [address.element, issuer.element, pem.element],
-    verb: "Show plan",
+    verb: "Review changes",
     run: async () => {
       const tlsFields = readFields(pem.element.hidden ? [issuer] : [issuer, pem]);
       const body = { host: address.read().trim(), ...tlsFields, ifPrivate: !host };

@@ -44,11 +44,13 @@ async function planRollback(context, namespace, number, newest) {
   };
 }
 
-function describeRollback({ restoredNumber, replacedNumber, changes, volumeChanges, folderChanges, notes }) {
+function describeRollback(plan) {
+  const { restoredNumber, replacedNumber, changes, volumeChanges, folderChanges, notes } = plan;
+  const listValues = (service) => plan.fields?.filter((field) => field.service === service);
   const folders = folderChanges.map(({ name }) => `The writable folder ${name} keeps its current files.`);
   return [
     h("p", {}, `The project is at release ${replacedNumber}. Release ${restoredNumber} will be restored. ${DATA_NOTE}`),
-    changes.map(({ service, action, fields }) => workloadPlan({}, {
+    changes.map(({ service, action, fields }) => workloadPlan({ fields: listValues(service) }, {
       title: service, action,
       notes: [
         fields.length > 0 && `Restored settings: ${fields.map((field) => `\`${field}\``).join(", ")}`,

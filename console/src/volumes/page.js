@@ -130,18 +130,32 @@ function standbyPanel(volume, offer) {
 }
 
 function copyPanel(volume, rows, offer) {
-  const describeCopy = ({ id }) => (id === volume?.restore?.displacedId && "The data before the last restore")
-    || (volume?.failovers.some((failover) => failover.displacedId === id) && "The data before a failover");
   const buildButtons = ({ id, nodeId }) =>
     [offer("adopt", {}, { id, nodeId }), offer("deleteCopy", { kind: "danger" }, { id, nodeId })];
   const columns = [
-    { title: "ID", cell: (copy) => [h("code", {}, copy.id), detail(describeCopy(copy))] },
+    { title: "ID", cell: (copy) => h("code", {}, copy.id) },
+    { title: "Contents", cell: (copy) => describeCopy(volume, copy) },
     { title: "Node", cell: (copy) => copy.nodeId },
-    { title: "Created", cell: (copy) => moment(Number(copy.createdAtMs)) },
     { title: "Actions", kind: "controls", cell: buildButtons },
   ];
   const description = "A restore, revert or failover keeps the replaced data as a copy until you delete it.";
   return panel({ title: "Copies", description }, dataTable({ name: "Copies", columns, rows }));
+}
+
+// A volume records only its last restore and its unacknowledged failovers, so the origin of other copies is unknown.
+function describeCopy(volume, { id, createdAtMs }) {
+  const failover = volume?.failovers.find(({ displacedId }) => displacedId === id);
+  if (failover) {
+    return [`The data until the failover at ${moment(failover.completedAtMs)}`,
+      detail(`Only this copy has the writes after ${moment(failover.capturedAtMs)}.`)];
+  }
+  if (id === volume?.restore?.displacedId) {
+    return [`The data until the restore that started at ${moment(volume.restore.orderedAtMs)}`,
+      detail("It has the writes that the restore has undone.")];
+  }
+  const since = Number(createdAtMs) > 0 && `, written from ${moment(createdAtMs)} onward`;
+  return ["Earlier data of this volume", since,
+    detail("The time of its last write is unknown. It may have writes that are in no backup.")];
 }
 
 // The snapshots are polled separately and less often, because each read queries the volume's node.

@@ -27,7 +27,7 @@ export function openPolicy(context, subject) {
   prepare(title, () => Promise.all([readPolicy(subject), readTargets()]), ([policy, { targets }]) => ask({
     title,
     fields: buildFields(policy, targets).map((field) => ({ ...field, value: policy[field.name] })),
-    verb: "Show plan",
+    verb: "Review changes",
     run: (settings) => confirmPolicy(context, subject, title, policy, settings),
   }));
 }

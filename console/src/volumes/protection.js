@@ -26,7 +26,7 @@ export function openProtect(context, { namespace, name }) {
     title,
     text: "A standby is a copy on another node. It does not replace backups, because it also receives deletions.",
     fields: FIELDS.map((field) => ({ ...field, value: findVolume(volumes, name)?.protection?.[field.name] })),
-    verb: "Show plan",
+    verb: "Review changes",
     async run(values) {
       const settings = Object.fromEntries(Object.entries(values).filter(([, value]) => value));
       const plan = await callMethod(VOLUME_ACTIONS.protect.method, { namespace, name, ...settings, dryRun: true });

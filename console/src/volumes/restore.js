@@ -27,7 +27,8 @@ export function openRestore(context, { namespace, name, id }) {
     if (plan.unchanged) followRestore(title, namespace, plan.order);
     else confirmRestore(title, request, plan, volumes);
   }
-  prepare(title, loadBackups, (backups) => ask({ title, fields: buildFields(backups, id), verb: "Show plan", run }));
+  prepare(title, loadBackups, (backups) =>
+    ask({ title, fields: buildFields(backups, id), verb: "Review changes", run }));
 }
 
 function buildFields(backups, selectedId) {

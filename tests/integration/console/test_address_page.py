@@ -30,7 +30,7 @@ def test_an_admin_unpublishes_and_publishes_the_console(published):
 
     click(page, "Publish…")
     page.get_by_label("Host name").fill("*.team.localhost")
-    click(page, "Show plan")
+    click(page, "Review changes")
     page.get_by_text("must be a host name such as").wait_for()
     page.get_by_label("Host name").fill("admin.team.localhost")
     page.keyboard.press("Enter")

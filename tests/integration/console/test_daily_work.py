@@ -143,7 +143,7 @@ def test_deploy_edit_roll_back_debug_and_restore(published, tmp_path):
     wait_for_file(published, "/orders", "damaged")
     follow(page, "Volumes")
     click(page, "Restore")
-    submit(page, "Show plan")
+    submit(page, "Review changes")
     wait_for_text(page, "All writes to data after")
     submit(page, "Restore")
     close_after(page, "was restored")

@@ -61,6 +61,7 @@ def test_a_compose_service_is_edited_and_a_failed_release_is_rolled_back(team, t
 
     team.run("workload restart shop/web")
     click(page, "Apply")
+    page.wait_for_selector("text=The workload web has changed since this plan")
     click(page, "Review again")
     page.wait_for_selector("text=The workload has changed since you opened this form")
     lose_next_response(page, "**/edit")
@@ -81,6 +82,7 @@ def test_a_compose_service_is_edited_and_a_failed_release_is_rolled_back(team, t
     assert page.get_by_label("View logs of web").get_attribute("href") == "#/projects/shop/logs?workload=web"
     click(page, "Roll back")
     assert "The project is at release 3" in read_plan(page)
+    assert page.locator("dialog .change-value").all_inner_texts()[:1] == ["bad"]
     confirm(page, "Roll back")
 
     go(page, "projects/shop/releases")

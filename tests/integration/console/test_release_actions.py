@@ -70,6 +70,7 @@ def test_a_canary_is_paused_resumed_and_promoted(team, tmp_path):
     submit(page, "Review changes", {"Name": "MODE", "Value of MODE": "new"})
     submit(page, "Apply")
     close_after(page, "Release 2 is in progress")
+    page.reload()
     page.get_by_role("button", name="Promote rollout").wait_for()
     for action in ("Pause rollout", "Resume rollout", "Promote rollout"):
         click(page, action)
@@ -77,6 +78,13 @@ def test_a_canary_is_paused_resumed_and_promoted(team, tmp_path):
         page.get_by_role("dialog").wait_for(state="hidden")
     go(page, "projects/shop/releases")
     page.get_by_role("row").filter(has_text="(latest)").get_by_text("healthy").wait_for()
+
+    go(page, "projects/shop/deploy?format=manifest")
+    forms = ("\n    name: block", " {name: flow}", "\n  name: explicit\n  namespace: shop")
+    documents = (f"apiVersion: cloudless/v1\nkind: Workload\nmetadata:{form}\nspec: {{image: x}}" for form in forms)
+    page.get_by_label("manifest.yaml").fill("\n---\n".join(documents))
+    click(page, "Review changes")
+    close_after(page, "shop/flow")
 
     go(page, "settings/notifications")
     click(page, "Add destination")

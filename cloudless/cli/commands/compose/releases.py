@@ -79,7 +79,8 @@ def rollback(release: int | None, dry_run: bool, run_jobs: bool, **params: Any) 
         text = f"the project already matches release {result.restored_number}"
     else:
         text = f"release {result.restored_number} {'would be ' if dry_run else ''}restored as release {result.number}"
-    document = {key: value for key, value in to_plain(result).items() if key != "header"}
+    # `fields` can contain the values of variables, which must not appear in the logs of CI jobs.
+    document = {key: value for key, value in to_plain(result).items() if key not in ("header", "fields")}
     show_result(current(), text, {**document, "dry_run": dry_run})
 
 

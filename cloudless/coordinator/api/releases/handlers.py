@@ -14,9 +14,10 @@ from cloudless.coordinator.identity.caller import current_actor
 from cloudless.core import keys
 from cloudless.core.compose.releases.history import plan_adoption, plan_history_deletion
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
-from cloudless.core.compose.releases.services import is_stopped, list_services
+from cloudless.core.compose.releases.services import as_started, get_service_name, is_stopped, list_services
 from cloudless.core.compose.releases.status import evaluate_release
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
+from cloudless.core.manifest import diff_values
 from cloudless.core.model import ComposeProjectRecord
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.state import View
@@ -95,7 +96,10 @@ class ReleaseHandlers:
                 f"the rollback to release {plan.target.number} needs a confirmation: {'; '.join(unaccepted)}",
                 hint="run the rollback again and confirm the volume changes; no volume is deleted",
             )
-        return WriteDecision(change if change.keys() else None, _build_response(project, plan))
+        response = _build_response(project, plan)
+        if request.dry_run:  # The response to a write is stored, so it must not contain the values of variables.
+            response["fields"] = _list_restored_fields(view, namespace, plan)
+        return WriteDecision(change if change.keys() else None, response)
 
     def _build_change(self, view: View, namespace: str, plan: RollbackPlan) -> Change:
         message = f"rolled back to release {plan.target.number}"
@@ -145,6 +149,16 @@ def _get_project(view: View, namespace: str, if_newest_number: int) -> ComposePr
             hint="run `cloudless compose history` to see the new release",
         )
     return project
+
+
+def _list_restored_fields(view: View, namespace: str, plan: RollbackPlan) -> list[pb.RestoredField]:
+    deployed = list_services(view, namespace)
+    records = (as_started(update.record) for name, update in plan.updates.items() if name in deployed)
+    return [
+        pb.RestoredField(service=get_service_name(record), path=path, before=old, after=new)
+        for record in records
+        for path, old, new in diff_values(as_started(deployed[record.name]).spec, record.spec, record.defaults_level)
+    ]
 
 
 def _build_response(project: ComposeProjectRecord, plan: RollbackPlan) -> dict[str, Any]:
