@@ -90,6 +90,8 @@ function describePreview(preview) {
       && notice("odd", `These workloads will be down while they move: ${interruptedWorkloads.join(", ")}.`),
     tasks.some((task) => task.outcome === "stays")
       && notice("odd", "The drain will not finish, because some tasks cannot move. These tasks stay on the node."),
+    volumes.some((volume) => volume.outcome === "moves")
+      && notice("odd", "Snapshots do not move with a volume, so you can no longer revert to them. Backups are kept."),
     dataTable({ name: "Tasks", columns: [taskColumn, ...outcomeColumns], rows: tasks, empty: "No task is affected." }),
     volumes.length > 0 && dataTable({ name: "Volumes", columns: [volumeColumn, ...outcomeColumns], rows: volumes }),
   ];

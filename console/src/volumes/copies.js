@@ -21,6 +21,7 @@ export function openAdopt({ announce }, copy) {
     const write = createVolumeWriter(VOLUME_ACTIONS.adopt, copy, volumes);
     const text = [`The volume will use copy ${id} on node ${nodeId}. Any current data is kept as a copy.`];
     if (findVolume(volumes, name)?.state === "IN_USE") text.push("First scale the volume's services to 0 replicas.");
+    if (findVolume(volumes, name)?.protection) text.push("The volume's snapshots may no longer be available.");
     const run = () => write({ id, nodeId }).then(() => announce(`Volume ${name} uses the copy`));
     ask({ title, text, verb: "Use copy", danger: true, run });
   });

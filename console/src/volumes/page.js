@@ -167,7 +167,8 @@ function snapshotSection({ namespace, name }, offer) {
     { title: "Taken before", cell: (snapshot) => snapshot.label },
     { title: "Actions", kind: "controls", cell: ({ number }) => offer("revert", {}, { number }) },
   ];
-  const empty = "There are no snapshots yet. A release that replaces tasks creates a snapshot.";
+  const empty = "There are no snapshots. A release that replaces tasks creates a snapshot. "
+    + "Snapshots do not move with the volume to another node.";
   const render = ({ snapshots }) => dataTable({ name: "Snapshots", columns, rows: snapshots.reverse(), empty });
   const element = h("div", { hidden: true });
   let list = null;

@@ -79,7 +79,10 @@ export function openAcknowledge({ announce }, { namespace, name }) {
     const failovers = findVolume(volumes, name)?.failovers ?? [];
     ask({
       title,
-      text: [...failovers.map(describeFailover), "The failover is removed from the problem list. No data is deleted."],
+      text: [
+        ...failovers.map(describeFailover),
+        "The failover is removed from the problem list and from the description of the copy. No data is deleted.",
+      ],
       verb: "Acknowledge",
       run: () => write().then(() => announce("The failover is acknowledged")),
     });

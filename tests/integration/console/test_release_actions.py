@@ -71,8 +71,9 @@ def test_a_canary_is_paused_resumed_and_promoted(team, tmp_path):
     submit(page, "Apply")
     close_after(page, "Release 2 is in progress")
     page.reload()
-    page.get_by_role("button", name="Promote rollout").wait_for()
+    promote = page.locator("[data-action=promote]")
     for action in ("Pause rollout", "Resume rollout", "Promote rollout"):
+        promote.wait_for(state="hidden" if action == "Resume rollout" else "visible")  # The leader updates the phase.
         click(page, action)
         submit(page, action)
         page.get_by_role("dialog").wait_for(state="hidden")

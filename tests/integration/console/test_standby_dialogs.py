@@ -91,6 +91,7 @@ def test_a_volume_is_protected_reverted_drained_and_failed_over(cluster, page):
     go(page, f"nodes/{first}")
     click(page, "Drain")
     wait_for_text(page, f"moves to {second}")
+    wait_for_text(page, "Snapshots do not move")
     submit(page, "Drain")
     close_after(page, f"Node {first} is drained")
     must(run_cli(cluster, "node", "uncordon", first))
