@@ -3,7 +3,7 @@
 import { count, tone as toneOf, word, workloadState } from "../format.js";
 import { problemsOf } from "../problems/list.js";
 
-const TONES_BY_URGENCY = ["bad", "odd", "busy", "good", "idle"];
+const TONES_BY_URGENCY = ["bad", "odd", "busy", "idle", "good"];
 const HEALTH_LABELS = { bad: "failing", odd: "needs attention", busy: "in progress", good: "healthy", idle: "idle" };
 const BACKUP_FAILURES = new Set(["failed", "overdue", "unverified", "damaged"].map((kind) => `volume-backup-${kind}`));
 const IMAGE_UNAVAILABLE = "workload-image-unavailable";
@@ -23,7 +23,8 @@ export function assessProject(summary, status, isStatusCurrent = true) {
   const tones = new Set(services.map((service) => service.tone));
   if (problems.length) tones.add("odd");
   const tone = TONES_BY_URGENCY.find((candidate) => tones.has(candidate)) ?? "idle";
-  const health = services.length || problems.length ? HEALTH_LABELS[tone] : "no services";
+  const label = tone === "idle" && tones.has("good") ? "partly stopped" : HEALTH_LABELS[tone];
+  const health = services.length || problems.length ? label : "no services";
   const isComplete = isStatusCurrent && !Number(status?.clusterProblemsOmitted);
   const protection = assessProtection(summary, status && reported, isComplete);
   return { ...summary, services, problems, ownProblems, tone, health, protection };
