@@ -43,7 +43,7 @@ export function formatMessage(text) {
   return parts.map((part, index) => (index % 2 ? h("code", {}, part) : part));
 }
 
-// Return a phrase such as " by alice", or an empty string if the author of a change is unknown.
+// Return a phrase such as " by admin", or an empty string if the author of a change is unknown.
 export function byActor(actor) {
   return actor ? ` by ${actor.replace(/^person\//, "")}` : "";
 }

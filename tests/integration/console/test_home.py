@@ -65,7 +65,7 @@ def test_a_failing_project_moves_to_the_front_without_taking_the_focus(browser):
 
 
 def test_a_stopped_service_is_shown_before_the_running_services(browser):
-    project = build_project("shop", state="STOPPED", desired=0, running=0, ready=0)
+    project = build_project("shop", state="SCALED_TO_ZERO", desired=0, running=0, ready=0)
     project["services"][:0] = [build_project("shop", name=f"app-{number}")["services"][0] for number in range(7)]
     with crowd(tasks_count=1, projects=[project]) as (_, address):
         page = open_page(browser, address)
