@@ -97,7 +97,8 @@ def _find_quorum_problems(observed: Observations) -> Iterator[ClusterProblem]:
             "no-quorum",
             "",
             f"there is no leader: {len(observed.responding)} of {voters} voters are reachable, but a quorum requires "
-            f"{quorum_of(voters)}. Tasks keep running, but no changes are possible until the quorum is restored",
+            f"{quorum_of(voters)}. No changes are possible until the quorum is restored. Tasks keep running unless "
+            "they use automatic failover or stopAfter",
             f"Start the missing coordinators ({join_names(missing)}). If a majority is permanently lost, run "
             "`cloudless cluster recover`.",
             causes=(f"coordinator-down/{name}" for name in observed.down),

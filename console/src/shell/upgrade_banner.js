@@ -1,4 +1,4 @@
-// Tell the user that parts of the console are unavailable until the cluster's upgrade is finished.
+// Warn the user that parts of the console are unavailable until the cluster's upgrade is finished.
 
 import { h } from "../dom.js";
 import { notice } from "../ui/components.js";

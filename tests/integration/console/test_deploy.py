@@ -8,7 +8,6 @@ from tests.integration.console_page import go
 pytestmark = [
     pytest.mark.integration,
     pytest.mark.docker,
-    pytest.mark.slow,
     pytest.mark.skipif(bool(find_lack()), reason=find_lack() or "runs here"),
 ]
 COMPOSE_FILE = f"""\

@@ -2,11 +2,14 @@
 
 import json
 
+import pytest
+
 from cloudless.rpc.v1.objects_pb2 import ROLE_OPERATOR
 from tests.docker_engine import IMAGE
 from tests.integration.cloudless_cli import run_cli
 from tests.integration.console_page import go
 
+pytestmark = [pytest.mark.integration, pytest.mark.docker]
 MARKUP = "<img src=x onerror=alert(1)>"
 SERVICE = {
     "image": IMAGE,

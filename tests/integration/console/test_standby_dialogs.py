@@ -14,7 +14,7 @@ from tests.integration.console.dialog_steps import click, close_after, submit, w
 from tests.integration.console_page import console, go, open_page
 from tests.processes.capture.node import mounted_filesystem
 
-pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VOLUME = "db.data.0"
 

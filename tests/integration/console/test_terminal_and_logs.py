@@ -6,7 +6,6 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from cloudless.adapters.http.console_assets import Assets
 from tests.docker_engine import IMAGE
 from tests.integration.console_page import SHOWN_MS, go
 
@@ -39,9 +38,8 @@ def click(page, name):
     page.get_by_role("button", name=name, exact=True).click()
 
 
+@pytest.mark.usefixtures("terminal_bundle")
 def test_the_terminal_and_single_commands(team, tmp_path):
-    if "vendor/xterm.js" not in Assets().names:
-        pytest.skip("xterm.js is not bundled; install npm and run scripts/setup")
     deploy(team, tmp_path, "web", "true")
     page = open_as_operator(team, tmp_path, "workloads/shop/web")
     page.get_by_role("link", name="Open terminal").click()
