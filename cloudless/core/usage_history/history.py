@@ -40,5 +40,5 @@ class UsageHistory:
     def _evict_inactive(self, active: Mapping[SeriesKey, float], size_max: int) -> None:
         ages = [(series.count_absent_steps(), key) for key, series in self.series.items() if key not in active]
         for age, key in sorted(ages, reverse=True):
-            if age == DAY.steps or len(self.series) > size_max:
+            if age >= DAY.steps or len(self.series) > size_max:
                 del self.series[key]

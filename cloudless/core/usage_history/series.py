@@ -49,6 +49,8 @@ class Resolution:
 
 HOUR = Resolution(step_minutes=1, steps=60)
 DAY = Resolution(step_minutes=5, steps=288)
+_SPARE_STEPS = 2
+"""A requested range ends shortly before the newest value, so a series keeps a little more than an hour and a day."""
 
 
 class Series:
@@ -58,18 +60,21 @@ class Series:
 
     def __init__(self, last_minute: int, hour: Sequence[float] = (), day: Sequence[float] = ()) -> None:
         self.last_minute = last_minute
-        self.hour = array("f", hour if len(hour) == HOUR.steps else [ABSENT] * HOUR.steps)
-        self.day = array("f", day if len(day) == DAY.steps else [ABSENT] * DAY.steps)
+        self.hour = _fit(hour, HOUR)
+        self.day = _fit(day, DAY)
 
     def record(self, minute: int, value: float) -> None:
         """Set the newest value. If the clock was set back, the values after `minute` are discarded."""
-        self.hour, self.day = self.read(HOUR, minute), self.read(DAY, minute)
+        self.hour, self.day = self._shift(HOUR, minute), self._shift(DAY, minute)
         self.last_minute = minute
         self.hour[-1] = value
         self.day[-1] = _average(self.hour[-1 - minute % DAY.step_minutes :])
 
     def read(self, resolution: Resolution, last_minute: int) -> array[float]:
         """Return a copy of the values that ends at `last_minute`."""
+        return self._shift(resolution, last_minute)[_SPARE_STEPS:]
+
+    def _shift(self, resolution: Resolution, last_minute: int) -> array[float]:
         values = self.day if resolution == DAY else self.hour
         shift = last_minute // resolution.step_minutes - self.last_minute // resolution.step_minutes
         if shift < 0:
@@ -81,6 +86,11 @@ class Series:
     def count_absent_steps(self) -> int:
         """Return the number of five-minute steps since the workload or route left this node."""
         return next((age for age, value in enumerate(reversed(self.day)) if value != ABSENT), DAY.steps)
+
+
+def _fit(values: Sequence[float], resolution: Resolution) -> array[float]:
+    size = resolution.steps + _SPARE_STEPS
+    return array("f", [*[ABSENT] * size, *values][-size:])
 
 
 def _average(values: Sequence[float]) -> float:

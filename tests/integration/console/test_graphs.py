@@ -29,7 +29,7 @@ VALUES = {
 def restart_with_history(cluster):
     """The history has a gap of two hours in the middle of the day."""
     history, now = UsageHistory(), int(time.time() // 60)
-    for age in (*range(1440, 720, -1), *range(600, 0, -1)):
+    for age in (*range(1460, 720, -1), *range(600, 0, -1)):
         history.record(now - age, VALUES)
     cluster.stop("agent-1")
     save_history(cluster.processes["agent-1"].data_dir, history)

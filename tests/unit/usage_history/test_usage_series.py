@@ -52,7 +52,7 @@ def test_recording_continues_after_the_clock_jumps():
     assert list(series.hour[-2:]) == [1, 7]
     for minute in (10**9, 5):
         series.record(minute, 8)
-        assert (series.read(HOUR, minute)[-1], len(series.hour), len(series.day)) == (8, 60, 288)
+        assert (series.read(HOUR, minute)[-1], len(series.hour), len(series.day)) == (8, 62, 290)
 
 
 def test_a_full_history_evicts_only_inactive_series_oldest_first():
@@ -77,3 +77,15 @@ def test_a_full_history_fits_its_documented_budget():
         tracemalloc.stop()
     assert len(history.series) == SERIES_MAX
     assert used_bytes < 6 << 20
+
+
+def test_a_range_that_ends_before_the_newest_value_has_no_gap_at_its_start():
+    series = Series(0)
+    for minute in range(1501):
+        series.record(minute, 7)
+    assert list(series.read(HOUR, 1498)) == [7] * 60
+    assert list(series.read(DAY, 1498)) == [7] * 288
+
+
+def test_a_saved_series_without_spare_steps_keeps_its_values():
+    assert list(Series(100, hour=range(60)).read(HOUR, 100)) == list(range(60))
