@@ -63,7 +63,8 @@ export class HistoryPanel {
   _show(history) {
     const { series = [], missingNodes = [], startMs, stepS } = history;
     const isEmpty = !series.length && !missingNodes.length;
-    fill(this._status, isEmpty && emptyState("Nothing was measured in this time range. New tasks appear in minutes."));
+    fill(this._status,
+      isEmpty && emptyState("Nothing was measured in this time range. Usage is sampled every minute."));
     redraw(this._warning, missingNodes.length > 0 && describeMissingNodes(missingNodes));
     for (const [id, chart] of this._charts) {
       chart.update(toLines(series.filter(({ metric }) => metric === id)), Number(startMs), stepS * 1000);

@@ -67,7 +67,7 @@ function backupCell({ volume, policy, repositories }) {
   if (volume?.drive) return detail("Network drives are not backed up");
   if (!volume) return timeAgo(listBackups(repositories).find((backup) => backup.restorable)?.capturedAtMs);
   return [
-    timeAgo(volume.lastBackupAtMs) || badge(listBackups(repositories).length ? "none of this data" : "none", "odd"),
+    timeAgo(volume.lastBackupAtMs) || badge(listBackups(repositories).length ? "earlier data only" : "none", "odd"),
     listBackupErrors(repositories).length > 0 && [" ", badge("errors", "bad")],
     detail(!policy?.enabled && "Not scheduled"),
   ];
