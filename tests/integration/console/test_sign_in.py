@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.architecture.tree import ROOT
+from tests.integration.cloudless_cli import run_cli
 from tests.integration.console_page import go, visit
 
 pytestmark = pytest.mark.integration
@@ -114,3 +115,16 @@ def test_an_invited_user_keeps_typed_text_after_a_revocation_and_signs_out(publi
     admin.get_by_text("There are no sessions.").wait_for()
     assert bob.context.cookies() == []
     assert admin.complaints == bob.complaints == []
+
+
+def test_changing_a_role_removes_a_namespace_restriction_only_on_request(published):
+    page = published.sign_in("developer --role operator --bind shop")
+    grant = "console grant developer --role viewer"
+    for options in ("", "--bind shop --all-namespaces"):
+        rejected = run_cli(published.cluster, *f"{grant} {options}".split())
+        assert (rejected.code, "--all-namespaces" in rejected.text) == (2, True)
+    assert page.evaluate("async () => (await (await fetch('/v1/whoami')).json()).namespaces") == ["shop"]
+    published.run(f"{grant} --bind shop")
+    wait_for_user(page, "developer (viewer in shop)")
+    published.run(f"{grant} --all-namespaces")
+    wait_for_user(page, "developer (viewer)")

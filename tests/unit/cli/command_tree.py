@@ -42,7 +42,7 @@ ARGUMENTS = {
     "cluster upgrade": "--finish",
     "completion": "bash",
     "config set": "web -f wéb.yaml",
-    "console grant": "web --role viewer",
+    "console grant": "web --role viewer --all-namespaces",
     "console oidc set": "https://id.invalid --client-id web --public-client",
     "credential create": "web --bind web",
     "identity revoke": "person web",
