@@ -7,6 +7,7 @@ task specification that affects a container is translated here and nowhere else.
 from __future__ import annotations
 
 import json
+import math
 import re
 from collections.abc import Sequence
 from typing import Any
@@ -38,6 +39,12 @@ MIB = 1024 * 1024
 CPU_PERIOD_US = 100_000
 CPU_QUOTA_MIN_US = 1_000
 """The kernel rejects a smaller quota."""
+STOP_TIMEOUT_MIN_S = 5
+"""The minimum for Docker's own stop timeout. The agent enforces a task's grace period independently of it.
+
+If a signal arrives just after a container's process has exited, Docker waits for the exit event until this timeout
+expires. It then processes the exit a second time, which can replace the real exit code with 255.
+"""
 
 _ALL_SYSTEM_PATHS = "systempaths=unconfined"
 _TASK_ID = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,127}")
@@ -70,7 +77,7 @@ def build_container_config(request: StartRequest, agent_id: str) -> dict[str, An
         "Env": [f"{name}={value}" for name, value in environment.items()],
         "Labels": _labels(request, agent_id),
         "ExposedPorts": {inner: {} for inner in _build_port_bindings(request)},
-        "StopTimeout": max(0, round(spec.stop_grace_s)),
+        "StopTimeout": max(STOP_TIMEOUT_MIN_S, math.ceil(spec.stop_grace_s)),
         "HostConfig": _host_config(request, agent_id),
     }
     # As in other orchestrators, `command` replaces the image's entrypoint and `args` replaces its arguments.

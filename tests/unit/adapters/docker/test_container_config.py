@@ -63,6 +63,11 @@ def test_a_label_cannot_pretend_another_task() -> None:
     assert create(labels={"task": "t9", "agent_id": "other"})["Labels"]["cloudless.task"] == "t1"
 
 
+@pytest.mark.parametrize(("grace_s", "timeout_s"), [(0, 5), (0.5, 5), (10, 10), (10.4, 11)])
+def test_the_stop_timeout_covers_the_grace_period_and_has_a_minimum(grace_s, timeout_s) -> None:
+    assert create(stop_grace_s=grace_s)["StopTimeout"] == timeout_s
+
+
 def test_without_command_and_arguments_the_image_decides() -> None:
     document = create()
     assert document["Image"] == "web:1"
