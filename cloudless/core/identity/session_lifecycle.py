@@ -126,6 +126,21 @@ def plan_session_deletion(view: View, sessions: list[ConsoleSession]) -> Change:
     )
 
 
+def plan_invitation_deletion(view: View, creator: str, now_ms: int) -> Change:
+    """Plan to delete the unused links that a former admin created for other users. Raises Conflict.
+
+    These links are invalid only while their creator is not an admin, so a promotion must delete them.
+    """
+    links = (link for link in list_sessions(view) if link.pending and now_ms < link.expires_at_ms)
+    invitations = [link for link in links if link.created_by == creator and link.user != creator]
+    if len(invitations) > LINKS_PER_CREATOR_MAX:
+        raise Conflict(
+            f"cannot make {creator} an admin, because {len(invitations)} earlier invitations would become valid again",
+            hint="wait until the invitations have expired, or revoke the user and add the user again",
+        )
+    return plan_session_deletion(view, invitations)
+
+
 def touch_session(view: View, session_id: str) -> Change:
     """Make the creation of a link or join token conflict with a concurrent revocation of the creator's session."""
     return Change(touches=(keys.console_session(session_id),), preconditions=(_require_unchanged(view, session_id),))

@@ -14,6 +14,7 @@ from cloudless.core.identity.credential_lifecycle import (
     plan_token_revocation,
 )
 from cloudless.core.identity.identity_uri import IdentityKind
+from cloudless.core.identity.session_lifecycle import plan_invitation_deletion
 from cloudless.core.identity.sessions import find_user
 from cloudless.core.model import IdentityRecord, Role
 from cloudless.core.plan import Change, Precondition, PutRecord, merge_changes
@@ -103,6 +104,8 @@ def plan_role_change(view: View, name: str, grant: Grant, now_ms: int) -> Change
     if Grant.of(user) == grant:
         return None
     change = _plan_put(view, replace(user, role=grant.role, namespaces=grant.namespaces))
+    if grant.role is Role.ADMIN:
+        return merge_changes(change, plan_invitation_deletion(view, name, now_ms))
     if user.role is not Role.ADMIN:
         return change
     admin_guard = guard_remaining_admin(view, user)

@@ -32,6 +32,22 @@ async def test_a_revocation_includes_what_the_session_and_its_descendants_create
         assert event.message.endswith(", ".join(sorted(revoked)))
 
 
+async def test_a_promotion_does_not_restore_the_invitations_of_a_demoted_admin(site, monkeypatch):
+    ana = await site.sign_in(role="ROLE_ADMIN")
+    bob = await site.use_link(await ana.create_link(name="bob", role="ROLE_VIEWER"))
+    invitation = await ana.create_link(name="root")
+    kept = [await ana.create_link(), await site.admin.create_link(name="bob")]
+    await site.admin.call("PUT", "/v1/console/users/ana", {"role": "ROLE_VIEWER"})
+    with monkeypatch.context() as patch:
+        patch.setattr(session_lifecycle, "LINKS_PER_CREATOR_MAX", 0)
+        await site.admin.call("PUT", "/v1/console/users/ana", {"role": "ROLE_ADMIN"}, status=409)
+    await site.admin.call("PUT", "/v1/console/users/ana", {"role": "ROLE_ADMIN"})
+    await site.use_link(invitation, status=401)
+    assert await bob.is_signed_in()
+    for link in kept:
+        await site.use_link(link)
+
+
 async def test_a_token_survives_a_sign_out(site):
     ana = await site.sign_in(role="ROLE_ADMIN")
     token_id = await ana.create_token()
