@@ -3,7 +3,7 @@
 The time of contact is when the agent sent its request, not when the response arrived, because only that proves when a
 coordinator last received a message from the agent. A task's deadline is therefore not extended by a response that was
 delayed while the machine was suspended, or by a connection that works in only one direction. See
-`core.tasks.disconnected`.
+`core.tasks.disconnect_timeout`.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from cloudless.core.tasks.disconnect_timeout import (
     persist_interval_s,
     shortest_stop_after_s,
 )
+from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.ports import Clock
 
 POLL_PERIOD_S = 0.25
@@ -58,7 +59,7 @@ class ContactMonitor:
         self._watchdog_error = ""
         self._last_contact = gate.head.last_contact
         self._received_s = self._last_contact.heard_s
-        self._stopped: set[str] = set()
+        self._stop_reasons: dict[str, str] = {}
         self._heartbeat_sent_s = 0.0
 
     def record_message(self, sent_s: float) -> None:
@@ -81,14 +82,20 @@ class ContactMonitor:
     def stop_overdue_tasks(self) -> None:
         """Stop the tasks whose `stopAfter` limit has expired."""
         silence_s = self.unanswered_s()
-        self._stopped &= self._runner.tasks.keys()
+        for task_id in self._stop_reasons.keys() - self._runner.tasks.keys():
+            del self._stop_reasons[task_id]
         for task_id in find_overdue(self._runner.tasks.values(), silence_s):
-            if task_id in self._stopped:
+            if task_id in self._stop_reasons:
                 continue  # the stop is still being written to the journal
-            self._stopped.add(task_id)
-            message = describe_overdue(self._runner.tasks[task_id], silence_s)
+            message = self._stop_reasons[task_id] = describe_overdue(self._runner.tasks[task_id], silence_s)
             logger.warning("task {task}: {}", message, task=task_id)
             self._runner.stop(task_id, message)
+
+    def find_stop_reason(self, task: LocalTask) -> str:
+        """Return the status message of a task whose `stopAfter` limit has expired, or "" for any other task."""
+        if task.id not in self._stop_reasons and find_overdue([task], self.unanswered_s()):
+            self.stop_overdue_tasks()
+        return self._stop_reasons.get(task.id, "")
 
     async def run(self, send_heartbeats: Callable[[], None]) -> None:
         """Enforce the `stopAfter` limits of tasks until canceled. The loop also persists the time of the last

@@ -98,7 +98,7 @@ class TaskRunner:
 
     Create the runner inside the event loop, call `recover`, and then run `run` in the background. `find_fault` returns
     the reason why no task can start now, or "" if tasks can start. `journal_fault` is the error that currently prevents
-    journal writes.
+    journal writes. `find_stop_reason` returns a status message if a task's `stopAfter` limit has expired.
     """
 
     def __init__(
@@ -151,6 +151,7 @@ class TaskRunner:
         self._volume_locks = VolumeLocks(self._tasks)
         self.freeze_gate = FreezeGate()
         self.fences = FenceHooks()
+        self.find_stop_reason: Callable[[LocalTask], str] = lambda task: ""
         self._writers = WriterGuard(
             self._tasks, clock, inspect_claim, self._executors.find_image_command, self.set_note
         )
@@ -472,9 +473,11 @@ class TaskRunner:
     async def _handle_event(self, task_id: str, event: Event) -> None:
         """Apply one event to a task. The events of a task are processed one at a time, in order."""
         async with self._lock(task_id):
-            # The fence comes first, because the event may be an exit that the watchdog has caused.
+            # Expired deadlines come first, because the event may be an exit that a watchdog has caused.
             if (task := self._tasks.get(task_id)) is not None and self.fences.has_expired(task):
                 await self._apply_event(task_id, FenceExpired(task.attempt))
+            if (task := self._tasks.get(task_id)) is not None and (reason := self.find_stop_reason(task)):
+                await self._apply_event(task_id, StopRequested(reason))
             await self._apply_event(task_id, event)
             if self._queued_assignments.get(task_id) is event:
                 del self._queued_assignments[task_id]

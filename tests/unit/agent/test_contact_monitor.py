@@ -1,20 +1,26 @@
-"""The agent passes every contact to its watchdog, and starts no task while the watchdog cannot be started."""
+"""The agent and its watchdog enforce `stopAfter` together, and report the same result whichever acts first."""
 
 from __future__ import annotations
 
 import errno
 import os
 from collections.abc import Sequence
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.agent.coordinators.contact_monitor import ContactMonitor
-from cloudless.core.model import TaskDesired
+from cloudless.core.model import Instance, RestartCondition, RestartPolicy, TaskDesired, TaskState
 from cloudless.core.tasks.disconnect_timeout import LastContact, TaskLimit
-from cloudless.core.tasks.state_machine_types import LocalTask
+from cloudless.core.tasks.state_machine_types import Exited, LocalTask
+from cloudless.core.tasks.state_transitions import is_final
 from tests.harness.builders import build_task_template
+from tests.harness.fake_executor import FakeMachine
 from tests.harness.virtual_time import running
+from tests.unit.agent.test_late_executor import living
 from tests.waiting import until
 
 DESIRED = TaskDesired(
@@ -61,3 +67,35 @@ async def test_the_watchdog_sees_no_longer_silence_than_the_agent():
         contact.record_message(now_s)
     assert await contact.find_start_blocker() == ""
     assert fed == [100.0, 102.0, 161.0]
+
+
+@pytest.mark.parametrize("reconnects", [False, True])
+@pytest.mark.parametrize(
+    ("silence_s", "exit_code", "state", "message"),
+    [
+        (59, 0, TaskState.COMPLETED, "exited with code 0"),
+        (59, 1, TaskState.FAILED, "exited with code 1"),
+        (61, 0, TaskState.STOPPED, "no coordinator has been reachable for 61 s"),
+        (61, 1, TaskState.STOPPED, "no coordinator has been reachable for 61 s"),
+    ],
+)
+async def test_an_exit_after_the_timeout_is_a_stop_even_if_the_agent_handles_the_exit_first(
+    tmp_path, reconnects, silence_s, exit_code, state, message
+):
+    now_s = 100.0
+    gate = SimpleNamespace(head=SimpleNamespace(last_contact=LastContact(now_s, "b1")))
+    spec = replace(DESIRED.spec, command=("run",), restart_policy=RestartPolicy(condition=RestartCondition.NEVER))
+    async with living(tmp_path, FakeMachine()) as world:
+        contact = ContactMonitor(gate, world.runner, SimpleNamespace(monotonic_s=lambda: now_s), "b1", lambda *_: None)
+        world.runner.find_stop_reason = contact.find_stop_reason
+        world.runner.assign(replace(DESIRED, spec=spec))
+        await until(lambda: world.state("t1") is TaskState.RUNNING)
+
+        now_s += silence_s
+        exited = Instance(task_id="t1", attempt=1, running=False, exit_code=exit_code)
+        world.runner.post_observation("t1", Exited(exited))
+        if reconnects:
+            contact.record_message(now_s)
+        await until(lambda: is_final(world.state("t1")))
+        assert world.state("t1") is state
+        assert message in world.told("t1").message
