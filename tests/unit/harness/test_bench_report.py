@@ -243,3 +243,10 @@ def test_numbers_are_written_as_people_read_them() -> None:
         "0", "0.0235", "12.3", "100", "123", "18,410",
     ]  # fmt: skip
     assert bar_text({"bar": None}) == ""
+
+
+def test_a_failed_measurement_does_not_replace_stored_figures():
+    stored = {"sections": {"growth": {"figures": [{"name": "list"}]}}}
+    failed = {"figures": [], "failed": "TimeoutError"}
+    merged = merge(stored, {"sections": {"growth": failed, "volumes": failed}})
+    assert merged["sections"] == {**stored["sections"], "volumes": failed}
