@@ -29,6 +29,7 @@ import psutil
 import pytest
 
 from tests.claims import claim
+from tests.live_files import glob_live
 from tests.waiting import DEADLINE_S, stands_still, wait_until
 
 IMAGE = "cloudless-test/busybox:1"
@@ -254,7 +255,7 @@ class DockerDaemon:
             directory
             for pattern in (f"cloudless-{self.bridge}", f"*/cloudless-{self.bridge}")
             for parent in top.glob(pattern)
-            for directory in (parent, *(path for path in parent.rglob("*") if path.is_dir()))
+            for directory in (parent, *(path for path in glob_live(parent, "**/*") if path.is_dir()))
         ]
 
     def _mounts(self) -> list[str]:

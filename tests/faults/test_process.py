@@ -23,6 +23,7 @@ from tests.faults.rig.scenario import scenario
 from tests.faults.rig.tasks import SPREAD, ends_told, outlive_frozen, run_workload, running, wait_running
 from tests.faults.rig.trial import Trial
 from tests.integration.cluster import LocalCluster
+from tests.live_files import glob_live
 
 FROZEN_S = 8.0
 """Longer than the lease of the default profile, 5 s, and the time-out of a node, 4 s."""
@@ -303,7 +304,7 @@ def rename_etcd(cluster: LocalCluster, coordinator: str, pid: int) -> None:
 
 def rename_task(cluster: LocalCluster, agent: str, task: str, own_pid: int, pid: int) -> None:
     """End a task and its supervisor; let their note name this process."""
-    (path,) = cluster.processes[agent].data_dir.glob(f"**/tasks/{task}/*/state.json")
+    (path,) = glob_live(cluster.processes[agent].data_dir, f"**/tasks/{task}/*/state.json")
     state = json.loads(path.read_text())
     for old in (state["shim_pid"], own_pid):
         os.kill(old, signal.SIGKILL)

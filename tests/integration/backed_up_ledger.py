@@ -7,6 +7,7 @@ from cloudless.rpc.v1 import volume_backup_pb2 as pb
 from cloudless.rpc.v1.volume_pb2 import GetVolumeRequest
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
 from tests.integration.trusted import Trusted
+from tests.live_files import glob_live
 
 VOLUME = "ledger.data.0"
 AGENTS = ("agent-1", "agent-2")
@@ -34,7 +35,7 @@ class Ledger:
         command = ["sh", "-c", "while echo row >> /mnt/rows; do sleep 0.1; done"]
         volumes = [{"name": "data", "mountPath": "/mnt", "persistent": True}]
         cluster.apply(manifest_of("ledger", command=command, volumes=volumes))
-        self.rows = cluster.until(lambda: next(cluster.root.glob("agent-*/**/volumes/*/rows"), None), "the first row")
+        self.rows = cluster.until(lambda: glob_live(cluster.root, "agent-*/**/volumes/*/rows"), "the first row")[0]
 
     @property
     def volume(self):

@@ -71,6 +71,7 @@ from tests.architecture.tree import ROOT
 from tests.free_ports import free_ports
 from tests.integration.timers import GENEROUS, Timers
 from tests.integration.trusted import Plain
+from tests.live_files import glob_live
 from tests.preloaded import Started
 from tests.waiting import DEADLINE_S
 
@@ -393,7 +394,7 @@ class LocalCluster:
         return {pid for _, state in self._attempts(agent) for pid in (state.shim_pid, state.pid)}
 
     def _attempts(self, agent: str) -> Iterator[tuple[str, State]]:
-        for path in sorted(self.processes[agent].data_dir.glob("**/tasks/*/*/state.json")):
+        for path in sorted(glob_live(self.processes[agent].data_dir, "**/tasks/*/*/state.json")):
             task_id = path.parent.parent.name
             state = Attempt(path.parent, task_id, 0).read_state()
             if state is not None and not (path.parent / "exit.json").exists():

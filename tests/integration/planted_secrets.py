@@ -29,6 +29,7 @@ from cloudless.core.identity.identity_uri import ANY_COORDINATOR
 from cloudless.core.model import Role
 from cloudless.ports import Credentials
 from tests.integration.http_caller import HttpCaller
+from tests.live_files import glob_live
 
 STREAM_S = 0.5
 MESSAGES_MAX = 500
@@ -59,7 +60,12 @@ def find_in(content: bytes, secrets: Iterable[str]) -> list[str]:
 
 def find_files(secrets: Iterable[str], *folders: Path, pattern: str = "*") -> list[Path]:
     """Return the files below in which one of them can be read."""
-    files = (path for folder in folders for path in folder.rglob(pattern) if path.is_file() and not path.is_symlink())
+    files = (
+        path
+        for folder in folders
+        for path in glob_live(folder, f"**/{pattern}")
+        if path.is_file() and not path.is_symlink()
+    )
     # What etcd has set aside for later is most of it.
     return [path for path in files if find_in(_read_if_present(path).rstrip(b"\0"), secrets)]
 

@@ -10,6 +10,7 @@ from cloudless.errors import AlreadyExists, InvalidSpec
 from cloudless.rpc.v1.volume_pb2 import DeleteVolumeRequest, ListVolumesRequest, MoveVolumeRequest
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest
 from tests.integration.cluster import manifest_of
+from tests.live_files import glob_live
 
 pytestmark = [pytest.mark.integration, pytest.mark.root]
 
@@ -70,4 +71,4 @@ def test_imported_data_are_shared_follow_a_folder_and_move(cluster, tmp_path):
         assert cluster.call(DELETE_WORKLOAD, DeleteWorkloadRequest(name=name)).kept_volumes == ["files"]
     cluster.until(lambda: [one.state for one in volumes()] == ["FREE"], "the volume has stayed")
     cluster.call(DELETE_VOLUME, DeleteVolumeRequest(name="files", purge=True))
-    cluster.until(lambda: not list(cluster.root.glob("**/volumes/*/data")), "its agents have deleted it")
+    cluster.until(lambda: not glob_live(cluster.root, "**/volumes/*/data"), "its agents have deleted it")

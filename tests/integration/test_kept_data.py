@@ -29,6 +29,7 @@ from tests.integration.expired_certificates import expire_certificates
 from tests.integration.old_cluster import AGENTS, OldCluster
 from tests.integration.old_data import OldData, write_data
 from tests.integration.stored_state import State, find_losses, read_state
+from tests.live_files import glob_live
 from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
@@ -101,7 +102,7 @@ def since(first_release: str) -> pytest.MarkDecorator:
 
 def count_attempts(cluster: OldCluster) -> Counter[str]:
     """Return how often each task has been started, by task id."""
-    directories = (path for agent in cluster.processes.agents for path in agent.data_dir.glob("tasks/*/[0-9]*"))
+    directories = (path for agent in cluster.processes.agents for path in glob_live(agent.data_dir, "tasks/*/[0-9]*"))
     return Counter(path.parent.name for path in directories)
 
 

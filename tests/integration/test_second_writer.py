@@ -7,6 +7,7 @@ import pytest
 from tests import postgresql, preloaded
 from tests.docker_engine import find_lack
 from tests.integration.test_compose_commands import TIMEOUT_S, cluster, shell  # noqa: F401
+from tests.live_files import glob_live
 
 LACK = find_lack() or postgresql.find_lack()
 pytestmark = [pytest.mark.integration, pytest.mark.docker, pytest.mark.skipif(bool(LACK), reason=LACK or "runs here")]
@@ -48,8 +49,8 @@ def assert_refused(output, written):
 
 
 def assert_no_second_server(shell):  # noqa: F811
-    assert list(shell.cluster.root.glob(f"**/volumes/**/{postgresql.STARTS}"))
-    assert not list(shell.cluster.root.glob(f"**/volumes/**/{postgresql.TWO}"))
+    assert glob_live(shell.cluster.root, f"**/volumes/**/{postgresql.STARTS}")
+    assert not glob_live(shell.cluster.root, f"**/volumes/**/{postgresql.TWO}")
 
 
 def test_manifests_start_no_second_server(shell, docker_daemon):  # noqa: F811

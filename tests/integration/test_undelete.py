@@ -11,6 +11,7 @@ from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.event_pb2 import ListEventsRequest
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest
 from tests.integration.cluster import manifest_of
+from tests.live_files import glob_live
 
 pytestmark = [pytest.mark.integration, pytest.mark.root]
 
@@ -52,7 +53,7 @@ class Ledger:
         return self.cluster.call(rpc_catalog.UNDELETE_VOLUME, pb.UndeleteVolumeRequest(name=NAME, **fields)).volume
 
     def directories(self, volume_id):
-        return list(self.cluster.root.glob(f"**/volumes/{volume_id}"))
+        return glob_live(self.cluster.root, f"**/volumes/{volume_id}")
 
 
 def test_deleted_volumes_are_restored_with_their_rows(cluster, tmp_path):

@@ -11,6 +11,7 @@ from cloudless.adapters.volume_backups.freezer import CGROUP_ROOT, is_frozen
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1.notification_pb2 import SetDestinationRequest
 from tests.integration.backed_up_ledger import KEEP_ONE, run_ledger
+from tests.live_files import glob_live
 from tests.notification_receivers import Webhook
 from tests.restic_binary import needs_restic
 from tests.waiting import wait_until
@@ -90,7 +91,7 @@ def test_nothing_stays_frozen_and_the_next_backup_succeeds(ledger, phase, victim
     assert ledger.wait_until_verified().id != earlier.id
     ledger.wait_until_pruned()
     assert not ledger.repository.damage
-    assert not list(cluster.root.glob("agent-*/**/volumes/.backup-*"))
+    assert not glob_live(cluster.root, "agent-*/**/volumes/.backup-*")
     assert [task.observed.restarts for task in cluster.tasks("ledger", all=True)] == [0]
 
 

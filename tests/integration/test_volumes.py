@@ -21,6 +21,7 @@ from cloudless.rpc.v1.volume_pb2 import (
 from cloudless.rpc.v1.workload_pb2 import DeleteWorkloadRequest
 from tests.integration.cluster import manifest_of
 from tests.integration.timers import FAST_NODE_TIMEOUT, with_timers
+from tests.live_files import glob_live
 
 pytestmark = [pytest.mark.integration, pytest.mark.root]
 
@@ -74,12 +75,12 @@ def test_a_database_keeps_its_rows_until_its_volume_is_deleted(cluster, tmp_path
     cluster.until(lambda: seen.read_text().split()[-2:] == ["3", "3"], "it goes on there")
     assert seen.read_text().split()[:2] == ["1", "2"]
     assert not Path(f"{seen}.bad").exists()
-    cluster.until(lambda: not list(cluster.root.glob(f"**/volumes/{volume.id}")), "the old data are deleted")
+    cluster.until(lambda: not glob_live(cluster.root, f"**/volumes/{volume.id}"), "the old data are deleted")
     (volume,) = volumes()
 
     cluster.call(DELETE_WORKLOAD, DeleteWorkloadRequest(name="db"))
     cluster.until(lambda: [one.state for one in volumes()] == ["FREE"], "the volume has stayed")
-    directories = list(cluster.root.glob(f"**/volumes/{volume.id}"))
+    directories = glob_live(cluster.root, f"**/volumes/{volume.id}")
     assert len(directories) == 1
     cluster.call(DELETE_VOLUME, DeleteVolumeRequest(name="db.data.0", purge=True))
     cluster.until(lambda: not directories[0].exists(), "its agent has deleted it")

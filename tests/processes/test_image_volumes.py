@@ -17,6 +17,7 @@ from cloudless.agent.state.volumes import volume_path
 from cloudless.core.model import ConfigFile, Desired, Volume
 from tests.docker_engine import image_layer
 from tests.integration.earlier_release import unpack
+from tests.live_files import glob_live
 from tests.processes.test_agent_docker import ALWAYS, build_container, newest, start, state
 from tests.waiting import until
 
@@ -237,7 +238,7 @@ async def test_data_of_an_earlier_release_is_reused_and_migrated_only_after_the_
     node.assign()
     await until(lambda: [row["Names"] for row in node.daemon.containers()] == [["/cloudless-t2-1"]])
     assert (node.sh("t2", "cat rows"), node.docker_volumes()) == ("committed\n", anonymous)
-    assert (node.image_volumes(), list(node.agent.data_dir.rglob("rows"))) == ([], [])
+    assert (node.image_volumes(), glob_live(node.agent.data_dir, "**/rows")) == ([], [])
 
     await node.finish_upgrade("t2")
     assert node.report("t2").attempt == 1

@@ -24,6 +24,7 @@ from cloudless.rpc.v1.agent_backup_pb2_grpc import AgentBackupServiceStub
 from tests.bench.sections.reactions import running_agent
 from tests.harness.fake_executor import FakeMachine
 from tests.harness.virtual_time import VirtualClock
+from tests.live_files import glob_live
 from tests.processes.agent_process import primary_of
 from tests.processes.scripted_coordinator import build_task
 from tests.restic_binary import needs_restic
@@ -167,10 +168,10 @@ async def test_a_closed_or_repeated_restore_is_canceled_and_cleaned_up(node, acc
         silent = replace(access, location=f"rest:http://127.0.0.1:{server.getsockname()[1]}/")
         async with aclosing(node.restore(silent, snapshot_id)) as stream:
             await anext(stream)
-            await until(lambda: any(node.path.glob("volumes/*/*")))
+            await until(lambda: glob_live(node.path, "volumes/*/*"))
         assert node.list_directories() == []
         abandoned = asyncio.create_task(finish(node.restore(silent, snapshot_id)))
-        await until(lambda: any(node.path.glob("volumes/*/*")))
+        await until(lambda: glob_live(node.path, "volumes/*/*"))
         await finish(node.restore(access, snapshot_id))
     with pytest.raises(errors.Unavailable, match="newer request"):
         await abandoned
