@@ -471,7 +471,6 @@ class Components:
         self._contact: ContactMonitor = ContactMonitor(self._gate, self.runner, self._clock, boot_id, watchdog.feed)
         self._fences = FenceMonitor(self._gate, self.runner, self._clock, boot_id, fence_watchdog.send_deadlines)
         self.runner.fences = self._fences
-        self.runner.find_stop_reason = self._contact.find_stop_reason
 
     def _set_feature_level(self, level: str) -> None:
         self._image_upkeep.set_feature_level(level)

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 
 from loguru import logger
 
@@ -21,6 +22,7 @@ from cloudless.core.tasks.disconnect_timeout import (
     LastContact,
     TaskLimit,
     describe_overdue,
+    describe_stalled,
     find_limits,
     find_overdue,
     persist_interval_s,
@@ -31,6 +33,8 @@ from cloudless.ports import Clock
 
 POLL_PERIOD_S = 0.25
 UNFED_CONTACTS_MAX = 64
+WATCHDOG_DELAY_S = 0.5
+"""How long the watchdog waits for an update after a limit has expired."""
 
 FeedWatchdog = Callable[[float, Sequence[TaskLimit]], None]
 """A callback that sends the time of the last coordinator contact and the task limits to the watchdog process.
@@ -53,6 +57,7 @@ class ContactMonitor:
         self._clock = clock
         self._boot_id = boot_id
         self._feed = feed
+        self._feed_thread = ThreadPoolExecutor(1, "watchdog")  # slow disk operations can occupy the default pool
         self._feeding = asyncio.Lock()
         self._fed: tuple[float, tuple[TaskLimit, ...]] | None = None
         self._unfed_contacts_s: deque[float] = deque(maxlen=UNFED_CONTACTS_MAX)
@@ -61,6 +66,7 @@ class ContactMonitor:
         self._received_s = self._last_contact.heard_s
         self._stop_reasons: dict[str, str] = {}
         self._heartbeat_sent_s = 0.0
+        runner.stop_if_overdue = self.stop_if_overdue
 
     def record_message(self, sent_s: float) -> None:
         """Record the time at which the agent received a message from a coordinator.
@@ -81,21 +87,30 @@ class ContactMonitor:
 
     def stop_overdue_tasks(self) -> None:
         """Stop the tasks whose `stopAfter` limit has expired."""
-        silence_s = self.unanswered_s()
         for task_id in self._stop_reasons.keys() - self._runner.tasks.keys():
             del self._stop_reasons[task_id]
-        for task_id in find_overdue(self._runner.tasks.values(), silence_s):
-            if task_id in self._stop_reasons:
-                continue  # the stop is still being written to the journal
-            message = self._stop_reasons[task_id] = describe_overdue(self._runner.tasks[task_id], silence_s)
-            logger.warning("task {task}: {}", message, task=task_id)
-            self._runner.stop(task_id, message)
+        for task in self._runner.tasks.values():
+            self.stop_if_overdue(task)
 
-    def find_stop_reason(self, task: LocalTask) -> str:
-        """Return the status message of a task whose `stopAfter` limit has expired, or "" for any other task."""
-        if task.id not in self._stop_reasons and find_overdue([task], self.unanswered_s()):
-            self.stop_overdue_tasks()
+    def stop_if_overdue(self, task: LocalTask) -> str:
+        """Stop a task whose `stopAfter` limit has expired, and return the reason. Return "" for any other task."""
+        if task.desired.spec.stop_after_s and task.id not in self._stop_reasons and (reason := self._find_reason(task)):
+            self._stop_reasons[task.id] = reason
+            logger.warning("task {task}: {}", reason, task=task.id)
+            self._runner.stop(task.id, reason)
         return self._stop_reasons.get(task.id, "")
+
+    def _find_reason(self, task: LocalTask) -> str:
+        if find_overdue([task], silence_s := self.unanswered_s()):
+            return describe_overdue(task, silence_s)
+        if self._fed is None or self._watchdog_error:
+            return ""
+        # The watchdog's deadline is earlier if the agent froze before it could pass on its latest contact.
+        heard_s, limits = self._fed
+        age_s = self._clock.monotonic_s() - heard_s
+        if find_overdue([task], age_s - WATCHDOG_DELAY_S) and any(limit.task_id == task.id for limit in limits):
+            return describe_stalled(task, age_s)
+        return ""
 
     async def run(self, send_heartbeats: Callable[[], None]) -> None:
         """Enforce the `stopAfter` limits of tasks until canceled. The loop also persists the time of the last
@@ -138,15 +153,17 @@ class ContactMonitor:
             earlier_s = list(self._unfed_contacts_s)[:-1] if limits else []
             self._unfed_contacts_s.clear()
             if state != self._fed:
+                executor = self._feed_thread if limits else None
                 try:
                     for heard_s in (*earlier_s, state[0]):
-                        await asyncio.to_thread(self._feed, heard_s, limits)
+                        await asyncio.get_running_loop().run_in_executor(executor, self._feed, heard_s, limits)
                 except OSError as error:  # for example, the process or file limit was reached; retried on the next poll
                     message = f"cannot start the watchdog that enforces `stopAfter` timeouts: {error.strerror or error}"
                     if limits and message != self._watchdog_error:
                         logger.warning("{}", message)
                     self._watchdog_error = message if limits else ""
                     return
+                self.stop_overdue_tasks()  # the watchdog may have acted before it received the update
                 self._fed, self._watchdog_error = state, ""
 
     def unanswered_s(self) -> float:

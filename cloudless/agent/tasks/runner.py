@@ -46,7 +46,7 @@ from cloudless.agent.tasks.port_discovery import PortDiscovery
 from cloudless.agent.tasks.probes import Prober, ProbeTarget
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.rollout_overlap import OverlapGuard
-from cloudless.agent.tasks.sidecars import Sidecars
+from cloudless.agent.tasks.sidecars import Sidecars, build_interruption
 from cloudless.agent.tasks.stop_timeouts import StopTimeouts
 from cloudless.agent.tasks.task_starter import Starter
 from cloudless.agent.tasks.telemetry import TransitionLog, journal_span
@@ -98,7 +98,7 @@ class TaskRunner:
 
     Create the runner inside the event loop, call `recover`, and then run `run` in the background. `find_fault` returns
     the reason why no task can start now, or "" if tasks can start. `journal_fault` is the error that currently prevents
-    journal writes. `find_stop_reason` returns a status message if a task's `stopAfter` limit has expired.
+    journal writes. `stop_if_overdue` returns a status message if a task's `stopAfter` limit has expired.
     """
 
     def __init__(
@@ -151,7 +151,7 @@ class TaskRunner:
         self._volume_locks = VolumeLocks(self._tasks)
         self.freeze_gate = FreezeGate()
         self.fences = FenceHooks()
-        self.find_stop_reason: Callable[[LocalTask], str] = lambda task: ""
+        self.stop_if_overdue: Callable[[LocalTask], str] = lambda task: ""
         self._writers = WriterGuard(
             self._tasks, clock, inspect_claim, self._executors.find_image_command, self.set_note
         )
@@ -474,13 +474,23 @@ class TaskRunner:
         """Apply one event to a task. The events of a task are processed one at a time, in order."""
         async with self._lock(task_id):
             # Expired deadlines come first, because the event may be an exit that a watchdog has caused.
-            if (task := self._tasks.get(task_id)) is not None and self.fences.has_expired(task):
-                await self._apply_event(task_id, FenceExpired(task.attempt))
-            if (task := self._tasks.get(task_id)) is not None and (reason := self.find_stop_reason(task)):
-                await self._apply_event(task_id, StopRequested(reason))
+            for expiration in self._list_expirations(task_id):
+                await self._apply_event(task_id, expiration)
             await self._apply_event(task_id, event)
             if self._queued_assignments.get(task_id) is event:
                 del self._queued_assignments[task_id]
+
+    def _list_expirations(self, task_id: str) -> list[Event]:
+        """Return an event for each expired deadline of a task and, if the task is a sidecar, of its owner."""
+        if (task := self._tasks.get(task_id)) is None:
+            return []
+        events: list[Event] = [FenceExpired(task.attempt)] if self.fences.has_expired(task) else []
+        if reason := self.stop_if_overdue(task):
+            events.append(StopRequested(reason))
+        owner = self._tasks.get(task.desired.owner_task_id)
+        if owner is not None and (self.fences.has_expired(owner) or self.stop_if_overdue(owner)):
+            events.append(build_interruption(task))
+        return events
 
     async def _apply_event(self, task_id: str, event: Event) -> None:
         before = self._tasks.get(task_id)

@@ -106,5 +106,8 @@ class Sidecars:
 
     def _interrupt(self, sidecar: LocalTask) -> None:
         if sidecar.state is TaskState.RUNNING and not sidecar.unhealthy:
-            reason = f"interrupted because the sidecar's owner, task {sidecar.desired.owner_task_id}, stopped"
-            self._post_event(sidecar.id, Interrupted(reason))
+            self._post_event(sidecar.id, build_interruption(sidecar))
+
+
+def build_interruption(sidecar: LocalTask) -> Interrupted:
+    return Interrupted(f"interrupted because the sidecar's owner, task {sidecar.desired.owner_task_id}, stopped")

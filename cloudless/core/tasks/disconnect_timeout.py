@@ -83,6 +83,12 @@ def describe_overdue(task: LocalTask, silence_s: float) -> str:
     return f"the task was stopped because no coordinator has been reachable for {silence_s:.0f} s ({limit})"
 
 
+def describe_stalled(task: LocalTask, stalled_s: float) -> str:
+    """Return the status message for a task whose disconnect timeout has expired only in the watchdog."""
+    limit = f"stopAfter is {_stop_after_s(task):g} s"
+    return f"the task was stopped because the agent did not update its watchdog for {stalled_s:.0f} s ({limit})"
+
+
 def shortest_stop_after_s(tasks: Iterable[LocalTask]) -> float:
     """Return the shortest disconnect timeout (`stop_after_s`) of all active tasks, or infinity if there is none."""
     return min((_stop_after_s(task) for task in tasks if _is_bounded(task)), default=float("inf"))

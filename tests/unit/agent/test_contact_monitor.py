@@ -12,7 +12,8 @@ from typing import Any
 import pytest
 
 from cloudless.adapters.clock_and_ids import SystemClock
-from cloudless.agent.coordinators.contact_monitor import ContactMonitor
+from cloudless.adapters.watchdog.program import UPDATE_DELAY_S
+from cloudless.agent.coordinators.contact_monitor import WATCHDOG_DELAY_S, ContactMonitor
 from cloudless.core.model import Instance, RestartCondition, RestartPolicy, TaskDesired, TaskState
 from cloudless.core.tasks.disconnect_timeout import LastContact, TaskLimit
 from cloudless.core.tasks.state_machine_types import Exited, LocalTask
@@ -63,10 +64,10 @@ async def test_the_watchdog_sees_no_longer_silence_than_the_agent():
     contact = ContactMonitor(gate, runner, clock, "b1", lambda heard_s, limits: fed.append(heard_s))
     now_s = 100.0
     assert await contact.find_start_blocker() == ""
-    for now_s in (102.0, 161.0):  # Each silence is shorter than the limit of 60 s, but their sum is not.
+    for now_s in (102.0, 160.25):  # Each silence is shorter than the limit of 60 s, but their sum is not.
         contact.record_message(now_s)
     assert await contact.find_start_blocker() == ""
-    assert fed == [100.0, 102.0, 161.0]
+    assert fed == [100.0, 102.0, 160.25]
 
 
 @pytest.mark.parametrize("reconnects", [False, True])
@@ -87,7 +88,6 @@ async def test_an_exit_after_the_timeout_is_a_stop_even_if_the_agent_handles_the
     spec = replace(DESIRED.spec, command=("run",), restart_policy=RestartPolicy(condition=RestartCondition.NEVER))
     async with living(tmp_path, FakeMachine()) as world:
         contact = ContactMonitor(gate, world.runner, SimpleNamespace(monotonic_s=lambda: now_s), "b1", lambda *_: None)
-        world.runner.find_stop_reason = contact.find_stop_reason
         world.runner.assign(replace(DESIRED, spec=spec))
         await until(lambda: world.state("t1") is TaskState.RUNNING)
 
@@ -99,3 +99,48 @@ async def test_an_exit_after_the_timeout_is_a_stop_even_if_the_agent_handles_the
         await until(lambda: is_final(world.state("t1")))
         assert world.state("t1") is state
         assert message in world.told("t1").message
+
+
+@pytest.mark.parametrize("updates_first", [False, True])
+async def test_a_task_is_stopped_if_the_agent_froze_before_it_passed_a_contact_to_the_watchdog(updates_first):
+    async def save(contact):
+        return None
+
+    assert WATCHDOG_DELAY_S == UPDATE_DELAY_S
+    now_s, task, stops = 100.0, LocalTask(desired=DESIRED), []
+    gate = SimpleNamespace(head=SimpleNamespace(last_contact=LastContact(now_s, "b1")), save_last_contact=save)
+    runner = SimpleNamespace(tasks={"t1": task}, stop=lambda *stop: stops.append(stop))
+
+    def feed(heard_s, limits):
+        nonlocal now_s
+        if heard_s == 105:
+            now_s = 162.0
+
+    contact = ContactMonitor(gate, runner, SimpleNamespace(monotonic_s=lambda: now_s), "b1", feed)
+    await contact.find_start_blocker()
+    now_s = 105.0
+    contact.record_message(now_s)
+    if updates_first:
+        await contact.find_start_blocker()
+    now_s = 162.0
+    reason = "the task was stopped because the agent did not update its watchdog for 62 s (stopAfter is 60 s)"
+    assert contact.stop_if_overdue(task) == reason
+    assert stops == [("t1", reason)]
+
+
+async def test_a_sidecar_that_exits_with_its_overdue_owner_has_not_completed(tmp_path):
+    now_s = 100.0
+    gate = SimpleNamespace(head=SimpleNamespace(last_contact=LastContact(now_s, "b1")))
+    spec = replace(DESIRED.spec, command=("run",), restart_policy=RestartPolicy(condition=RestartCondition.NEVER))
+    sidecar = replace(DESIRED, id="t2", workload="exporter", owner_task_id="t1", spec=replace(spec, stop_after_s=0))
+    async with living(tmp_path, FakeMachine()) as world:
+        ContactMonitor(gate, world.runner, SimpleNamespace(monotonic_s=lambda: now_s), "b1", lambda *_: None)
+        world.runner.assign(replace(DESIRED, spec=spec))
+        await until(lambda: world.state("t1") is TaskState.RUNNING)
+        world.runner.assign(sidecar)
+        await until(lambda: world.state("t2") is TaskState.RUNNING)
+
+        now_s += 61
+        world.runner.post_observation("t2", Exited(Instance(task_id="t2", attempt=1, running=False, exit_code=0)))
+        await until(lambda: world.state("t2") is not TaskState.RUNNING)
+        assert world.told("t2").message.startswith("interrupted because the sidecar's owner, task t1, stopped")
