@@ -28,7 +28,7 @@ STANDBY_BUGS = (
         "the watchdog receives no deadlines",
         "OneWriter",
         "freeze-runtime",
-        Patch(f"{_MONITOR}._update_watchdog", "self._send_deadlines(deadlines)", "self._send_deadlines([])"),
+        Patch(f"{_MONITOR}._update_watchdog", "self._send_deadlines(enforced)", "self._send_deadlines([])"),
     ),
     _bug(
         "the leader does not wait after a site-wide power cut",

@@ -29,6 +29,7 @@ from cloudless.core.tasks.disconnect_timeout import (
     shortest_stop_after_s,
 )
 from cloudless.core.tasks.state_machine_types import LocalTask
+from cloudless.core.tasks.state_transitions import is_final
 from cloudless.ports import Clock
 
 POLL_PERIOD_S = 0.25
@@ -182,12 +183,21 @@ class ContactMonitor:
             send_heartbeats()
 
     async def _save_last_contact(self) -> None:
+        """Save the contact from which the next agent process determines which tasks the watchdog may have stopped."""
         period_s = persist_interval_s(self._runner.tasks.values())
-        saved = self._gate.head.last_contact
-        if period_s is None or self._last_contact == saved:
+        fed_s = self._fed[0] if self._fed else 0.0
+        heard_s = self._last_contact.heard_s if self._watchdog_error else fed_s
+        if period_s is None or not heard_s or self._has_unsaved_stop():
             return
-        if saved.boot_id != self._last_contact.boot_id or self._last_contact.heard_s - saved.heard_s >= period_s:
-            await self._gate.save_last_contact(self._last_contact)
+        saved = self._gate.head.last_contact
+        if saved.boot_id != self._boot_id or heard_s - saved.heard_s >= period_s:
+            await self._gate.save_last_contact(LastContact(heard_s, self._boot_id))
+
+    def _has_unsaved_stop(self) -> bool:
+        overdue = (task for task_id in self._stop_reasons if (task := self._runner.tasks.get(task_id)))
+        return any(
+            (task.wanted and not is_final(task.state)) or not self._runner.is_journaled(task.id) for task in overdue
+        )
 
 
 async def _repeat(step: Callable[[], Awaitable[None]]) -> None:

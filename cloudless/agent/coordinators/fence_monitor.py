@@ -2,6 +2,8 @@
 
 The agent and the watchdog enforce the same deadlines. A renewal takes effect in the agent only after the watchdog has
 received it. The agent can therefore attribute every stop by the watchdog to the fence, and resumes the task later.
+The same holds after a crash: a renewal is saved only after the watchdog has received it and all expirations are
+journaled, and a fence is removed from the watchdog before it is removed from the journal.
 
 A fence that is added to an existing task is *pending* until the node has a recent lease, so that adding the fence does
 not stop the task. A pending fence is neither enforced nor acknowledged.
@@ -11,7 +13,8 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
 from functools import partial
 
 from loguru import logger
@@ -19,7 +22,7 @@ from loguru import logger
 from cloudless.agent.coordinators.assignments import AssignmentGate
 from cloudless.agent.tasks.lifecycle_hooks import FenceHooks
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.model import VolumeFence
+from cloudless.core.model import TaskState, VolumeFence
 from cloudless.core.tasks.disconnect_timeout import LastContact
 from cloudless.core.tasks.fence_lease import FenceDeadline, FenceLease, build_deadline, extend_deadline
 from cloudless.core.tasks.state_machine_types import FenceAcknowledged, FenceExpired, LocalTask
@@ -52,10 +55,12 @@ class FenceMonitor(FenceHooks):
         self._lease = FenceLease()
         saved = gate.head.fence_lease
         self._saved_s = saved.heard_s if boot_id and saved.boot_id == boot_id else -math.inf
+        self._sent_s = -math.inf
         self._pinged_s = -math.inf
         self._deadlines: dict[str, FenceDeadline] = {}
         self._acknowledged: dict[str, VolumeFence] = {}
         self._pending: set[str] = set()
+        self._removing: set[str] = set()
         self._posted: set[tuple[str, int]] = set()
         self._watchdog_error = ""
         self._sending = asyncio.Lock()
@@ -76,11 +81,24 @@ class FenceMonitor(FenceHooks):
 
     # --- hooks of the task runner ---
 
+    def recover(self, task: LocalTask) -> None:
+        if (fence := task.desired.fence) is not None:
+            self._deadlines[task.id] = build_deadline(task, fence, self._saved_s)
+
     def after_step(self, before: LocalTask, after: LocalTask) -> None:
         if after.desired.fence is not None:
             self._in_use.set()
             if before.desired.fence is None:
                 self._pending.add(after.id)
+
+    @asynccontextmanager
+    async def remove_from_watchdog(self, task_id: str) -> AsyncIterator[None]:
+        self._removing.add(task_id)
+        try:
+            await self._update_watchdog()
+            yield
+        finally:
+            self._removing.discard(task_id)
 
     def has_expired(self, task: LocalTask) -> bool:
         if (fence := task.desired.fence) is None or task.id in self._pending:
@@ -134,16 +152,18 @@ class FenceMonitor(FenceHooks):
             if self._clock.monotonic_s() < self._lease.renewed_s + PING_AFTER_S:
                 self._pending.clear()
             fenced = [(task, fence) for task, fence in self._list_fenced() if task.id not in self._pending]
-            deadlines = [self._extend(build_deadline(task, fence, self._renewed_s)) for task, fence in fenced]
+            renewed_s = self._renewed_s
+            deadlines = [self._extend(build_deadline(task, fence, renewed_s)) for task, fence in fenced]
+            enforced = [deadline for deadline in deadlines if deadline.task_id not in self._removing]
             try:
-                await self._send_deadlines(deadlines)
+                await self._send_deadlines(enforced)
             except OSError as error:
                 message = f"cannot start the watchdog that enforces volume fences: {error.strerror or error}"
                 if message != self._watchdog_error:
                     logger.warning("{}", message)
                 self._watchdog_error = message
                 return
-            self._watchdog_error = ""
+            self._sent_s, self._watchdog_error = renewed_s, ""
             # A deadline may have expired while its renewal was being sent.
             self._deadlines = {deadline.task_id: self._extend(deadline) for deadline in deadlines}
             self._acknowledge({task.id: fence for task, fence in fenced})
@@ -158,9 +178,15 @@ class FenceMonitor(FenceHooks):
                 self._runner.post_observation(task_id, FenceAcknowledged())
 
     async def _save_lease(self) -> None:
-        if self._lease.renewed_s > self._saved_s + SAVE_PERIOD_S and self._list_fenced():
-            self._saved_s = self._lease.renewed_s
+        tasks = [task for task, _ in self._list_fenced()]
+        if tasks and self._sent_s > self._saved_s + SAVE_PERIOD_S and not any(map(self._has_unsaved_expiration, tasks)):
+            self._saved_s = self._sent_s
             await self._gate.save_fence_lease(LastContact(self._saved_s, self._boot_id))
+
+    def _has_unsaved_expiration(self, task: LocalTask) -> bool:
+        if task.fence_expired:
+            return not self._runner.is_journaled(task.id)
+        return task.state in (TaskState.STARTING, TaskState.RUNNING) and self.has_expired(task)
 
     # --- deadlines ---
 

@@ -4,6 +4,7 @@ implements these hooks.
 
 from __future__ import annotations
 
+from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Protocol
 
 from cloudless.core.model import Instance, Port, TaskDesired, VolumeFence
@@ -67,8 +68,15 @@ class TaskHooks(StartHook):
 class FenceHooks:
     """The calls through which the runner enforces volume fences. `coordinators.fence_monitor` implements them."""
 
+    def recover(self, task: LocalTask) -> None:
+        """Restore the deadline of a journaled task from the saved lease, before a renewal can hide its expiration."""
+
     def after_step(self, before: LocalTask, after: LocalTask) -> None:
         """Handle a change of a task."""
+
+    def remove_from_watchdog(self, task_id: str) -> AbstractAsyncContextManager[None]:
+        """Return a context in which only the agent enforces a task's fence, so that its removal can be journaled."""
+        return nullcontext()
 
     def has_expired(self, task: LocalTask) -> bool:
         """Return whether the node's lease has expired during the task's current attempt."""

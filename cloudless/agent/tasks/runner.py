@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
 from typing import Any
 from weakref import WeakValueDictionary
@@ -55,7 +55,7 @@ from cloudless.agent.tasks.volume_locks import WAITING_FOR_COPY, VolumeLocks, li
 from cloudless.core.model import Instance, TaskDesired, TaskState
 from cloudless.core.tasks.gpus import Gpu
 from cloudless.core.tasks.host_shutdown import needs_confirmation
-from cloudless.core.tasks.state_machine import accept, observe, step
+from cloudless.core.tasks.state_machine import accept, accept_orphan, observe, step
 from cloudless.core.tasks.state_machine_types import (
     Action,
     Adopted,
@@ -259,6 +259,7 @@ class TaskRunner:
         self._sequence_floor = incarnation
         for task in tasks:
             self._add(task)
+            self.fences.recover(task)
         self._volume_locks.recover()
         self._writers.recover()
         self._gpus.recover()
@@ -458,13 +459,10 @@ class TaskRunner:
         self._logs.after_step(task)
 
     def _accept(self, desired: TaskDesired) -> None:
-        task = accept(desired, sequence=self._clock.wall_ms())
-        orphan = self._orphans.pop(desired.id, None)
-        if orphan is not None:
-            # The journal entry was lost but the process still exists, so adopt the process.
-            task = replace(task, state=TaskState.STARTING, attempt=orphan.attempt)
-        self._add(task)
-        if orphan is not None:
+        if (orphan := self._orphans.pop(desired.id, None)) is None:
+            self._add(accept(desired, sequence=self._clock.wall_ms()))
+        else:
+            self._add(accept_orphan(desired, orphan, sequence=self._clock.wall_ms()))
             self._post_event(desired.id, Adopted(orphan))
 
     def _post_event(self, task_id: str, event: Event) -> None:
@@ -472,13 +470,19 @@ class TaskRunner:
 
     async def _handle_event(self, task_id: str, event: Event) -> None:
         """Apply one event to a task. The events of a task are processed one at a time, in order."""
-        async with self._lock(task_id):
+        async with self._lock(task_id), self._prepare_fence_removal(task_id, event):
             # Expired deadlines come first, because the event may be an exit that a watchdog has caused.
             for expiration in self._list_expirations(task_id):
                 await self._apply_event(task_id, expiration)
             await self._apply_event(task_id, event)
             if self._queued_assignments.get(task_id) is event:
                 del self._queued_assignments[task_id]
+
+    def _prepare_fence_removal(self, task_id: str, event: Event) -> AbstractAsyncContextManager[None]:
+        task = self._tasks.get(task_id)
+        if task is not None and task.desired.fence and isinstance(event, Assigned) and not event.desired.fence:
+            return self.fences.remove_from_watchdog(task_id)
+        return nullcontext()
 
     def _list_expirations(self, task_id: str) -> list[Event]:
         """Return an event for each expired deadline of a task and, if the task is a sidecar, of its owner."""

@@ -68,6 +68,7 @@ BACKOFF_MAX_S = 60.0
 RESTARTED = "restarted by a user"
 INTERRUPTED = "interrupted by a shutdown of the host"
 FENCE_EXPIRED = "stopped by the fence of a protected volume, because the node lost contact with the coordinators"
+RESULT_UNKNOWN = "the task's journal entry was lost, so it is unknown whether it finished or the watchdog stopped it"
 
 _S = TaskState
 
@@ -81,6 +82,17 @@ Outcome = tuple[LocalTask, tuple[Action, ...]]
 def accept(desired: TaskDesired, *, sequence: int = 0) -> LocalTask:
     """Return the initial state of a newly assigned task. Its report sequence numbers start after `sequence`."""
     return LocalTask(desired=desired, sequence=sequence, ready=_is_initially_ready(desired))
+
+
+def accept_orphan(desired: TaskDesired, instance: Instance, *, sequence: int) -> LocalTask:
+    """Return the state in which a task whose journal entry was lost can adopt its process or container.
+
+    An exit that a watchdog may have caused counts as an interruption, because a stopped program often exits with code 0.
+    """
+    task = replace(accept(desired, sequence=sequence), state=_S.STARTING, attempt=instance.attempt)
+    if not instance.running and (desired.fence is not None or desired.spec.stop_after_s):
+        return replace(task, held_up=True, unhealthy=RESULT_UNKNOWN)
+    return task
 
 
 def step(task: LocalTask, event: Event, now: Moment) -> Outcome:

@@ -14,7 +14,7 @@ import pytest
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.watchdog.program import UPDATE_DELAY_S
 from cloudless.agent.coordinators.contact_monitor import WATCHDOG_DELAY_S, ContactMonitor
-from cloudless.core.model import Instance, RestartCondition, RestartPolicy, TaskDesired, TaskState
+from cloudless.core.model import Desired, Instance, RestartCondition, RestartPolicy, TaskDesired, TaskState
 from cloudless.core.tasks.disconnect_timeout import LastContact, TaskLimit
 from cloudless.core.tasks.state_machine_types import Exited, LocalTask
 from cloudless.core.tasks.state_transitions import is_final
@@ -144,3 +144,26 @@ async def test_a_sidecar_that_exits_with_its_overdue_owner_has_not_completed(tmp
         world.runner.post_observation("t2", Exited(Instance(task_id="t2", attempt=1, running=False, exit_code=0)))
         await until(lambda: world.state("t2") is not TaskState.RUNNING)
         assert world.told("t2").message.startswith("interrupted because the sidecar's owner, task t1, stopped")
+
+
+async def test_a_new_contact_is_saved_only_after_the_stop_of_an_overdue_task_is_journaled():
+    async def save(contact):
+        gate.head.last_contact = contact
+
+    other = LocalTask(desired=replace(DESIRED, id="t2", spec=replace(DESIRED.spec, stop_after_s=600)))
+    tasks, unsaved = {"t1": LocalTask(desired=DESIRED), "t2": other}, set()
+    gate = SimpleNamespace(head=SimpleNamespace(last_contact=LastContact(100.0, "b1")), save_last_contact=save)
+    runner = SimpleNamespace(tasks=tasks, stop=lambda *_: None, is_journaled=lambda task_id: task_id not in unsaved)
+    contact = ContactMonitor(gate, runner, SimpleNamespace(monotonic_s=lambda: 170.0), "b1", lambda *_: None)
+    contact.record_message(170.0)
+    await contact.find_start_blocker()
+    assert gate.head.last_contact.heard_s == 100
+
+    tasks["t1"] = LocalTask(desired=replace(DESIRED, desired=Desired.STOPPED), state=TaskState.STOPPING)
+    unsaved.add("t1")
+    await contact.find_start_blocker()
+    assert gate.head.last_contact.heard_s == 100
+
+    unsaved.clear()
+    await contact.find_start_blocker()
+    assert gate.head.last_contact.heard_s == 170

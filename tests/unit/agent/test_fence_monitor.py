@@ -51,6 +51,11 @@ class FencedAgent(Agent):
         self.runner.unassign_others({task.id})
         self.fences.record_assignments(revision)
 
+    def end_if_overdue(self):
+        """Act as the watchdog, for a task that exits with code 0 when it receives its stop signal."""
+        if any(CLOCK.monotonic_s() >= deadline.stop_at_s for deadline in self.deadlines):
+            self.machine.end("db", 1, exit_code=0)
+
     async def stay_in_contact(self, seconds, revision=1):
         for _ in range(seconds):
             self.fences.record_reachable(CLOCK.monotonic_s(), revision)
@@ -215,3 +220,56 @@ async def test_a_fence_that_is_removed_before_it_was_journaled_stays_removed(tmp
         agent.assign(unfenced)
         await CLOCK.sleep(60)
         assert (agent.state, agent.runner.tasks["db"].desired.fence) == (TaskState.RUNNING, None)
+
+
+@pytest.mark.parametrize("fault", ["journal", "watchdog"])
+@virtually
+async def test_a_saved_lease_does_not_hide_a_stop_by_the_watchdog_from_the_next_agent(tmp_path, fault):
+    async with run_agent(tmp_path) as first:
+        if fault == "journal":
+            first.journal.is_full = first.executor.hung = True
+            await CLOCK.sleep(16)
+        else:
+            first.has_watchdog = False
+        await first.stay_in_contact(10)
+    await CLOCK.sleep(6)
+    first.end_if_overdue()
+    first.journal.is_full = False
+    async with run_agent(tmp_path, previous=first) as agent:
+        agent.assign(DB)
+        await agent.stay_in_contact(3)
+        assert (agent.state, agent.machine.starts) == (TaskState.RUNNING, 2)
+
+
+@virtually
+async def test_a_crash_just_after_the_removal_of_a_fence_leaves_no_deadline_in_the_watchdog(tmp_path):
+    async with run_agent(tmp_path) as agent:
+        await CLOCK.sleep(0.15)
+        agent.assign(replace(DB, fence=None))
+        while agent.journal.tasks["db"].desired.fence:
+            await CLOCK.sleep(0.01)
+    assert agent.deadlines == []
+
+
+@pytest.mark.parametrize(
+    ("task", "expected"),
+    [
+        (DB, TaskState.RUNNING),
+        (replace(DB, run=1), TaskState.FAILED),
+        (replace(DB, fence=None, spec=replace(DB.spec, stop_after_s=60)), TaskState.FAILED),
+        (replace(DB, fence=None), TaskState.COMPLETED),
+    ],
+)
+@virtually
+async def test_without_a_journal_entry_an_exit_that_a_watchdog_could_have_caused_is_no_success(
+    tmp_path, task, expected
+):
+    async with run_agent(tmp_path, task) as first:
+        pass
+    first.machine.end("db", 1, exit_code=0)
+    first.journal.tasks.clear()
+    async with run_agent(tmp_path, previous=first) as agent:
+        agent.assign(task)
+        await agent.stay_in_contact(3)
+        assert agent.state is expected
+        assert ("journal entry was lost" in agent.report("db").message) == (expected is TaskState.FAILED)
