@@ -306,8 +306,10 @@ MUTATIONS: tuple[Mutation, ...] = (
         (
             Patch(
                 "cloudless.agent.tasks.runner:TaskRunner._apply_event",
-                "if after != before and not await self._save(after) and any(isinstance(a, Start) for a in actions):",
-                "asyncio.get_running_loop().call_later(0.1, lambda: self._spawn(self._save(after)))\n        if False:",
+                "if after != before and not await self._journal.save(after) "
+                "and any(isinstance(a, Start) for a in actions):",
+                "asyncio.get_running_loop().call_later(0.1, lambda: self._spawn(self._journal.save(after)))\n"
+                "        if False:",
             ),
         ),
         by=("JournalFirst",),

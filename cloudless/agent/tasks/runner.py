@@ -38,6 +38,7 @@ from cloudless.agent.tasks.file_injection import TaskFiles
 from cloudless.agent.tasks.freeze_gate import FreezeGate
 from cloudless.agent.tasks.gpu_allocator import GpuAllocator
 from cloudless.agent.tasks.images.prefetcher import ImagePrefetcher
+from cloudless.agent.tasks.journal_writer import JournalWriter
 from cloudless.agent.tasks.lifecycle_hooks import FenceHooks, TaskHooks
 from cloudless.agent.tasks.log_hooks import LogHooks
 from cloudless.agent.tasks.mount_sources import TaskMounts
@@ -47,11 +48,12 @@ from cloudless.agent.tasks.probes import Prober, ProbeTarget
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.rollout_overlap import OverlapGuard
 from cloudless.agent.tasks.sidecars import Sidecars, build_interruption
+from cloudless.agent.tasks.start_blockers import StartBlockers
 from cloudless.agent.tasks.stop_timeouts import StopTimeouts
 from cloudless.agent.tasks.task_starter import Starter
-from cloudless.agent.tasks.telemetry import TransitionLog, journal_span
+from cloudless.agent.tasks.telemetry import TransitionLog
 from cloudless.agent.tasks.volume_deletion import VolumeDeleter
-from cloudless.agent.tasks.volume_locks import WAITING_FOR_COPY, VolumeLocks, list_lock_keys
+from cloudless.agent.tasks.volume_locks import VolumeLocks
 from cloudless.core.model import Instance, TaskDesired, TaskState
 from cloudless.core.tasks.gpus import Gpu
 from cloudless.core.tasks.host_shutdown import needs_confirmation
@@ -131,7 +133,7 @@ class TaskRunner:
         self._limits = limits
         self._executors = Executors(executors)
         self._stop_timeouts = StopTimeouts(clock)
-        self._journal = journal
+        self._journal = JournalWriter(journal)
         self._reports = reports
         self._tasks: dict[str, LocalTask] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -139,15 +141,12 @@ class TaskRunner:
         self._orphans: dict[str, Instance] = {}
         self._listed: set[str] | None = None
         self._watched: set[tuple[str, int]] = set()
-        self._unsaved: set[str] = set()
         self._blocked: set[str] = set()
-        self.journal_fault = ""
         self.tasks_loaded = False
         self.transitions = TransitionLog()
         self._sequence_floor = 0
         self._files = files or TaskFiles(SecretStore(settings.data_dir / "secrets"), None)
         self._volumes = volumes
-        self._drives = drives
         self._volume_locks = VolumeLocks(self._tasks)
         self.freeze_gate = FreezeGate()
         self.fences = FenceHooks()
@@ -155,12 +154,23 @@ class TaskRunner:
         self._writers = WriterGuard(
             self._tasks, clock, inspect_claim, self._executors.find_image_command, self.set_note
         )
-        self._overlaps = OverlapGuard(self._tasks, settings.data_dir, self._executors.find_image_command)
         self._sidecars = Sidecars(self._tasks, self._post_event)
         self._gpus = GpuAllocator(settings.data_dir / "gpus.json", self._tasks, find_gpus, self._may_run)
         self._stopping_orphans: set[str] = set()
         self._deleter = VolumeDeleter(volumes, trash, self._volume_locks, self._spawn, limits.remove_retry_s)
         self._prefetcher = ImagePrefetcher(self._executors, logins, clock, self._spawn, self.report_again)
+        self._blockers = StartBlockers(
+            executors=self._executors,
+            sidecars=self._sidecars,
+            volume_locks=self._volume_locks,
+            overlaps=OverlapGuard(self._tasks, settings.data_dir, self._executors.find_image_command),
+            writers=self._writers,
+            gpus=self._gpus,
+            drives=drives,
+            list_orphans=self.list_orphans,
+            find_node_fault=find_fault,
+            find_fence_blocker=self._find_fence_blocker,
+        )
         self._starter = Starter(
             settings,
             limits,
@@ -208,12 +218,16 @@ class TaskRunner:
     def executors(self) -> Iterable[Executor]:
         return self._executors
 
+    @property
+    def journal_fault(self) -> str:
+        return self._journal.fault
+
     def list_orphans(self) -> list[str]:
         """Return the IDs of the tasks that have a process or container but no journal entry."""
         return sorted(self._stopping_orphans | self._orphans.keys())
 
     def is_journaled(self, task_id: str) -> bool:
-        return task_id not in self._unsaved
+        return task_id not in self._journal.unsaved
 
     def count_states(self) -> Counter[TaskState]:
         return Counter(task.state for task in self._tasks.values())
@@ -416,12 +430,10 @@ class TaskRunner:
             if self._volumes is not None:
                 await self._volumes.record_created()
             await self._writers.update_warnings()
-            for task_id in sorted(self._unsaved):
+            for task_id in sorted(self._journal.unsaved):
                 async with self._lock(task_id):
                     if task_id in self._tasks:
-                        await self._save(self._tasks[task_id])
-                    else:
-                        self._unsaved.discard(task_id)
+                        await self._journal.save(self._tasks[task_id])
 
     async def stop_all(self) -> None:
         """Stop the processes of all tasks for agent shutdown, and report their status.
@@ -503,7 +515,7 @@ class TaskRunner:
         after, actions = step(before, event, self._now())
         if after == before and not actions:
             return
-        if after != before and not await self._save(after) and any(isinstance(a, Start) for a in actions):
+        if after != before and not await self._journal.save(after) and any(isinstance(a, Start) for a in actions):
             # Never start an attempt that is not in the journal. Treat the start as failed instead.
             self._blocked.add(task_id)
             fault = StartFailed(after.attempt, StartFault.AGENT, self.journal_fault)
@@ -520,23 +532,6 @@ class TaskRunner:
         if self.find_executor(task_id) is not None:
             self.probes.update(after)
         self._discovery.update(after)
-
-    async def _save(self, task: LocalTask) -> bool:
-        try:
-            with journal_span(task):
-                await self._journal.save(task)
-        except OSError as error:
-            fault = f"cannot write to the agent's journal: {error.strerror or error}"
-            if fault != self.journal_fault:
-                logger.error("{}", fault)
-            self.journal_fault = fault
-            self._unsaved.add(task.id)
-            return False
-        self._unsaved.discard(task.id)
-        if self.journal_fault and not self._unsaved:
-            logger.info("the journal is writable again")
-            self.journal_fault = ""
-        return True
 
     def _execute_action(self, task: LocalTask, action: Action) -> None:
         match action:
@@ -577,22 +572,7 @@ class TaskRunner:
         """Return the reason why the task cannot start now, or "" if it can. A task that cannot start is marked as
         blocked.
         """
-        if self._unsaved and self.journal_fault:
-            blocker = self.journal_fault
-        else:
-            blocker = (
-                self._executors.describe_pending(task)
-                or self._sidecars.find_blocker(task.desired)
-                or self._find_volume_conflict(task)
-                or await self._overlaps.find_blocker(task.desired)
-                or await self._writers.find_blocker(task)
-                or self._gpus.find_blocker(task.desired)
-                or await self._find_fault()
-                or await self._find_fence_blocker(task.id)
-            )
-            if not blocker and self._drives is not None:
-                blocker = await self._drives.find_fault(task.desired.spec.volumes)
-        if blocker:
+        if blocker := self._journal.fault or await self._blockers.find(task):
             self._blocked.add(task.id)
         return blocker
 
@@ -603,19 +583,6 @@ class TaskRunner:
         blocker = await self.fences.find_start_blocker(task)
         async with self._lock(task_id):  # a stop that arrived together with the lease must take effect first
             return blocker
-
-    def _find_volume_conflict(self, task: LocalTask) -> str:
-        """Return a status message if the task must wait for an exclusive volume, or "" otherwise. The task must wait if
-        the volume is in use or is being copied.
-        """
-        if self._volume_locks.is_being_copied(task.desired):
-            return WAITING_FOR_COPY
-        if holder := self._volume_locks.find_holder(task.desired):
-            return f"waiting for task {holder} to stop because it is using the same volume"
-        orphans = self.list_orphans() if list_lock_keys(task.desired) else []
-        return (
-            f"waiting for orphaned task {orphans[0]} to stop because it may be using the same volume" if orphans else ""
-        )
 
     async def _watch(self, task: LocalTask, attempt: int) -> None:
         try:
@@ -687,7 +654,6 @@ class TaskRunner:
                     self._prefetcher.forget(task.id)
                     self._hooks.forget(task.id)
                     self._logs.forget(task.id)
-                    self._unsaved.discard(task.id)
                     self._reports.forget(task.id)
                     if any(volume.folder for volume in task.desired.spec.volumes):
                         self._sweep_folders()

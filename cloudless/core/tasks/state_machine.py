@@ -87,7 +87,7 @@ def accept(desired: TaskDesired, *, sequence: int = 0) -> LocalTask:
 def accept_orphan(desired: TaskDesired, instance: Instance, *, sequence: int) -> LocalTask:
     """Return the state in which a task whose journal entry was lost can adopt its process or container.
 
-    An exit that a watchdog may have caused counts as an interruption, because a stopped program often exits with code 0.
+    An exit that a watchdog may have caused counts as an interruption, because stopped programs often exit with 0.
     """
     task = replace(accept(desired, sequence=sequence), state=_S.STARTING, attempt=instance.attempt)
     if not instance.running and (desired.fence is not None or desired.spec.stop_after_s):
