@@ -119,8 +119,11 @@ class _Stage:
         return costs
 
     def _list_workloads(self) -> None:
+        assert self._count_workloads() == self._workloads
+
+    def _count_workloads(self) -> int:
         listed = pages(self._cluster.client(), LIST_WORKLOADS, ListWorkloadsRequest(limit=1000))
-        assert sum(len(page.workloads) for page in listed) == self._workloads
+        return sum(len(page.workloads) for page in listed)
 
     def _list_nodes(self) -> None:
         listed = pages(self._cluster.client(), LIST_NODES, ListNodesRequest(limit=1000))
@@ -153,6 +156,7 @@ class _Stage:
         took_ms = _time_ms(take_over)
         self._cluster.call(DELETE_WORKLOAD, DeleteWorkloadRequest(name="new"))
         self._cluster.until(lambda: not self._cluster.tasks("new", all=True), "it is gone", _PLACED_S)
+        self._cluster.until(lambda: self._count_workloads() == self._workloads, "the workload is deleted", _PLACED_S)
         return took_ms
 
 
