@@ -55,7 +55,6 @@ class FenceMonitor(FenceHooks):
         self._lease = FenceLease()
         saved = gate.head.fence_lease
         self._saved_s = saved.heard_s if boot_id and saved.boot_id == boot_id else -math.inf
-        self._sent_s = -math.inf
         self._pinged_s = -math.inf
         self._deadlines: dict[str, FenceDeadline] = {}
         self._acknowledged: dict[str, VolumeFence] = {}
@@ -152,8 +151,7 @@ class FenceMonitor(FenceHooks):
             if self._clock.monotonic_s() < self._lease.renewed_s + PING_AFTER_S:
                 self._pending.clear()
             fenced = [(task, fence) for task, fence in self._list_fenced() if task.id not in self._pending]
-            renewed_s = self._renewed_s
-            deadlines = [self._extend(build_deadline(task, fence, renewed_s)) for task, fence in fenced]
+            deadlines = [self._extend(build_deadline(task, fence, self._renewed_s)) for task, fence in fenced]
             enforced = [deadline for deadline in deadlines if deadline.task_id not in self._removing]
             try:
                 await self._send_deadlines(enforced)
@@ -163,7 +161,7 @@ class FenceMonitor(FenceHooks):
                     logger.warning("{}", message)
                 self._watchdog_error = message
                 return
-            self._sent_s, self._watchdog_error = renewed_s, ""
+            self._watchdog_error = ""
             # A deadline may have expired while its renewal was being sent.
             self._deadlines = {deadline.task_id: self._extend(deadline) for deadline in deadlines}
             self._acknowledge({task.id: fence for task, fence in fenced})
@@ -178,15 +176,19 @@ class FenceMonitor(FenceHooks):
                 self._runner.post_observation(task_id, FenceAcknowledged())
 
     async def _save_lease(self) -> None:
-        tasks = [task for task, _ in self._list_fenced()]
-        if tasks and self._sent_s > self._saved_s + SAVE_PERIOD_S and not any(map(self._has_unsaved_expiration, tasks)):
-            self._saved_s = self._sent_s
-            await self._gate.save_fence_lease(LastContact(self._saved_s, self._boot_id))
+        """Save the newest lease from which the next agent process derives no later deadline than the watchdog has."""
+        fenced, renewed_s = self._list_fenced(), self._lease.renewed_s
+        for task, fence in fenced:
+            if self._needs_saved_deadline(task):
+                renewed_s = min(renewed_s, self._get_deadline(task, fence).stop_at_s - fence.stop_after_s)
+        if fenced and renewed_s > self._saved_s + SAVE_PERIOD_S:
+            self._saved_s = renewed_s
+            await self._gate.save_fence_lease(LastContact(renewed_s, self._boot_id))
 
-    def _has_unsaved_expiration(self, task: LocalTask) -> bool:
+    def _needs_saved_deadline(self, task: LocalTask) -> bool:
         if task.fence_expired:
             return not self._runner.is_journaled(task.id)
-        return task.state in (TaskState.STARTING, TaskState.RUNNING) and self.has_expired(task)
+        return task.state in (TaskState.STARTING, TaskState.RUNNING) and task.id not in self._pending
 
     # --- deadlines ---
 

@@ -75,7 +75,7 @@ class FenceHooks:
         """Handle a change of a task."""
 
     def remove_from_watchdog(self, task_id: str) -> AbstractAsyncContextManager[None]:
-        """Return a context in which only the agent enforces a task's fence, so that its removal can be journaled."""
+        """Return a context that withholds a task's fence from the watchdog while the fence's removal is journaled."""
         return nullcontext()
 
     def has_expired(self, task: LocalTask) -> bool:

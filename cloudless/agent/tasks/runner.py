@@ -55,6 +55,7 @@ from cloudless.agent.tasks.telemetry import TransitionLog
 from cloudless.agent.tasks.volume_deletion import VolumeDeleter
 from cloudless.agent.tasks.volume_locks import VolumeLocks
 from cloudless.core.model import Instance, TaskDesired, TaskState
+from cloudless.core.tasks.disconnect_timeout import is_fenced
 from cloudless.core.tasks.gpus import Gpu
 from cloudless.core.tasks.host_shutdown import needs_confirmation
 from cloudless.core.tasks.state_machine import accept, accept_orphan, observe, step
@@ -504,9 +505,13 @@ class TaskRunner:
         if reason := self.stop_if_overdue(task):
             events.append(StopRequested(reason))
         owner = self._tasks.get(task.desired.owner_task_id)
-        if owner is not None and (self.fences.has_expired(owner) or self.stop_if_overdue(owner)):
+        if owner is not None and self._has_exceeded_deadline(owner):
             events.append(build_interruption(task))
         return events
+
+    def _has_exceeded_deadline(self, task: LocalTask) -> bool:
+        is_recorded = task.fence_expired or is_fenced(task)
+        return is_recorded or self.fences.has_expired(task) or bool(self.stop_if_overdue(task))
 
     async def _apply_event(self, task_id: str, event: Event) -> None:
         before = self._tasks.get(task_id)

@@ -16,12 +16,13 @@ from cloudless.adapters.watchdog.program import UPDATE_DELAY_S
 from cloudless.agent.coordinators.contact_monitor import WATCHDOG_DELAY_S, ContactMonitor
 from cloudless.core.model import Desired, Instance, RestartCondition, RestartPolicy, TaskDesired, TaskState
 from cloudless.core.tasks.disconnect_timeout import LastContact, TaskLimit
-from cloudless.core.tasks.state_machine_types import Exited, LocalTask
+from cloudless.core.tasks.state_machine import step
+from cloudless.core.tasks.state_machine_types import Exited, LocalTask, Moment, StopRequested
 from cloudless.core.tasks.state_transitions import is_final
 from tests.harness.builders import build_task_template
 from tests.harness.fake_executor import FakeMachine
 from tests.harness.virtual_time import running
-from tests.unit.agent.test_late_executor import living
+from tests.unit.agent.test_late_executor import build_task, living
 from tests.waiting import until
 
 DESIRED = TaskDesired(
@@ -167,3 +168,25 @@ async def test_a_new_contact_is_saved_only_after_the_stop_of_an_overdue_task_is_
     unsaved.clear()
     await contact.find_start_blocker()
     assert gate.head.last_contact.heard_s == 170
+
+
+async def test_a_sidecar_has_not_completed_if_the_agent_crashed_while_it_stopped_the_overdue_owner(tmp_path):
+    spec = replace(
+        build_task("t1").spec, stop_after_s=60, restart_policy=RestartPolicy(condition=RestartCondition.NEVER)
+    )
+    desired = replace(DESIRED, id="t2", workload="exporter", owner_task_id="t1", spec=replace(spec, stop_after_s=0))
+    machine = FakeMachine()
+    async with living(tmp_path, machine) as world:
+        await world.runner.add_executor(world.docker)
+        world.runner.assign(replace(DESIRED, spec=spec))
+        await until(lambda: world.state("t1") is TaskState.RUNNING)
+        world.runner.assign(desired)
+        await until(lambda: world.state("t2") is TaskState.RUNNING)
+        owner, sidecar = world.runner.tasks.values()
+    owner, _ = step(owner, StopRequested("overdue"), Moment(0, 0))
+    for task in (owner, sidecar):
+        machine.end(task.id, 1, exit_code=0)
+    async with living(tmp_path, machine, owner, sidecar) as world:
+        await world.runner.add_executor(world.docker)
+        await until(lambda: world.state("t2") is not TaskState.RUNNING)
+        assert world.told("t2").message.startswith("interrupted because the sidecar's owner, task t1, stopped")

@@ -44,6 +44,7 @@ class FencedAgent(Agent):
     async def _send_deadlines(self, deadlines):
         if not self.has_watchdog:
             raise OSError("too many processes")
+        await CLOCK.sleep(0.01)
         self.deadlines = deadlines
 
     def assign(self, task, revision=1):
@@ -273,3 +274,15 @@ async def test_without_a_journal_entry_an_exit_that_a_watchdog_could_have_caused
         await agent.stay_in_contact(3)
         assert agent.state is expected
         assert ("journal entry was lost" in agent.report("db").message) == (expected is TaskState.FAILED)
+
+
+@virtually
+async def test_a_restart_of_the_agent_just_after_a_fence_was_added_stops_nothing(tmp_path):
+    async with run_agent(tmp_path, replace(DB, fence=None)) as first:
+        await first.stay_in_contact(60)
+        first.assign(DB)
+        await CLOCK.sleep(0.15)
+    async with run_agent(tmp_path, previous=first) as agent:
+        agent.assign(DB)
+        await agent.stay_in_contact(10)
+        assert (agent.state, agent.machine.starts) == (TaskState.RUNNING, 1)
