@@ -22,7 +22,7 @@ VOLUME_BUGS: tuple[Mutation, ...] = (
                 "occupied: set[int] = set()",
             ),
             Patch(
-                "cloudless.agent.tasks.volume_locks:VolumeLocks.find_holder",
+                "cloudless.agent.tasks.volumes.locks:VolumeLocks.find_holder",
                 'return min(holders - {desired.id, desired.overlapped_task_id}, default="")',
                 'return ""',
             ),
@@ -39,7 +39,7 @@ VOLUME_BUGS: tuple[Mutation, ...] = (
                 "else:",
             ),
             Patch(
-                "cloudless.agent.tasks.volume_locks:VolumeLocks._require_ended",
+                "cloudless.agent.tasks.volumes.locks:VolumeLocks._require_ended",
                 'if user := next((task.id for task in tasks if not is_final(task.state)), ""):',
                 'if user := "":',
             ),

@@ -14,7 +14,7 @@ from contextlib import suppress
 from weakref import WeakValueDictionary
 
 from cloudless.agent.state.database_file_detection import Contents, InspectClaim
-from cloudless.agent.tasks.volume_write_reservations import ClaimWriters, Peer, Writer, identify_peer
+from cloudless.agent.tasks.volumes.write_reservations import ClaimWriters, Peer, Writer, identify_peer
 from cloudless.core.model import TaskDesired, TaskState
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.tasks.state_machine_types import LocalTask

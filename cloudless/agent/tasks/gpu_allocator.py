@@ -15,7 +15,7 @@ from pathlib import Path
 
 from loguru import logger
 
-from cloudless.agent.tasks.volume_locks import MAY_RUN
+from cloudless.agent.tasks.volumes.locks import MAY_RUN
 from cloudless.core.model import ExecutorKind, TaskDesired
 from cloudless.core.tasks.gpus import Gpu, build_gpu_variables, choose_gpus, count_assigned_gpus
 from cloudless.core.tasks.state_machine_types import LocalTask

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from cloudless.agent.state.database_file_detection import inspect_directory
 from cloudless.agent.state.volumes import data_path
-from cloudless.agent.tasks.volume_locks import MAY_RUN
+from cloudless.agent.tasks.volumes.locks import MAY_RUN
 from cloudless.core.model import TaskDesired, TaskState, Volume
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.tasks.state_machine_types import LocalTask

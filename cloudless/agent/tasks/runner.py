@@ -52,8 +52,8 @@ from cloudless.agent.tasks.start_blockers import StartBlockers
 from cloudless.agent.tasks.stop_timeouts import StopTimeouts
 from cloudless.agent.tasks.task_starter import Starter
 from cloudless.agent.tasks.telemetry import TransitionLog
-from cloudless.agent.tasks.volume_deletion import VolumeDeleter
-from cloudless.agent.tasks.volume_locks import VolumeLocks
+from cloudless.agent.tasks.volumes.deletion import VolumeDeleter
+from cloudless.agent.tasks.volumes.locks import VolumeLocks
 from cloudless.core.model import Instance, TaskDesired, TaskState
 from cloudless.core.tasks.disconnect_timeout import is_fenced
 from cloudless.core.tasks.gpus import Gpu

@@ -11,7 +11,7 @@ from cloudless.agent.tasks.executor_registry import Executors
 from cloudless.agent.tasks.gpu_allocator import GpuAllocator
 from cloudless.agent.tasks.rollout_overlap import OverlapGuard
 from cloudless.agent.tasks.sidecars import Sidecars
-from cloudless.agent.tasks.volume_locks import WAITING_FOR_COPY, VolumeLocks, list_lock_keys
+from cloudless.agent.tasks.volumes.locks import WAITING_FOR_COPY, VolumeLocks, list_lock_keys
 from cloudless.core.tasks.state_machine_types import LocalTask
 
 

@@ -30,7 +30,7 @@ from cloudless.agent.tasks.port_allocator import ResolvePorts, resolve_ports
 from cloudless.agent.tasks.sidecars import Sidecars
 from cloudless.agent.tasks.start_limiter import StartLimiter
 from cloudless.agent.tasks.telemetry import record_outcome, start_span
-from cloudless.agent.tasks.volume_locks import WAITING_FOR_COPY, VolumeLocks
+from cloudless.agent.tasks.volumes.locks import WAITING_FOR_COPY, VolumeLocks
 from cloudless.core.model import Port, TaskState
 from cloudless.core.tasks.state_machine_types import LocalTask, Started, StartFailed, StartFault
 from cloudless.core.tasks.writable_layer_reuse import list_predecessors

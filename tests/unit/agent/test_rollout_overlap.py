@@ -7,7 +7,7 @@ import pytest
 
 from cloudless.agent.state.volumes import data_path
 from cloudless.agent.tasks.rollout_overlap import OverlapGuard
-from cloudless.agent.tasks.volume_locks import VolumeLocks
+from cloudless.agent.tasks.volumes.locks import VolumeLocks
 from cloudless.core.model import TaskState, Volume
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.tasks.state_machine_types import LocalTask

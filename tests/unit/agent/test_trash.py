@@ -14,8 +14,8 @@ from cloudless.agent.state import volume_trash as trash_module
 from cloudless.agent.state.volume_trash import PURGE_REPORT_S, RETENTION_S, VolumeTrash
 from cloudless.agent.state.volume_trash_storage import TrashFiles
 from cloudless.agent.state.volumes import VolumeStore, data_path, volume_path
-from cloudless.agent.tasks.volume_deletion import VolumeDeleter
-from cloudless.agent.tasks.volume_locks import VolumeLocks
+from cloudless.agent.tasks.volumes.deletion import VolumeDeleter
+from cloudless.agent.tasks.volumes.locks import VolumeLocks
 from cloudless.core.model import HeldVolume, TaskState
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import Conflict, NotFound, PermanentError, TemporaryError

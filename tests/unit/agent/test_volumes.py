@@ -8,7 +8,7 @@ from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.volumes import VolumeStore, volume_path
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.agent.tasks.volume_locks import VolumeLocks
+from cloudless.agent.tasks.volumes.locks import VolumeLocks
 from cloudless.core.model import Desired, TaskState, Volume
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import PermanentError, TemporaryError

@@ -11,7 +11,7 @@ from cloudless.agent.state.database_file_detection import Contents
 from cloudless.agent.state.journal import _from_entry, _to_entry
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.agent.tasks.volume_write_reservations import RESERVATION_S
+from cloudless.agent.tasks.volumes.write_reservations import RESERVATION_S
 from cloudless.core.model import Desired, RestartCondition, RestartPolicy, TaskState, Volume
 from cloudless.core.volumes.write_conflicts import Holder, parse_block
 from cloudless.errors import TemporaryError

@@ -9,7 +9,7 @@ from pathlib import Path
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
 from cloudless.agent.tasks.image_volumes.database_scanner import find_database
 from cloudless.agent.tasks.image_volumes.docker_volume_ledger import get_destination_key, slot_key_of
-from cloudless.agent.tasks.volume_locks import MAY_RUN
+from cloudless.agent.tasks.volumes.locks import MAY_RUN
 from cloudless.core.model import TaskDesired, TaskState
 from cloudless.core.tasks.image_volume_paths import Cover, find_enclosing_mount
 from cloudless.core.tasks.state_machine_types import LocalTask

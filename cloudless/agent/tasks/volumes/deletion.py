@@ -10,7 +10,7 @@ from loguru import logger
 
 from cloudless.agent.state.volume_trash import VolumeTrash
 from cloudless.agent.state.volumes import VolumeStore
-from cloudless.agent.tasks.volume_locks import VolumeLocks
+from cloudless.agent.tasks.volumes.locks import VolumeLocks
 
 
 class VolumeDeleter:

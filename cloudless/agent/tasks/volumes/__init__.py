@@ -1,0 +1,1 @@
+"""Coordinate the access of tasks to volumes, and delete volumes after their last task has exited."""
