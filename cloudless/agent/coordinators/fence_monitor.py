@@ -2,8 +2,9 @@
 
 The agent and the watchdog enforce the same deadlines. A renewal takes effect in the agent only after the watchdog has
 received it. The agent can therefore attribute every stop by the watchdog to the fence, and resumes the task later.
-The same holds after a crash: a renewal is saved only after the watchdog has received it and all expirations are
-journaled, and a fence is removed from the watchdog before it is removed from the journal.
+To preserve this after a crash, the saved lease does not advance while an expiration is missing from the journal, and a
+fence is removed from the watchdog before it is removed from the journal. If the watchdog cannot be updated, the removal
+continues, and the watchdog of a previous agent process may still stop the task.
 
 A fence that is added to an existing task is *pending* until the node has a recent lease, so that adding the fence does
 not stop the task. A pending fence is neither enforced nor acknowledged.
@@ -176,7 +177,7 @@ class FenceMonitor(FenceHooks):
                 self._runner.post_observation(task_id, FenceAcknowledged())
 
     async def _save_lease(self) -> None:
-        """Save the newest lease from which the next agent process derives no later deadline than the watchdog has."""
+        """Save the lease for the next agent process. The saved lease must not extend the watchdog's deadlines."""
         fenced, renewed_s = self._list_fenced(), self._lease.renewed_s
         for task, fence in fenced:
             if self._needs_saved_deadline(task):
