@@ -49,3 +49,5 @@ class Probe(Evolving):
     success_threshold: int = 1
     failure_threshold: int = 3
     of_image: bool = False
+    start_period_s: float = 0.0
+    prefers_image: bool = False

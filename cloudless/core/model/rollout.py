@@ -40,6 +40,8 @@ class Rollout(Evolving):
     new tasks are ready, instead of waiting for a user.
 
     With `overlap_volumes`, a new task may start while the task that it replaces still writes to the same volumes.
+    With `prefer_start_first`, an update starts each new task first if that is safe and there is capacity for it.
+    With `rollback_release`, a failure rolls back the whole release of the Compose project instead of this workload.
     """
 
     strategy: RolloutStrategy = RolloutStrategy.ROLLING_UPDATE
@@ -57,6 +59,8 @@ class Rollout(Evolving):
     canary: int = 0
     auto_promote: bool = False
     overlap_volumes: bool = False
+    prefer_start_first: bool = False
+    rollback_release: bool = False
 
     def surge_of(self, replicas: int) -> int:
         """Return the number of tasks that may exist in addition to `replicas` during a rollout.

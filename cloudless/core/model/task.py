@@ -200,6 +200,7 @@ class TaskObserved(Evolving):
     `declared_paths` are all paths that the image of a Compose service declares.
 
     `fence` acknowledges `TaskDesired.fence`, once the agent has journaled the fence and passed it to the watchdog.
+    `readiness_failure` says why the readiness probe fails, once it has used up its start period and its retries.
     """
 
     task_id: str
@@ -225,6 +226,7 @@ class TaskObserved(Evolving):
     declared_paths: tuple[str, ...] = ()
     prefetch: PrefetchStatus | None = None
     fence: VolumeFence | None = None
+    readiness_failure: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

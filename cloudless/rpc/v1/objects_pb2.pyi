@@ -1557,6 +1557,8 @@ class Probe(_message.Message):
     SUCCESS_THRESHOLD_FIELD_NUMBER: _builtins.int
     FAILURE_THRESHOLD_FIELD_NUMBER: _builtins.int
     OF_IMAGE_FIELD_NUMBER: _builtins.int
+    START_PERIOD_S_FIELD_NUMBER: _builtins.int
+    PREFERS_IMAGE_FIELD_NUMBER: _builtins.int
     kind: Global___ProbeKind.ValueType
     """Required. An unknown kind makes the record unreadable, so that a task never runs without its probe."""
     port: _builtins.str
@@ -1575,6 +1577,10 @@ class Probe(_message.Message):
     """With kind EXEC, use the command of the image's HEALTHCHECK. The period, timeout and failure threshold are also
     taken from the image if they are 0.
     """
+    start_period_s: _builtins.float
+    """How long the failures of a readiness probe do not count toward `TaskObserved.readiness_failure`. Since 0.12."""
+    prefers_image: _builtins.bool
+    """With kind TCP, use the image's HEALTHCHECK instead if the image has one. Since 0.12."""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -1590,10 +1596,12 @@ class Probe(_message.Message):
         success_threshold: _builtins.int | None = ...,
         failure_threshold: _builtins.int | None = ...,
         of_image: _builtins.bool = ...,
+        start_period_s: _builtins.float = ...,
+        prefers_image: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_failure_threshold", b"_failure_threshold", "_period_s", b"_period_s", "_success_threshold", b"_success_threshold", "_timeout_s", b"_timeout_s", "failure_threshold", b"failure_threshold", "period_s", b"period_s", "success_threshold", b"success_threshold", "timeout_s", b"timeout_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failure_threshold", b"_failure_threshold", "_period_s", b"_period_s", "_success_threshold", b"_success_threshold", "_timeout_s", b"_timeout_s", "command", b"command", "failure_threshold", b"failure_threshold", "initial_delay_s", b"initial_delay_s", "kind", b"kind", "of_image", b"of_image", "path", b"path", "period_s", b"period_s", "port", b"port", "success_threshold", b"success_threshold", "timeout_s", b"timeout_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failure_threshold", b"_failure_threshold", "_period_s", b"_period_s", "_success_threshold", b"_success_threshold", "_timeout_s", b"_timeout_s", "command", b"command", "failure_threshold", b"failure_threshold", "initial_delay_s", b"initial_delay_s", "kind", b"kind", "of_image", b"of_image", "path", b"path", "period_s", b"period_s", "port", b"port", "prefers_image", b"prefers_image", "start_period_s", b"start_period_s", "success_threshold", b"success_threshold", "timeout_s", b"timeout_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__failure_threshold: _TypeAlias = _typing.Literal["failure_threshold"]  # noqa: Y015
     _WhichOneofArgType__failure_threshold: _TypeAlias = _typing.Literal["_failure_threshold", b"_failure_threshold"]  # noqa: Y015
@@ -2937,6 +2945,8 @@ class Rollout(_message.Message):
     CANARY_FIELD_NUMBER: _builtins.int
     AUTO_PROMOTE_FIELD_NUMBER: _builtins.int
     OVERLAP_VOLUMES_FIELD_NUMBER: _builtins.int
+    PREFER_START_FIRST_FIELD_NUMBER: _builtins.int
+    ROLLBACK_RELEASE_FIELD_NUMBER: _builtins.int
     strategy: Global___RolloutStrategy.ValueType
     max_surge: _builtins.int
     max_unavailable: _builtins.int
@@ -2960,6 +2970,10 @@ class Rollout(_message.Message):
     auto_promote: _builtins.bool
     overlap_volumes: _builtins.bool
     """Whether a new task may start while the task that it replaces still writes to the same volumes."""
+    prefer_start_first: _builtins.bool
+    """Whether an update starts each new task first if that is safe and there is capacity for it. Since 0.12."""
+    rollback_release: _builtins.bool
+    """Whether a failure rolls back the whole release of the Compose project instead of this workload. Since 0.12."""
     def __init__(
         self,
         *,
@@ -2978,10 +2992,12 @@ class Rollout(_message.Message):
         canary: _builtins.int = ...,
         auto_promote: _builtins.bool = ...,
         overlap_volumes: _builtins.bool = ...,
+        prefer_start_first: _builtins.bool = ...,
+        rollback_release: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_auto_rollback", b"_auto_rollback", "_min_available", b"_min_available", "_progress_deadline_s", b"_progress_deadline_s", "auto_rollback", b"auto_rollback", "min_available", b"min_available", "progress_deadline_s", b"progress_deadline_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_auto_rollback", b"_auto_rollback", "_min_available", b"_min_available", "_progress_deadline_s", b"_progress_deadline_s", "auto_promote", b"auto_promote", "auto_rollback", b"auto_rollback", "batch_size", b"batch_size", "canary", b"canary", "max_surge", b"max_surge", "max_surge_percent", b"max_surge_percent", "max_unavailable", b"max_unavailable", "max_unavailable_percent", b"max_unavailable_percent", "min_available", b"min_available", "min_available_percent", b"min_available_percent", "min_ready_s", b"min_ready_s", "overlap_volumes", b"overlap_volumes", "pause_s", b"pause_s", "progress_deadline_s", b"progress_deadline_s", "strategy", b"strategy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_auto_rollback", b"_auto_rollback", "_min_available", b"_min_available", "_progress_deadline_s", b"_progress_deadline_s", "auto_promote", b"auto_promote", "auto_rollback", b"auto_rollback", "batch_size", b"batch_size", "canary", b"canary", "max_surge", b"max_surge", "max_surge_percent", b"max_surge_percent", "max_unavailable", b"max_unavailable", "max_unavailable_percent", b"max_unavailable_percent", "min_available", b"min_available", "min_available_percent", b"min_available_percent", "min_ready_s", b"min_ready_s", "overlap_volumes", b"overlap_volumes", "pause_s", b"pause_s", "prefer_start_first", b"prefer_start_first", "progress_deadline_s", b"progress_deadline_s", "rollback_release", b"rollback_release", "strategy", b"strategy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__auto_rollback: _TypeAlias = _typing.Literal["auto_rollback"]  # noqa: Y015
     _WhichOneofArgType__auto_rollback: _TypeAlias = _typing.Literal["_auto_rollback", b"_auto_rollback"]  # noqa: Y015
@@ -4758,6 +4774,7 @@ class TaskObserved(_message.Message):
     DECLARED_PATHS_FIELD_NUMBER: _builtins.int
     PREFETCH_FIELD_NUMBER: _builtins.int
     FENCE_FIELD_NUMBER: _builtins.int
+    READINESS_FAILURE_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     sequence: _builtins.int
@@ -4779,6 +4796,8 @@ class TaskObserved(_message.Message):
     """The number of consecutive restarts. A manual restart or a minute of running resets the count. Not set by older
     agents.
     """
+    readiness_failure: _builtins.str
+    """Why the readiness probe fails, once it has used up its start period and its retries. Since 0.12."""
     @_builtins.property
     def ports(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
     @_builtins.property
@@ -4827,10 +4846,11 @@ class TaskObserved(_message.Message):
         declared_paths: _abc.Iterable[_builtins.str] | None = ...,
         prefetch: Global___PrefetchStatus | None = ...,
         fence: Global___VolumeFence | None = ...,
+        readiness_failure: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "fence", b"fence", "prefetch", b"prefetch", "ready", b"ready", "retries", b"retries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "declared_paths", b"declared_paths", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "gpus", b"gpus", "host", b"host", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "declared_paths", b"declared_paths", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "gpus", b"gpus", "host", b"host", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "readiness_failure", b"readiness_failure", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ready: _TypeAlias = _typing.Literal["ready"]  # noqa: Y015
     _WhichOneofArgType__ready: _TypeAlias = _typing.Literal["_ready", b"_ready"]  # noqa: Y015

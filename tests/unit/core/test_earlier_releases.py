@@ -50,6 +50,7 @@ ABILITIES = {
     "0.8.0": "fields-of-0.8",
     "0.9.0": "fields-of-0.9",
     "0.10.0": "fields-of-0.10 protect-volumes",
+    "0.11.0": "fields-of-0.11",
 }
 """By release: the features that its agents name, beside those that earlier ones do."""
 

@@ -61,6 +61,7 @@ class DeploymentFacts:
     - `networks`: the networks that are in use, and whether the user may join them.
     - `feature_level`: the feature level of the cluster. None without a cluster.
     - `has_older_agents`: whether the agent of any node is too old for the fields of release 0.7.
+    - `safe_releases`: whether routed services are updated start-first and the cluster rolls back a failed release.
     """
 
     namespace: str = ""
@@ -80,6 +81,7 @@ class DeploymentFacts:
     can_publish_ports: bool = True
     feature_level: str | None = None
     has_older_agents: bool = False
+    safe_releases: bool = False
     networks: NetworkFacts = field(default_factory=NetworkFacts)
     remapped_ports: Mapping[int, int] = field(default_factory=dict)
 

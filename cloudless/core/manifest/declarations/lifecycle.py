@@ -394,4 +394,12 @@ ROLLOUT = (
         since=(Since("0.7", feature=""),),
         docker_only=True,
     ),
+    Field(
+        "rollout.rollbackRelease",
+        "rollout.rollback_release",
+        FLAG,
+        "For a Compose service, makes `autoRollback` restore all services of the project as soon as this service "
+        "fails during a release.",
+        since=(Since("0.12", feature=""),),
+    ),
 )
