@@ -119,7 +119,7 @@ class Deployment:
         self.deployed, self.record = open_project(client, choice, self.project)
         self.observed = to_observed_project(self.deployed)
         self.origin_warning = describe_unknown_origin(client, choice, self.project, self.record)
-        self.inventory = read_inventory(client, self.namespace)
+        self.inventory = read_inventory(client, self.namespace, self.deployed)
         nodes = [node for page in pages(client, LIST_NODES, ListNodesRequest()) for node in page.nodes]
         self.volumes = list_volumes(client, self.namespace)
         self._taken = list_taken_volumes(client, self.deployed)

@@ -12,10 +12,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from cloudless.client.compose.deployed_project import list_volumes
+from cloudless.client.compose.deployed_project import DeployedProject, list_volumes, read_deployed_project
 from cloudless.client.compose.hooks import Hooks
 from cloudless.client.compose.local_docker import docker_cli
-from cloudless.client.compose.local_docker.local_images import is_local_only
+from cloudless.client.compose.local_docker.local_images import ImageOrigin, detect_origin
 from cloudless.client.operations.artifacts.artifact_push import (
     list_pushed,
     push_folder,
@@ -25,9 +25,11 @@ from cloudless.client.operations.artifacts.image_push import ImagePusher
 from cloudless.client.progress import report, report_step, warn
 from cloudless.client.transport.rpc_catalog import LIST_CONFIGS, LIST_SECRETS, SET_CONFIG, SET_SECRET
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.convert.inputs_and_outputs import Build, Conversion, Folder, Prerequisites, SecretOrConfig
 from cloudless.core.compose.plan.builds import group_builds
 from cloudless.core.compose.plan.inventory import Inventory, list_contents
+from cloudless.core.compose.plan.manifests import list_values
 from cloudless.core.compose.project_record import RECORD_CONFIG
 from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind
@@ -45,15 +47,29 @@ from cloudless.rpc.v1.secret_pb2 import (
 Values = Mapping[tuple[Kind, str], bytes]
 
 
-def read_inventory(client: Client, namespace: str) -> Inventory:
+def read_inventory(client: Client, namespace: str, deployed: DeployedProject | None = None) -> Inventory:
+    """Read the contents of a namespace. Pass `deployed` if the project has already been read."""
+    specs = [
+        service.record.spec for service in (deployed or read_deployed_project(client, namespace)).services.values()
+    ]
+    mounts = [mount for spec in specs for mount in spec.volumes if mount.folder_digest]
     pushed = list_pushed(client, namespace)
+    folders = [artifact for artifact in pushed if artifact.kind is ArtifactKind.FOLDER]
     images = [artifact for artifact in pushed if artifact.kind is ArtifactKind.IMAGE]
     return Inventory(
         images=frozenset(image.name for image in images),
         lost_images=frozenset(image.name for image in images if image.lost),
         unavailable_images=frozenset(image.name for image in images if not image.node_ids),
         image_ids={image.name: image.image_id for image in images if image.image_id},
-        folders=frozenset(artifact.name for artifact in pushed if artifact.kind is ArtifactKind.FOLDER),
+        image_digests={image.name: image.digest for image in images},
+        deployed_images=frozenset(
+            normalize_image(user.image) for spec in specs for user in (spec, *spec.pre_deploy) if user.image
+        ),
+        folders=frozenset(folder.name for folder in folders),
+        folder_digests={
+            folder.name: (*(mount.folder_digest for mount in mounts if mount.folder == folder.name), folder.digest)
+            for folder in folders
+        },
         secrets=frozenset(secret.name for secret in list_stored(client, namespace, Kind.SECRET)),
         configs=frozenset(config.name for config in list_stored(client, namespace, Kind.CONFIG)),
     )
@@ -153,17 +169,32 @@ def build_images(
     return list(dict.fromkeys(images))
 
 
-def list_local_images(conversion: Conversion) -> list[str]:
+def list_local_images(conversion: Conversion, inventory: Inventory | None = None) -> list[str]:
     """Return the local-only Docker images that the project uses but does not build."""
+    return [
+        image
+        for image, origin in _detect_origins(conversion, inventory or Inventory()).items()
+        if origin is ImageOrigin.LOCAL
+    ]
+
+
+def _detect_origins(conversion: Conversion, inventory: Inventory) -> dict[str, ImageOrigin]:
     built = {build.image for build in conversion.prerequisites.builds.values()}
-    return [image for image in _list_unpulled(conversion) if image not in built and is_local_only(image)]
+    return {image: detect_origin(image, inventory) for image in _list_unpulled(conversion) if image not in built}
 
 
 def list_images_to_push(conversion: Conversion, inventory: Inventory, built: Collection[str]) -> list[str]:
     """Return the images to push without a build: local-only images, and identical copies of unavailable images."""
     unavailable = filter(inventory.is_image_unavailable, _list_unpulled(conversion))
     identical = (image for image in unavailable if image not in built and _has_local_copy(image, inventory))
-    return list(dict.fromkeys((*list_local_images(conversion), *identical)))
+    origins = _detect_origins(conversion, inventory)
+    for image in (image for image, origin in origins.items() if origin is ImageOrigin.UNKNOWN):
+        warn(
+            f"the local image {image} is not deployed: Docker lists it as pulled, although its registry did not "
+            f"confirm that. If you built it, run `cloudless image push {image} -n {conversion.namespace}` first"
+        )
+    local = (image for image, origin in origins.items() if origin is ImageOrigin.LOCAL)
+    return list(dict.fromkeys((*local, *identical)))
 
 
 def _has_local_copy(image: str, inventory: Inventory) -> bool:
@@ -197,12 +228,18 @@ def report_lost_images(builds: Iterable[Build], inventory: Inventory) -> None:
 
 
 def report_shadowed_images(conversion: Conversion, inventory: Inventory, supplied: Collection[str]) -> None:
-    """Report a note for each image stored in the cluster that overrides a registry image with the same name. This
-    applies to images that the project no longer builds.
-    """
-    current = {*supplied, *(build.image for build in conversion.prerequisites.builds.values())}
+    """Report each image in the cluster that overrides a local image or a registry image with the same name."""
+    buildable = {build.image for build in conversion.prerequisites.builds.values()}
     for image in _list_unpulled(conversion):
-        if image not in current and inventory.has_image(image) and not inventory.is_image_unavailable(image):
+        if image in supplied or not inventory.has_image(image) or inventory.is_image_unavailable(image):
+            continue
+        if (local := docker_cli.find_image(image)) and not inventory.is_pushed_version(image, local["Id"]):
+            push = f"run `cloudless image push {image} -n {conversion.namespace}` first"
+            warn(
+                f"the local image {image} differs from the image in the cluster and is not deployed; to deploy it, "
+                f"{'use --build' if image in buildable else push}"
+            )
+        if image not in buildable:
             hint = "set `pull_policy: always` to use the image from the registry"
             report(f"note: the service uses the copy of image {image} that was pushed to the cluster; {hint}")
 
@@ -215,8 +252,11 @@ def push_images(pusher: ImagePusher, images: Iterable[str]) -> None:
 
 
 def _list_unpulled(conversion: Conversion) -> list[str]:
-    specs = (manifest["spec"] for manifest in conversion.manifests.values())
-    return list(dict.fromkeys(spec["image"] for spec in specs if spec.get("imagePullPolicy") != "ALWAYS"))
+    manifests = [
+        manifest for manifest in conversion.manifests.values() if manifest["spec"].get("imagePullPolicy") != "ALWAYS"
+    ]
+    images = (manifest["spec"]["image"] for manifest in manifests)
+    return list(dict.fromkeys((*images, *list_values(manifests, "preDeploy", "image"))))
 
 
 def _read_value(content: SecretOrConfig, bytes_max: int) -> bytes:

@@ -5,17 +5,19 @@ import hashlib
 import io
 import json
 import os
+import re
 import tarfile
 from types import SimpleNamespace
 
 import pytest
 
-from cloudless.client.compose.local_docker.local_images import is_local_only
+from cloudless.client.compose.local_docker import local_images
 from cloudless.client.operations.artifacts import artifact_push, image_push
 from cloudless.client.operations.artifacts.docker_save import choose_image, read_archive, read_image
 from cloudless.client.operations.artifacts.image_export import KnownLayers, build_image_tree, describe_platform_mismatch
 from cloudless.client.transport.rpc_catalog import LIST_ARTIFACTS
 from cloudless.core.artifacts.docker_save_archive import read_saved_image
+from cloudless.core.compose.plan.inventory import Inventory
 from cloudless.errors import UserError
 from cloudless.rpc.v1.artifact_pb2 import ListArtifactsResponse
 
@@ -72,28 +74,63 @@ def test_what_no_node_would_load_is_not_pushed(tmp_path):
         choose(save("amd64", pack=lambda layer: b"\x28\xb5\x2f\xfd" + layer), tmp_path)
 
 
-@pytest.mark.parametrize(
-    ("image", "inspected", "annotations", "is_local"),
-    [
-        ("web", {"RepoDigests": []}, {}, True),
-        ("web", {"RepoDigests": ["web@sha256:2"]}, {}, False),
-        ("web", {}, {}, True),
-        ("web", {}, {f"{SOURCE}docker.io": "library/other,library/web"}, False),
-        ("web", {}, {f"{SOURCE}docker.io": "library/other"}, True),
-        ("registry.example:5000/web:1", {}, {f"{SOURCE}registry.example": "web"}, False),
-        ("web", {"Identity": {"Build": [{}]}}, {}, True),
-        ("web", {"Identity": {"Pull": [{"Repository": "docker.io/library/web"}]}}, {}, False),
-    ],
-)
-def test_a_digest_alone_does_not_show_a_registry(tmp_path, monkeypatch, image, inspected, annotations, is_local):
-    (tmp_path / "inspect").write_text(
-        json.dumps([{"Id": "sha256:1", "RepoDigests": [f"{image}@sha256:1"]} | inspected])
-    )
-    (tmp_path / "save").write_bytes(save("amd64", annotations=annotations))
-    (tmp_path / "docker").write_text(f'#!/bin/sh\nexec cat "{tmp_path}/$2"\n')
+LABEL = {f"{SOURCE}docker.io": "library/other,library/web"}
+PULL = {"Identity": {"Pull": [{"Repository": "docker.io/library/web"}]}}
+NEW = Inventory()
+DEPLOYED = Inventory(deployed_images=frozenset({"web:latest", "registry.example:5000/web:1"}))
+PUSHED = Inventory(deployed_images=DEPLOYED.deployed_images, images=frozenset({"web:latest"}))
+
+
+@pytest.fixture
+def detect(tmp_path, monkeypatch):
+    """Return the origin of an image, followed by the slow commands that its detection has run."""
+    (tmp_path / "docker").write_text(f'#!/bin/sh\ncd "{tmp_path}"; echo "$1-$2" >>calls; exec cat "$1-$2"\n')
     (tmp_path / "docker").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
-    assert is_local_only(image) is is_local
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+
+    def detect(inventory, image="web", inspected=(), labels=LABEL, in_registry=False, is_partial=False):
+        details = {"Id": "sha256:1", "RepoDigests": [f"{image}@sha256:1"], **dict(inspected)}
+        (tmp_path / "image-inspect").write_text(json.dumps([details]))
+        (tmp_path / "image-save").write_bytes(save("amd64", annotations=labels))
+        (tmp_path / "manifest-inspect").write_text("{}" if in_registry else "")
+        (tmp_path / "calls").write_text("")
+        monkeypatch.setattr(local_images, "_lacks_platforms", lambda image_id: is_partial)
+        origin = local_images.detect_origin(image, inventory).value
+        return " ".join((origin, *re.findall("manifest|save", (tmp_path / "calls").read_text())))
+
+    return detect
+
+
+@pytest.mark.parametrize(
+    ("inventory", "state", "expected"),
+    [
+        (NEW, {"inspected": {"RepoDigests": []}}, "local"),
+        (NEW, {"inspected": {"RepoDigests": ["web@sha256:2"]}}, "registry"),
+        (NEW, {"inspected": {"Identity": {"Build": [{}]}}}, "local"),
+        (NEW, {"inspected": PULL}, "local manifest"),
+        (NEW, {}, "local manifest"),
+        (NEW, {"in_registry": True}, "registry manifest"),
+        (NEW, {"is_partial": True}, "registry manifest save"),
+        (NEW, {"is_partial": True, "image": "retagged"}, "local manifest save"),
+        (PUSHED, {}, "local manifest"),
+        (Inventory(image_ids={"web:latest": "sha256:1"}), {}, "local"),
+        (DEPLOYED, {"labels": {}}, "local manifest save"),
+        (DEPLOYED, {"inspected": PULL}, "unknown manifest"),
+        (
+            DEPLOYED,
+            {"image": "registry.example:5000/web:1", "labels": {f"{SOURCE}registry.example": "web"}},
+            "unknown manifest save",
+        ),
+    ],
+)
+def test_a_digest_or_a_label_does_not_prove_a_pull(detect, inventory, state, expected):
+    assert detect(inventory, **state) == expected
+
+
+def test_an_image_is_exported_and_confirmed_at_most_once(detect):
+    assert [detect(DEPLOYED), detect(DEPLOYED)] == ["unknown manifest save", "unknown manifest"]
+    assert [detect(DEPLOYED, in_registry=True), detect(DEPLOYED)] == ["registry manifest", "registry"]
 
 
 @pytest.fixture

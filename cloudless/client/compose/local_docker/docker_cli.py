@@ -10,17 +10,19 @@ import subprocess
 import tempfile
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import Any
 
 from cloudless.client.environment import copy_environment
-from cloudless.client.progress import report
+from cloudless.client.progress import report, warn
 from cloudless.client.transport.cancellation import on_cancel, raise_if_canceled
-from cloudless.errors import Unavailable, UserError
+from cloudless.errors import Conflict, Unavailable, UserError
 
 COMMAND_TIMEOUT_S = 60.0
 CHUNK_BYTES = 1024 * 1024
 FAILED_BUILD_LINES_MAX = 20
+_BUILDKIT = {"DOCKER_BUILDKIT": "1"}
 
 
 def is_installed() -> bool:
@@ -40,7 +42,7 @@ def run(*args: str, stdin: bytes = b"", timeout_s: float = COMMAND_TIMEOUT_S) ->
             timeout=timeout_s,
             check=False,
             start_new_session=True,
-            env=copy_environment(),
+            env={**copy_environment(), **_BUILDKIT},
         )
     except OSError as error:
         raise Unavailable(f"cannot run `docker` on this machine: {error.strerror}") from error
@@ -92,14 +94,58 @@ def find_image(name: str) -> dict[str, Any] | None:
         return None
 
 
+def uses_buildx() -> bool:
+    """Return whether `docker build` runs buildx, instead of the builder that older Docker clients contain."""
+    with suppress(Unavailable):
+        return "buildx build" in run("build", "--help")
+    return False
+
+
 def build(
     service: str, arguments: Sequence[str], dockerfile: str, variables: Mapping[str, str], output_fd: int | None
 ) -> None:
-    """Build an image with BuildKit. Raises UserError.
+    """Build an image with BuildKit, and load it into the local engine. Raises UserError or Conflict.
 
-    The build output goes to `output_fd`. If that is None, each line is reported as a progress event, and the error
-    contains the last lines.
+    `arguments` start with `--tag IMAGE`. The build output goes to `output_fd`. If that is None, each line is reported
+    as a progress event, and the error contains the last lines.
     """
+    if not uses_buildx():
+        return _run_build(service, _drop_cache_exports(service, arguments), dockerfile, variables, output_fd)
+    # The file is not in a subdirectory, which a Docker client with a private /tmp, such as the snap, would not find.
+    with tempfile.NamedTemporaryFile(prefix="cloudless-build-", suffix=".json") as file:
+        metadata = Path(file.name)
+        # Without `--load`, all drivers except `docker` leave the result in their build cache.
+        _run_build(service, ("--load", f"--metadata-file={metadata}", *arguments), dockerfile, variables, output_fd)
+        _require_loaded(service, arguments[1], _read_built_ids(metadata))
+
+
+def _drop_cache_exports(service: str, arguments: Sequence[str]) -> list[str]:
+    """The Compose specification requires that an unsupported cache does not fail the build."""
+    supported = [argument for argument in arguments if not argument.startswith("--cache-to=")]
+    if len(supported) < len(arguments):
+        warn(f"`cache_to` of {service} is ignored, because it requires Docker 23 or later with buildx")
+    return supported
+
+
+def _read_built_ids(metadata: Path) -> set[str]:
+    """Return the IDs that the result of a build has in the containerd image store and in the classic image store."""
+    with suppress(OSError, ValueError):
+        result = json.loads(metadata.read_bytes())
+        return {result[key] for key in ("containerimage.digest", "containerimage.config.digest") if key in result}
+    return set()
+
+
+def _require_loaded(service: str, image: str, built_ids: set[str]) -> None:
+    if built_ids and (find_image(image) or {}).get("Id") not in built_ids:
+        raise Conflict(
+            f"the local image {image} is not the image that was just built for {service}",
+            hint="check that no other build uses the same image name at the same time, and run the command again",
+        )
+
+
+def _run_build(
+    service: str, arguments: Sequence[str], dockerfile: str, variables: Mapping[str, str], output_fd: int | None
+) -> None:
     last_lines: deque[str] = deque(maxlen=FAILED_BUILD_LINES_MAX)
     with _start_build(service, arguments, dockerfile, variables, output_fd) as process, on_cancel(process.terminate):
         try:
@@ -120,7 +166,8 @@ def build(
 def _start_build(
     service: str, arguments: Sequence[str], dockerfile: str, variables: Mapping[str, str], output_fd: int | None
 ) -> subprocess.Popen[bytes]:
-    environment = {**variables, **copy_environment(), "DOCKER_BUILDKIT": "1"}
+    # Attestations are not pushed. They give an unchanged image a new ID, which would cause an export.
+    environment = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1", **variables, **copy_environment(), **_BUILDKIT}
     output = subprocess.PIPE if output_fd is None else output_fd
     with tempfile.TemporaryFile() as stdin:  # Writing to a pipe could block while the output is not being read.
         stdin.write(dockerfile.encode())

@@ -1,43 +1,112 @@
-"""Detect whether a local Docker image was pulled from a registry or exists only on this machine."""
+"""Detect whether a local Docker image came from a registry or exists only on this machine.
+
+The classic image store records a digest only for a pull or a push. The containerd image store has a digest for every
+image, and also labels a local image as pulled when a build uses it in `FROM`. With that store, a missing label proves
+that an image is local, but only the registry can prove the opposite.
+"""
 
 from __future__ import annotations
 
+import hashlib
 import json
+import os
 import subprocess
 import tarfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
+from enum import Enum
+from pathlib import Path
+from typing import Any
 
 from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.environment import copy_environment
+from cloudless.client.progress import report_step
 from cloudless.core.artifacts.index_encoding import CHUNK_BYTES
 from cloudless.core.artifacts.names import normalize_image
+from cloudless.core.compose.plan.inventory import Inventory
+from cloudless.errors import Unavailable
 
+REGISTRY_TIMEOUT_S = 10.0
 _SOURCE = "containerd.io/distribution.source."
 
 
-def is_local_only(image: str) -> bool:
-    """Return whether a Docker image exists only on this machine. This is the case if the local image was not pulled
-    from the repository that its name refers to.
+class ImageOrigin(Enum):
+    """Where an image came from. A retagged image is LOCAL, because no registry has it under its new name."""
 
-    An image that was pulled and then retagged is local only, because the registry has it only under its original name.
+    LOCAL = "local"
+    REGISTRY = "registry"
+    UNKNOWN = "unknown"
+
+
+def detect_origin(image: str, inventory: Inventory) -> ImageOrigin:
+    """Return the origin of an image. An image that this machine does not have counts as a registry image.
+
+    The origin is UNKNOWN if the services use the registry's image, and the local image may be a copy of it. An expired
+    login or a registry outage must not replace their image with that copy, which can be outdated.
     """
     details = None if "@" in image or image.startswith("sha256:") else docker_cli.find_image(image)
     if details is None:
-        return False
-    sources = details.get("RepoDigests") or ()
-    # The containerd image store generates a digest for every tag, and that digest equals the image ID.
-    if any(digest.endswith(f"@{details.get('Id')}") for digest in sources):
-        if not details.get("Identity"):
-            saved = _read_sources(details["Id"])
-            return saved is not None and _without_port(_repository(image)) not in map(_without_port, saved)
-        sources = [pull.get("Repository", "") for pull in details["Identity"].get("Pull") or ()]
-    return _repository(image) not in map(_repository, sources)
+        return ImageOrigin.REGISTRY
+    repository, digests = _repository(image), details.get("RepoDigests") or ()
+    if not any(digest.endswith(f"@{details.get('Id')}") for digest in digests):  # This is the classic image store.
+        return ImageOrigin.REGISTRY if repository in map(_repository, digests) else ImageOrigin.LOCAL
+    if inventory.is_pushed_version(image, details["Id"]):
+        return ImageOrigin.LOCAL
+    if details.get("Identity") and not _has_pull_label(repository, details):
+        return ImageOrigin.LOCAL
+    reference = f"{repository}@{details['Id']}"
+    if _check_cached(f"registry {reference}", lambda: _is_in_registry(reference)):
+        return ImageOrigin.REGISTRY
+    is_partial = _lacks_platforms(details["Id"])
+    is_likely_pulled = is_partial or inventory.is_deployed_from_registry(image)
+    if is_likely_pulled and _check_cached(f"label {reference}", lambda: _has_pull_label(repository, details)):
+        return ImageOrigin.REGISTRY if is_partial else ImageOrigin.UNKNOWN
+    return ImageOrigin.LOCAL
+
+
+def _check_cached(key: str, check: Callable[[], bool]) -> bool:
+    """Run a slow check, unless it has succeeded before. Each success is an empty file in the user's cache directory."""
+    root = Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"))
+    marker = root / "cloudless" / "image-origins" / hashlib.sha256(key.encode()).hexdigest()
+    if os.path.exists(marker):
+        return True
+    if (has_succeeded := check()) and root.is_absolute():
+        with suppress(OSError):
+            marker.parent.mkdir(parents=True, exist_ok=True)
+            marker.touch()
+    return has_succeeded
+
+
+def _is_in_registry(reference: str) -> bool:
+    # `docker manifest` also downloads the manifest of every platform, which counts toward rate limits.
+    command = ("buildx", "imagetools", "inspect", "--raw") if docker_cli.uses_buildx() else ("manifest", "inspect")
+    with suppress(Unavailable):
+        return bool(docker_cli.run(*command, "--", reference, timeout_s=REGISTRY_TIMEOUT_S))
+    return False
+
+
+def _lacks_platforms(image_id: str) -> bool:
+    """Return whether the engine has only some platforms of an image, which is never the result of a build."""
+    from cloudless.client.operations.artifacts.docker_socket import DockerRequestError, find_docker_socket
+
+    with suppress(DockerRequestError):
+        if (docker := find_docker_socket()) is not None:
+            return any(item["Kind"] == "image" and not item["Available"] for item in docker.list_manifests(image_id))
+    return False
+
+
+def _has_pull_label(repository: str, details: Mapping[str, Any]) -> bool:
+    sources: list[str] | None
+    if identity := details.get("Identity"):
+        sources = [_repository(pull.get("Repository", "")) for pull in identity.get("Pull") or ()]
+    else:
+        with report_step(f"check the origin of image {repository}"):
+            sources = _read_sources(details["Id"])
+    return sources is None or _without_port(repository) in map(_without_port, sources)
 
 
 def _read_sources(image_id: str) -> list[str] | None:
-    """Return the repositories that a local Docker image was pulled from. They are listed in the output of `docker image
-    save`.
+    """Return the repositories in the pull labels of a local image. This reads the whole output of `docker save`.
 
     Before Docker 29, the archive is the only place that has this information. Return None if the image cannot be saved,
     which happens if only some of its platforms were pulled.

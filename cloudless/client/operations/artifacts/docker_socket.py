@@ -37,6 +37,11 @@ class DockerSocket:
         with self._request("POST", "/auth", body=json.dumps(login), headers={"Content-Type": "application/json"}):
             pass
 
+    def list_manifests(self, image_id: str) -> list[dict[str, Any]]:
+        """Return the manifests of an image. Only the containerd image store of Docker 28 or later reports them."""
+        with self._request("GET", f"/images/{image_id}/json?manifests=1") as response:
+            return json.load(response).get("Manifests") or []
+
     @contextmanager
     def tagged(self, image_id: str, repository: str) -> Iterator[None]:
         """Tag an image as `repository:latest` while the `with` block runs."""

@@ -18,19 +18,26 @@ class Inventory:
 
     `unavailable_images` lists the `images` whose newest version is not stored on any reachable node. `lost_images`
     lists the unavailable images that no unreachable node stores either. `image_ids` maps each image to the Docker ID
-    of its newest version, if the ID is known.
+    of its newest version, if the ID is known, and `image_digests` to the digest of that version. `deployed_images` are
+    the images of the deployed services. `folder_digests` has the deployed versions of each folder, and then its newest.
     """
 
     images: frozenset[str] = frozenset()
     unavailable_images: frozenset[str] = frozenset()
     lost_images: frozenset[str] = frozenset()
     image_ids: Mapping[str, str] = field(default_factory=dict)
+    image_digests: Mapping[str, str] = field(default_factory=dict)
+    deployed_images: frozenset[str] = frozenset()
+    folder_digests: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     folders: frozenset[str] = frozenset()
     secrets: frozenset[str] = frozenset()
     configs: frozenset[str] = frozenset()
 
     def has_image(self, image: str) -> bool:
         return normalize_image(image) in self.images
+
+    def is_deployed_from_registry(self, image: str) -> bool:
+        return normalize_image(image) in self.deployed_images - self.images
 
     def is_image_unavailable(self, image: str) -> bool:
         return normalize_image(image) in self.unavailable_images

@@ -29,7 +29,7 @@ def steps(coordinator, monkeypatch):
     coordinator.answer(rpc_catalog.APPLY_WORKLOAD, lambda request: accepted if request.dry_run else Denied("stop"))
     monkeypatch.setattr(docker_cli, "find_image", lambda image: {"Id": "id"})
     monkeypatch.setattr(docker_cli, "build", lambda *_: steps.append("build"))
-    monkeypatch.setattr(project_resources, "is_local_only", lambda image: False)
+    monkeypatch.setattr(project_resources, "detect_origin", lambda *_: project_resources.ImageOrigin.REGISTRY)
     monkeypatch.setattr(pending_uploads, "inspect_local_image", lambda image: SimpleNamespace(id="id"))
     monkeypatch.setattr(deployment, "push_images", lambda _, images: steps.extend(f"push {name}" for name in images))
     return steps
@@ -86,3 +86,12 @@ def test_an_image_on_unreachable_nodes_is_built_only_on_request(
     assert "would be built" not in result.stdout
     warnings = re.findall(r"all nodes that store image x are unreachable.*use --build", result.stderr)
     assert len(warnings) == (0 if expected else 1)
+
+
+@pytest.mark.parametrize(("service", "remedy"), [({"build": "."}, "use --build"), ({}, "run `cloudless image push x")])
+def test_up_warns_if_it_does_not_push_a_different_local_image(coordinator, steps, service, remedy):
+    image = {"kind": objects_pb2.ARTIFACT_KIND_IMAGE, "name": "x:latest", "image_id": "other", "node_ids": ["n1"]}
+    coordinator.answer(rpc_catalog.LIST_ARTIFACTS, artifact_pb2.ListArtifactsResponse(artifacts=[image]))
+    write({"web": {"image": "x", **service}})
+    assert f"is not deployed; to deploy it, {remedy}" in run(coordinator, "compose", "up").stderr
+    assert steps == []
