@@ -34,6 +34,8 @@ class ReasonCode(StrEnum):
     """Marks the error of a snapshot transfer that may succeed as a full copy."""
     SOURCE_UNREACHABLE = "no direct connection to node"
     """Marks the error of a snapshot transfer that may succeed if a coordinator relays it."""
+    STOPS_FIRST = "the old task stops first because"
+    """Marks the reason why an update that prefers to start the new task first could not do so."""
 
     def matches(self, message: str) -> bool:
         """Return whether `message` contains this reason code."""

@@ -240,6 +240,7 @@ def _from_entry(name: str, entry: agent_pb2.JournaledTask) -> LocalTask:
         probe_failures=observed.probe_failures,
         unhealthy=entry.ailing,
         unready=entry.unready,
+        readiness_failure=observed.readiness_failure,
         held_up=entry.held_up,
         fence_expired=entry.fence_expired,
         repeated=max(0, observed.attempt - 1 - observed.restarts),

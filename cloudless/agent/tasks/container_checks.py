@@ -25,6 +25,7 @@ from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import ExecutorKind, Instance, PortProtocol, ProbeKind, TaskState
 from cloudless.core.model.node_condition import RUNTIME_DOWN
 from cloudless.core.tasks.discovered_ports import list_discovered
+from cloudless.core.tasks.probes import is_port_check
 from cloudless.core.tasks.state_machine_types import Exited, LocalTask, Probed, ProbePurpose
 from cloudless.core.tasks.state_transitions import is_final
 
@@ -65,6 +66,7 @@ class ContainerChecks:
         checked even after the engine has recovered, so that it returns to service only if it responds. If the
         engine only `is_slow`, failures of ports are counted but do not make a task unready yet.
         """
+        self._runner.probes.is_docker_failing = failing
         tasks = [task for task in self._list_tasks() if task.pid]
         known, self._containers = self._containers, {}
         checks = []
@@ -118,7 +120,7 @@ class ContainerChecks:
     def _has_network_probe(self, task: LocalTask) -> bool:
         """Return whether the task has a readiness probe that keeps running without the engine."""
         probe = task.desired.spec.readiness_probe
-        if probe is None or probe.of_image or probe.kind is ProbeKind.EXEC:
+        if probe is None or probe.prefers_image or probe.kind is ProbeKind.EXEC or is_port_check(probe):
             return False
         return self._runner.find_executor(task.id) is not None
 

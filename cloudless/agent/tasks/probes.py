@@ -20,23 +20,26 @@ from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterator
 from contextlib import AsyncExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 from loguru import logger
 
 from cloudless.adapters.http.probes import probe_http, probe_tcp
+from cloudless.agent.tasks.port_checks import PortFailure, check_port
 from cloudless.agent.tasks.start_limiter import StartLimiter
-from cloudless.core.model import Probe, ProbeKind
+from cloudless.core.model import ExecutorKind, Probe, ProbeKind
 from cloudless.core.tasks.probes import (
     ProbeAnswer,
     ProbeCounts,
     count,
     evaluate_probe,
     first_try_s,
+    is_port_check,
     merge_image_healthcheck,
     next_try_s,
     probes_of,
 )
+from cloudless.core.tasks.readiness_budget import ReadinessBudget
 from cloudless.core.tasks.state_machine_types import LocalTask, Probed, ProbePurpose
 from cloudless.errors import ExecutorError, NotFound, PermanentError
 from cloudless.ports import Clock, ExecRequest, Executor, StartRequest
@@ -49,8 +52,13 @@ START_TIMEOUT_S = 60.0
 IMAGE_RETRY_S = 1.0
 """The delay between attempts to read the image's HEALTHCHECK while the executor is unavailable."""
 
-CheckResult = tuple[ProbeAnswer, str]
-"""The result of one check and its error message, which is "" on success."""
+
+class CheckResult(NamedTuple):
+    """The result of one check. `port_failure` is set if the check failed only because of a required port."""
+
+    answer: ProbeAnswer
+    message: str = ""
+    port_failure: PortFailure | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +78,7 @@ class _Loops:
     """The probe loops of one task attempt. `suspensions` counts how often they were suspended."""
 
     attempt: int
+    is_ready: bool
     tasks: list[asyncio.Task[None]] = field(default_factory=list)
     suspensions: int = 0
 
@@ -78,7 +87,8 @@ class Prober:
     """Runs the probes of all tasks on this node.
 
     `find` returns a task's probe target, or None if the task cannot be probed. `on_result` receives each result.
-    `before_ready` is awaited before a successful readiness result is delivered.
+    `before_ready` is awaited before a successful readiness result is delivered. While `is_docker_failing` is set, the
+    failures of containers do not use up their `ReadinessBudget`.
     """
 
     def __init__(
@@ -98,6 +108,7 @@ class Prober:
         self._starts: defaultdict[str, StartLimiter] = defaultdict(lambda: StartLimiter(starts_max))
         self._loops: dict[str, _Loops] = {}
         self._closed = False
+        self.is_docker_failing = False
         self._suspended: Collection[str] = ()
         self.results: Counter[tuple[ProbePurpose, ProbeAnswer]] = Counter()
 
@@ -106,11 +117,12 @@ class Prober:
         probes = [] if self._closed else list(probes_of(task))
         loops = self._loops.get(task.id)
         if loops is not None and probes and loops.attempt == task.attempt:
+            loops.is_ready = task.ready
             return
         self.forget(task.id)
         if probes:
             tasks = [self._spawn(self._probe(task, purpose, probe)) for purpose, probe in probes]
-            self._loops[task.id] = _Loops(task.attempt, tasks)
+            self._loops[task.id] = _Loops(task.attempt, task.ready, tasks)
 
     def forget(self, task_id: str) -> None:
         """Stop probing a task."""
@@ -137,30 +149,50 @@ class Prober:
 
     async def _probe(self, task: LocalTask, purpose: ProbePurpose, probe: Probe) -> None:
         """Run a health probe periodically for one task attempt, until canceled."""
-        if probe.of_image:
-            check = await self._await_healthcheck(task)
-            if check is None:  # such a task is not started, but its image may have just been replaced
+        if probe.of_image or probe.prefers_image:
+            if (check := await self._await_healthcheck(task)) is not None:
+                probe = merge_image_healthcheck(probe, check, purpose)
+            elif probe.of_image:  # such a task is not started, but its image may have just been replaced
                 self._on_result(task.id, Probed(task.attempt, purpose, False, "the image has no HEALTHCHECK"))
                 return
-            probe = merge_image_healthcheck(probe, check, purpose)
-        counts = ProbeCounts()
-        is_starting = purpose is ProbePurpose.READINESS and not task.ready
+        await self._run_checks(task, purpose, probe, self._loops[task.id])
+
+    async def _run_checks(self, task: LocalTask, purpose: ProbePurpose, probe: Probe, loops: _Loops) -> None:
+        counts, was_counted = ProbeCounts(), False
+        budget = ReadinessBudget(probe, has_passed=purpose is ProbePurpose.LIVENESS or task.ready)
         due_s = first_try_s(task, probe, self._clock.monotonic_s())
         while True:
-            await self._clock.sleep(max(0.0, due_s - self._clock.monotonic_s()))
-            result, message = await self._check_unless_suspended(task, probe)
-            self.results[purpose, result] += 1
-            counts = count(counts, result)
-            if result is ProbeAnswer.UNKNOWN:
-                logger.debug("task {task}: cannot run the {} probe: {}", purpose.value, message, task=task.id)
-            else:
-                if self._before_ready and purpose is ProbePurpose.READINESS and evaluate_probe(probe, counts):
-                    await self._before_ready(task.id)
-                self._on_result(task.id, Probed(task.attempt, purpose, evaluate_probe(probe, counts), message))
-            is_starting = is_starting and not evaluate_probe(probe, counts)
+            wait_s, suspensions = max(0.0, due_s - self._clock.monotonic_s()), loops.suspensions
+            await self._clock.sleep(wait_s)
+            started_s = self._clock.monotonic_s()
+            result = await self._check_unless_suspended(task, probe, loops)
+            counts = count(counts, result.answer)
+            is_counted, failure = self._counts_as_failure(task, result), ""
+            if is_counted:
+                # The planned times are used, so that a stalled agent does not shorten the budget.
+                duration_s = min(self._clock.monotonic_s() - started_s, probe.timeout_s)
+                elapsed_s = wait_s + duration_s if was_counted and loops.suspensions == suspensions else 0.0
+                failure = _record_failure(budget, result, elapsed_s, duration_s)
+            passed, was_counted = evaluate_probe(probe, counts), is_counted
+            await self._deliver(task, result.answer, Probed(task.attempt, purpose, passed, result.message, failure))
+            if result.answer is ProbeAnswer.SUCCESS:
+                budget.record_success(has_passed=bool(passed))
             now_s = self._clock.monotonic_s()
-            retry_quickly = is_starting and result is ProbeAnswer.FAILURE
+            retry_quickly = not budget.has_passed and result.answer is ProbeAnswer.FAILURE
             due_s = next_try_s(probe, due_s, now_s, now_s - task.attempt_started_s if retry_quickly else None)
+
+    def _counts_as_failure(self, task: LocalTask, result: CheckResult) -> bool:
+        is_outage = self.is_docker_failing and task.desired.spec.executor is ExecutorKind.DOCKER
+        return result.answer is ProbeAnswer.FAILURE and not is_outage
+
+    async def _deliver(self, task: LocalTask, answer: ProbeAnswer, event: Probed) -> None:
+        self.results[event.purpose, answer] += 1
+        if answer is ProbeAnswer.UNKNOWN:
+            logger.debug("task {task}: cannot run the {} probe: {}", event.purpose.value, event.words, task=task.id)
+            return
+        if self._before_ready and event.purpose is ProbePurpose.READINESS and event.passed:
+            await self._before_ready(task.id)
+        self._on_result(task.id, event)
 
     async def _await_healthcheck(self, task: LocalTask) -> Probe | None:
         """Read the HEALTHCHECK instruction from the task's image, retrying until the executor responds."""
@@ -170,23 +202,28 @@ class Prober:
                     return await target.executor.find_healthcheck(task.id, task.attempt)
             await self._clock.sleep(IMAGE_RETRY_S)
 
-    async def _check_unless_suspended(self, task: LocalTask, probe: Probe) -> CheckResult:
-        if task.id not in self._suspended and (loops := self._loops.get(task.id)) is not None:
+    async def _check_unless_suspended(self, task: LocalTask, probe: Probe, loops: _Loops) -> CheckResult:
+        if (target := self._find(task)) is None:
+            return CheckResult(ProbeAnswer.UNKNOWN, "the task's executor is not available on this node")
+        if task.id not in self._suspended:
             suspensions = loops.suspensions
-            result = await self._check(task, probe)
+            result = await self._check(task, probe, target)
+            if result.answer is ProbeAnswer.SUCCESS and not loops.is_ready:
+                result = await _check_required_ports(task, probe, target)
             if loops.suspensions == suspensions:
                 return result
-        return ProbeAnswer.UNKNOWN, "the task was frozen for a backup"
+        return CheckResult(ProbeAnswer.UNKNOWN, "the task was frozen for a backup")
 
-    async def _check(self, task: LocalTask, probe: Probe) -> CheckResult:
-        target = self._find(task)
-        if target is None:
-            return ProbeAnswer.UNKNOWN, "the task's executor is not available on this node"
+    async def _check(self, task: LocalTask, probe: Probe, target: ProbeTarget) -> CheckResult:
+        if is_port_check(probe):
+            return CheckResult(ProbeAnswer.SUCCESS)
         if probe.kind is ProbeKind.EXEC:
             return await self._check_exec(probe, target)
         port = task.ports.get(probe.port)
         if port is None:
-            return ProbeAnswer.FAILURE, f"probe port {probe.port} is not declared in the task's `ports` field"
+            return CheckResult(
+                ProbeAnswer.FAILURE, f"probe port {probe.port} is not declared in the task's `ports` field"
+            )
         check = (
             probe_tcp(target.host, port) if probe.kind is ProbeKind.TCP else probe_http(target.host, port, probe.path)
         )
@@ -196,16 +233,16 @@ class Prober:
                 error = await check
         except TimeoutError:
             return self._classify_timeout(deadline_s, f"port {port} did not respond within {probe.timeout_s:g} s")
-        return (ProbeAnswer.FAILURE, error) if error else (ProbeAnswer.SUCCESS, "")
+        return CheckResult(ProbeAnswer.FAILURE if error else ProbeAnswer.SUCCESS, error)
 
     async def _check_exec(self, probe: Probe, target: ProbeTarget) -> CheckResult:
         try:
             return await self._run(probe, target)
         except PermanentError as error:
-            return ProbeAnswer.FAILURE, str(error)
+            return CheckResult(ProbeAnswer.FAILURE, str(error))
         except (NotFound, ExecutorError, OSError) as error:
             # The attempt has just exited or its executor is unavailable, so the task's health is unknown.
-            return ProbeAnswer.UNKNOWN, str(error)
+            return CheckResult(ProbeAnswer.UNKNOWN, str(error))
 
     async def _run(self, probe: Probe, target: ProbeTarget) -> CheckResult:
         request = ExecRequest(attempt=target.request, command=probe.command)
@@ -214,7 +251,7 @@ class Prober:
                 async with asyncio.timeout(START_TIMEOUT_S), self._starts[target.executor.name].hold():
                     execution = await stack.enter_async_context(target.executor.exec(request))
             except TimeoutError:
-                return ProbeAnswer.UNKNOWN, f"the probe command did not start within {START_TIMEOUT_S:g} s"
+                return CheckResult(ProbeAnswer.UNKNOWN, f"the probe command did not start within {START_TIMEOUT_S:g} s")
             output, deadline_s = b"", self._clock.monotonic_s() + probe.timeout_s
             try:
                 async with asyncio.timeout(probe.timeout_s):
@@ -226,14 +263,29 @@ class Prober:
                 )
             code = await execution.wait()  # already exited; executor latency does not count toward the timeout
         if code == 0:
-            return ProbeAnswer.SUCCESS, ""
+            return CheckResult(ProbeAnswer.SUCCESS)
         message = " ".join(output.decode(errors="replace").split())
-        return ProbeAnswer.FAILURE, f"{probe.command[0]} exited with code {code}" + (f": {message}" if message else "")
+        return CheckResult(
+            ProbeAnswer.FAILURE, f"{probe.command[0]} exited with code {code}" + (f": {message}" if message else "")
+        )
 
     def _classify_timeout(self, deadline_s: float, message: str) -> CheckResult:
         """Return the result for a probe that timed out. The result is FAILURE, or UNKNOWN if the agent itself was
         stalled past `deadline_s` (monotonic time).
         """
         if self._clock.monotonic_s() - deadline_s > STALL_THRESHOLD_S:
-            return ProbeAnswer.UNKNOWN, "the agent was stalled"
-        return ProbeAnswer.FAILURE, message
+            return CheckResult(ProbeAnswer.UNKNOWN, "the agent was stalled")
+        return CheckResult(ProbeAnswer.FAILURE, message)
+
+
+async def _check_required_ports(task: LocalTask, probe: Probe, target: ProbeTarget) -> CheckResult:
+    for port in task.desired.spec.ports:
+        if port.name in probe.required_ports and (failure := await check_port(target.host, task, port)):
+            return CheckResult(ProbeAnswer.FAILURE, failure.message, failure)
+    return CheckResult(ProbeAnswer.SUCCESS)
+
+
+def _record_failure(budget: ReadinessBudget, result: CheckResult, elapsed_s: float, duration_s: float) -> str:
+    if port := result.port_failure:
+        return budget.record_port_failure(port.message, elapsed_s, listens_elsewhere=port.listens_elsewhere)
+    return budget.record_check_failure(result.message, elapsed_s, duration_s)

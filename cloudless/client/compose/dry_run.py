@@ -81,12 +81,18 @@ def _report_notes(deployment: Deployment) -> None:
 
 
 def _set_action(deployment: Deployment, planned: Sequence[PlannedWorkload], plan: UpPlan, action: str) -> None:
-    """Show `action` instead of "unchanged" for the services that get new tasks in `plan`."""
+    """Show `action` instead of "unchanged" for the services that get new tasks in `plan`, and mark interruptions."""
     manifests = deployment.conversion.manifests
-    names = {manifest["metadata"]["name"] for service, manifest in manifests.items() if service in plan.startup.renewed}
+    services = {manifest["metadata"]["name"]: service for service, manifest in manifests.items()}
+    restarted = {step.service for step in plan.startup.restarts if step.reason is RestartReason.DEPENDENCY}
     for workload in planned:
-        if workload.name in names and workload.action == "unchanged":
+        if (service := services.get(workload.name, "")) not in plan.startup.renewed:
+            continue
+        if workload.action == "unchanged":
             workload.action = action
+        if service in restarted and manifests[service]["spec"].get("replicas", 1) == 1:
+            workload.interruption_reason = workload.interruption_reason or "it is being restarted"
+        workload.interrupted = bool(workload.interruption_reason)
 
 
 def _describe_restarts(deployment: Deployment, plan: UpPlan) -> Iterator[str]:

@@ -181,6 +181,9 @@ class ReportWriter:
             report = replace(report, gpus=())
         if (report.ephemeral_paths or report.declared_paths) and not has_reached(level, image_volumes.LEVEL):
             report = replace(report, ephemeral_paths=(), declared_paths=())
+        if (report.readiness_failure or report.prefetch) and not has_reached(level, "0.12"):
+            prefetch = report.prefetch and replace(report.prefetch, declared_paths=())
+            report = replace(report, readiness_failure="", prefetch=prefetch)
         return Change(
             puts=(PutRecord(key, report),),
             preconditions=(

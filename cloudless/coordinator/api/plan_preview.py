@@ -10,12 +10,13 @@ from dataclasses import dataclass
 
 from cloudless.coordinator.api.storage.data_loss_warnings import find_spec_warnings
 from cloudless.coordinator.identity.caller import may_see
-from cloudless.core.compose_labels import EDITS_ANNOTATION
+from cloudless.core.compose_labels import EDITS_ANNOTATION, PROJECT_LABEL
 from cloudless.core.external_access.change_warnings import diff_defaults, list_interruption_warnings
 from cloudless.core.manifest import WorkloadManifest, diff_fields, diff_values
 from cloudless.core.model import TaskDesired, WorkloadRecord
 from cloudless.core.orchestration import SpecChange, preview_workloads
-from cloudless.core.scheduling import Diagnosis
+from cloudless.core.orchestration.interruptions import predict_interruption
+from cloudless.core.scheduling import Diagnosis, FreeCapacity
 from cloudless.core.state import View, Workload
 from cloudless.core.volumes.multi_writer_warnings import find_writer_warnings
 from cloudless.rpc.v1 import workload_pb2 as pb
@@ -57,6 +58,8 @@ def plan_manifests(view: View, changes: Sequence[ManifestChange], now_ms: int) -
             action=item.action,
             revision=item.existing.mod_revision if item.existing else 0,
             changes_template=_changes_template(item),
+            interruption_reason=interruption,
+            interrupted=bool(interruption) and _changes_template(item),
             fields=_to_fields(_diff(item)),
             starts=[_to_planned(task, item.change.record) for task in preview.starts],
             stops=[_to_planned(task, item.change.record) for task in preview.stops],
@@ -68,7 +71,7 @@ def plan_manifests(view: View, changes: Sequence[ManifestChange], now_ms: int) -
             kept_defaults=_to_fields(item.kept_defaults),
             warnings=(*writers.get((item.manifest.namespace, item.manifest.name), ()), *_find_warnings(view, item)),
         )
-        for item, preview in zip(changes, previews, strict=True)
+        for item, preview, interruption in zip(changes, previews, _predict_interruptions(view, changes), strict=True)
     ]
 
 
@@ -81,6 +84,17 @@ def list_overwritten_edits(
 
     edits = find_overwritten_edits(view, before, after)
     return [pb.ConsoleEdit(field=field, edited_by=user) for field, user in edits.items()]
+
+
+def _predict_interruptions(view: View, changes: Sequence[ManifestChange]) -> list[str]:
+    """Return the interruption reason for each change. Unchanged services get one too, as a build may update them."""
+    reasons = [""] * len(changes)
+    services = [index for index, item in enumerate(changes) if PROJECT_LABEL in item.change.record.labels]
+    if services:
+        capacity = FreeCapacity(view, {})
+        for index in sorted(services, key=lambda index: not _changes_template(changes[index])):
+            reasons[index] = predict_interruption(view, changes[index].change.record, capacity)
+    return reasons
 
 
 def _changes_template(item: ManifestChange) -> bool:

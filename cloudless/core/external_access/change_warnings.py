@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from cloudless.core.model import WorkloadRecord, WorkloadSpec
 from cloudless.core.network.settings import LEVEL
-from cloudless.core.tasks.port_matching import match_ports
+from cloudless.core.tasks.port_matching import match_ports, match_route_ports
 from cloudless.core.versions import has_reached
 
 
@@ -33,7 +33,7 @@ def list_interruption_warnings(before: WorkloadRecord | None, after: WorkloadRec
             "spec.ports: the new defaults make these ports unreachable from outside the cluster: "
             f"{', '.join(private_ports)}; to allow external access, set `publish`, `hostPort` or `ingress`"
         )
-    matched = match_ports(after.spec.ports, before.spec.ports)
+    matched = match_ports(after.spec.ports, before.spec.ports) | match_route_ports(after.spec, before.spec)
     previous = dict(_list_entry_points(before.spec))
     for name in dict.fromkeys(
         port for entry_point, port in _list_entry_points(after.spec) if entry_point in previous and port not in matched

@@ -8,6 +8,13 @@ from cloudless.core.external_access.node_network_status import format_name_list
 from cloudless.core.model import Port
 from cloudless.core.tasks.environment import port_variable
 
+_EPHEMERAL_PORT_MIN = 32768
+
+
+def list_server_ports(on_loopback: Set[int]) -> list[int]:
+    """Return a container's loopback ports without the ephemeral ones, such as the port of Docker's DNS server."""
+    return sorted(number for number in on_loopback if number < _EPHEMERAL_PORT_MIN)
+
 
 def explain_connection_failure(
     port: Port, number: int, *, in_container: bool, listening: Set[int], on_loopback: Set[int]
@@ -33,7 +40,8 @@ def explain_connection_failure(
             f"nothing listens on port {number}",
             f"configure the program to listen on 0.0.0.0:${port_variable(port.name)}",
         )
-    others = f", only on {format_name_list([str(open_port) for open_port in sorted(listening)])}" if listening else ""
+    addresses = [*map(str, sorted(listening))] or [f"localhost:{other}" for other in list_server_ports(on_loopback)]
+    others = f", only on {format_name_list(addresses)}" if addresses else ""
     return (
         f"nothing listens on port {number}{location}{others}",
         f"for port {port.name}, set `containerPort` to the program's listening port, and make sure that the program "

@@ -6,7 +6,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from cloudless.core.external_access.node_network_status import NetworkNode
-from cloudless.core.model import Route, RouteTls, WorkloadRecord
+from cloudless.core.model import Route, RouteTls, TaskDesired, WorkloadRecord
+from cloudless.core.network.map.task_ports import list_earlier_route_ports
 from cloudless.core.service_discovery import Endpoint, Requester, find_endpoints
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.port_matching import match_ports
@@ -75,10 +76,13 @@ def count_ready(view: View, record: WorkloadRecord, port: str) -> int:
 
 def list_ready(view: View, record: WorkloadRecord, port: str) -> list[Endpoint]:
     """Return the ready endpoints for `port` that are on reachable nodes."""
+    earlier = {entry.generation: entry.names.get(port) for entry in list_earlier_route_ports(view, record)}
+
+    def find_port_name(task: TaskDesired) -> str | None:
+        return earlier.get(task.task_generation) or match_ports(record.spec.ports, task.spec.ports).get(port)
+
     return [
         endpoint
         for endpoint in find_endpoints(view, record.namespace, record.name, Requester())
-        if not endpoint.doubtful
-        and match_ports(record.spec.ports, view.tasks[endpoint.task_id].desired.spec.ports).get(port)
-        == endpoint.port_name
+        if not endpoint.doubtful and find_port_name(view.tasks[endpoint.task_id].desired) == endpoint.port_name
     ]

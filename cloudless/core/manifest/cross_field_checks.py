@@ -16,7 +16,6 @@ from cloudless.core.manifest.security_context import check_security_context
 from cloudless.core.model import (
     ExecutorKind,
     PortProtocol,
-    Probe,
     ProbeKind,
     RolloutStrategy,
     SpreadTopology,
@@ -67,7 +66,8 @@ def check_cross_field_rules(spec: WorkloadSpec, fields: Fields) -> None:
         fields.problems.add(fields.at("aliases"), message)
     for name, probe in (("livenessProbe", spec.liveness_probe), ("readinessProbe", spec.readiness_probe)):
         if probe is not None and probe.kind is not ProbeKind.EXEC:
-            _check_probe_port(spec, probe, f"{fields.at(name)}.{probe.kind.value}.port", fields)
+            _check_probe_port(spec, probe.port, f"{fields.at(name)}.{probe.kind.value}.port", fields)
+    _check_readiness_fields(spec, fields)
     if spec.liveness_probe is not None and spec.liveness_probe.success_threshold != 1:
         path = fields.at("livenessProbe.successThreshold")
         fields.problems.add(
@@ -257,13 +257,21 @@ def _check_port_references(spec: WorkloadSpec, fields: Fields) -> None:
             )
 
 
-def _check_probe_port(spec: WorkloadSpec, probe: Probe, path: str, fields: Fields) -> None:
-    probed_port = next((port for port in spec.ports if port.name == probe.port), None)
-    if not probe.port:
+def _check_readiness_fields(spec: WorkloadSpec, fields: Fields) -> None:
+    for name in spec.readiness_probe.required_ports if spec.readiness_probe else ():
+        _check_probe_port(spec, name, fields.at("readinessProbe.requiredPorts"), fields)
+    if (probe := spec.liveness_probe) and (probe.start_period_s or probe.prefers_image or probe.required_ports):
+        message = "only `readinessProbe` supports `startPeriod`, `preferImage` and `requiredPorts`; remove these fields"
+        fields.problems.add(fields.at("livenessProbe"), message)
+
+
+def _check_probe_port(spec: WorkloadSpec, name: str, path: str, fields: Fields) -> None:
+    probed_port = next((port for port in spec.ports if port.name == name), None)
+    if not name:
         return  # the missing port was already reported when the probe was parsed
     if probed_port is None:
         declared = ", ".join(port.name for port in spec.ports[:10])
         hint = f"the declared ports are {declared}" if declared else "no port is declared"
-        fields.problems.add(path, f"the workload does not declare a port named {quote(probe.port)}; {hint}")
+        fields.problems.add(path, f"the workload does not declare a port named {quote(name)}; {hint}")
     elif probed_port.protocol is PortProtocol.UDP:
-        fields.problems.add(path, f"port {quote(probe.port)} uses UDP, but probes support only TCP ports")
+        fields.problems.add(path, f"port {quote(name)} uses UDP, but probes support only TCP ports")

@@ -37,6 +37,10 @@ class Probe(Evolving):
     `of_image` marks an EXEC probe that runs the image's HEALTHCHECK command. If the period, timeout or failure
     threshold is 0, that value also comes from the image. This is a flag instead of a probe kind, because earlier
     releases cannot read a record with an unknown kind.
+
+    The remaining fields apply to readiness. With `prefers_image`, the image's HEALTHCHECK replaces the check if the
+    image has one. `required_ports` must accept connections before the task becomes ready. For `start_period_s`, see
+    `core.tasks.readiness_budget`.
     """
 
     kind: ProbeKind
@@ -51,3 +55,4 @@ class Probe(Evolving):
     of_image: bool = False
     start_period_s: float = 0.0
     prefers_image: bool = False
+    required_ports: tuple[str, ...] = ()

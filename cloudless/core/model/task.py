@@ -117,6 +117,7 @@ class PrefetchStatus(Evolving):
     done: bool = False
     failed: bool = False
     message: str = ""
+    declared_paths: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

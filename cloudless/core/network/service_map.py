@@ -17,7 +17,8 @@ class MappedTask(Evolving):
     """A running task in the service map.
 
     `host` is an IP address or a host name. `ports` maps port names to port numbers on that host. `doubtful` is true if
-    the task's node is unresponsive.
+    the task's node is unresponsive. `route_ports` overrides `ports` for the routes whose port has changed since the
+    task's template was replaced.
     """
 
     id: str
@@ -25,6 +26,11 @@ class MappedTask(Evolving):
     host: str
     ports: Mapping[str, int] = field(default_factory=dict)
     doubtful: bool = False
+    route_ports: Mapping[str, int] = field(default_factory=dict)
+
+    def find_route_port(self, name: str) -> int:
+        """Return the port number that receives the requests of the routes to the port `name`, or 0."""
+        return self.route_ports.get(name) or self.ports.get(name, 0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -40,6 +40,9 @@ Outdated tasks that are not running are stopped immediately, because this does n
 that are running but not ready are stopped as far as the availability limit would allow if they were all ready. With
 BLUE_GREEN, every slot may have a second task, and no old task is stopped.
 
+With `preferStartFirst` and no surge, as many slots as may be unavailable get a second task instead (see
+`update_order`). A new task that has finished stops no outdated task, in its own slot or in any other.
+
 The limits can be exceeded in two cases. A drain or a rebalance adds one task for each task that it moves. Lost tasks
 are not counted, although they may keep running until their node reconnects.
 """
@@ -80,6 +83,14 @@ from cloudless.core.orchestration.task_transactions import (
     create_task,
     newest_by_slot,
     stop_task,
+)
+from cloudless.core.orchestration.update_order import (
+    NO_CAPACITY,
+    chooses_order,
+    find_sidecar_conflict,
+    find_stop_first_reason,
+    fits_in_place,
+    list_stop_first_notices,
 )
 from cloudless.core.orchestration.volumes.claim_placement import NodeChoice, choose_first_node
 from cloudless.core.orchestration.volumes.failover_capacity import list_contested_standby_nodes
@@ -151,6 +162,7 @@ class SlotReconciler(StopPlanner):
         self._stop_tasks_with_lost_volumes(kept)
         self._stop_sidecars_with_lost_owners(kept)
         self._wait_for_conditions(kept)
+        self.waiting.extend(list_stop_first_notices(self.view, self.workload.record))
         if (
             not (self.inventory.stopping or self._stopped)
             and len(kept) == len(self.inventory.slots) == spec.replicas
@@ -305,6 +317,9 @@ class SlotReconciler(StopPlanner):
         )
         rollout = without_surge(spec.rollout) if exclusive else spec.rollout
         budget = replicas + (spec.rollout if overlaps else rollout).surge_of(replicas) - self._count_toward_surge(kept)
+        if chooses_order(spec):
+            budget += replicas - rollout.available_least(replicas)
+            vacant = self._filter_vacated_slots(vacant, lambda old: old.outdated and old.absent_s is None)
         budget -= len(
             self._start([request_replacement(outgoing) for outgoing in outgoing_tasks if outgoing.occupant.lost])
         )
@@ -333,10 +348,16 @@ class SlotReconciler(StopPlanner):
                 f"slots {format_slot_numbers(later)} will get new tasks after the old tasks have terminated"
             )
 
+        if any(slot.keeps_outdated and slot.outcome.done and slot.target == record.task_generation for slot in kept):
+            return
+
         # Tasks on draining nodes must stop anyway.
         updates = sorted(outgoing_tasks, key=lambda outgoing: not outgoing.occupant.draining)
         outdated = {outgoing.slot.number: outgoing for outgoing in updates if _is_update(outgoing.occupant)}
         ready, held_back = self._resumable([outgoing.slot for outgoing in outdated.values()])
+        if chooses_order(spec):
+            self._update_in_chosen_order(kept, [outdated[slot.number] for slot in ready], budget - held_back)
+            return
         budget = 0 if exclusive and not overlaps and not self.limits.side_by_side else budget - held_back
         requests = [request_update(outdated[slot.number], overlaps=overlaps) for slot in ready[: max(0, budget)]]
         started = self._start(requests)
@@ -346,6 +367,31 @@ class SlotReconciler(StopPlanner):
         if not self.limits.side_by_side:
             replaceable = [outgoing.occupant for outgoing in not_started if self._can_replace_in_place(outgoing)]
             self._stop_before_replacement(kept, replaceable, rollout.available_least(replicas))
+
+    def _update_in_chosen_order(self, kept: Sequence[Slot], outdated: Sequence[OutgoingTask], budget: int) -> None:
+        """Start up to `budget` replacements next to their old tasks, and stop the old tasks that must stop first."""
+        record, reasons = self.workload.record, self._stop_first_reasons
+        sidecar_conflict = find_sidecar_conflict(self.view, record) if outdated else ""
+        for outgoing in outdated:
+            task, template = outgoing.occupant.task, self._template(outgoing.slot.target)
+            reasons[task.id] = find_stop_first_reason(record, task, template) or sidecar_conflict
+        due = [outgoing for outgoing in outdated if not reasons[outgoing.occupant.task.id]][: max(0, budget)]
+        fetching = self._request_images(outgoing.occupant for outgoing in due)  # The image may declare a VOLUME.
+        # A replacement that is in progress frees capacity when it ends.
+        is_replacing = self._count_toward_surge(kept) > len(kept)
+        for outgoing in (outgoing for outgoing in due if outgoing.occupant not in fetching):
+            if not self._needs_capacity_of(outgoing):
+                is_replacing |= bool(self._start([request_update(outgoing, overlaps=False)]))
+            elif not is_replacing:
+                reasons[outgoing.occupant.task.id] = NO_CAPACITY
+        stop_first = [o.occupant for o in outdated if reasons[o.occupant.task.id] and self._can_replace_in_place(o)]
+        self._stop_before_replacement(kept, stop_first, record.spec.rollout.available_least(record.spec.replicas))
+
+    def _needs_capacity_of(self, outgoing: OutgoingTask) -> bool:
+        """Return whether a replacement can be placed only after the old task has terminated."""
+        request = replace(self._build_request(StartRequest(outgoing.slot, "")), tolerates_memory_pressure=True)
+        old = outgoing.occupant.task
+        return not fits_any_node(request, self.capacity) and fits_in_place(request, old, self.capacity)
 
     def _can_replace_in_place(self, outgoing: OutgoingTask) -> bool:
         """Return whether a replacement could start after the old task has terminated.

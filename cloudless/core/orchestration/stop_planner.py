@@ -36,6 +36,7 @@ from cloudless.core.orchestration.task_start_requests import OutgoingTask, descr
 from cloudless.core.orchestration.task_transactions import DecisionStamp, Template, stop_task
 from cloudless.core.orchestration.volumes.move_restarts import follows_protected_volume
 from cloudless.core.plan import Change, PutRecord
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.scheduling import FreeCapacity
 from cloudless.core.state.cluster_view import Task, View, Workload
 from cloudless.core.tasks.task_template import build_task_spec
@@ -60,6 +61,7 @@ class StopPlanner:
     deadlines: list[float] = field(default_factory=list)
     _stopped: dict[str, Occupant] = field(default_factory=dict)
     _templates: dict[int, Template] = field(default_factory=dict)
+    _stop_first_reasons: dict[str, str] = field(default_factory=dict)
     _prefetch: PrefetchPlanner = field(init=False)
 
     def __post_init__(self) -> None:
@@ -119,6 +121,8 @@ class StopPlanner:
         done = slot.outcome.done
         remaining = self._remaining_tasks(slot)
         if done is not None:
+            if slot.has_failed_update:
+                remaining = [o for o in remaining if o.lost or not o.outdated]
             self._stop_all(remaining, f"task {done.id} has finished")
             return None
         staying = [o for o in remaining if o.staying]
@@ -305,7 +309,11 @@ class StopPlanner:
             self._request_images(due)
             self._prefetch.request(islice(filter(self._prefetch.must_wait, outdated), len(due) + LOOKAHEAD_MAX))
         to_stop = [occupant for occupant in due if not self._prefetch.must_wait(occupant)]
-        self._stop_all(to_stop, "the task is outdated and must terminate before its replacement starts")
+        for occupant in to_stop:
+            if reason := self._stop_first_reasons.get(occupant.task.id):
+                self._stop(occupant, f"{ReasonCode.STOPS_FIRST} {reason}")
+            else:
+                self._stop(occupant, "the task is outdated and must terminate before its replacement starts")
         if len(outdated) > len(to_stop):
             count = len(outdated) - len(to_stop)
             self.waiting.append(

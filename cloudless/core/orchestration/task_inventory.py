@@ -24,7 +24,8 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from cloudless.core.model import RestartPolicy, TaskState
+from cloudless.core.keys import Kind
+from cloudless.core.model import RestartPolicy, TaskState, WorkloadRecord
 from cloudless.core.orchestration.condition_evictions import UNAFFECTED, Eviction, plan_eviction, runtime_grace_s
 from cloudless.core.orchestration.node_downtime import node_downtime_s, return_grace_s, runtime_downtime_s
 from cloudless.core.orchestration.readiness import available_in_s
@@ -108,6 +109,7 @@ class Slot:
     `ended` lists the tasks that exited on their own, oldest first. `has_new_login` is set if the last task could not
     pull its image and the registry login has changed since. The next task then starts without a backoff.
     `postponed_target` is the generation that is due if the slot targets an older generation in the current plan.
+    With `keeps_outdated`, a new task that has finished does not replace the outdated task.
     """
 
     number: int
@@ -117,6 +119,12 @@ class Slot:
     outcome: SlotOutcome = field(default_factory=SlotOutcome)
     has_new_login: bool = False
     postponed_target: int | None = None
+    keeps_outdated: bool = False
+
+    @property
+    def has_failed_update(self) -> bool:
+        """Whether the new task has exited permanently, with any exit code, and the outdated task keeps running."""
+        return self.keeps_outdated and self.outcome.done is not None and any(o.outdated for o in self.occupants)
 
     @property
     def filled(self) -> bool:
@@ -143,6 +151,8 @@ class Slot:
         """Whether the rollout has finished updating this replica slot. This is the case if a task of the target
         generation is available or has finished.
         """
+        if self.has_failed_update:
+            return False
         return self.outcome.done is not None or any(o.available and not o.outdated for o in self.occupants)
 
     def set_target(self, target: int, policy: RestartPolicy, now_ms: int) -> None:
@@ -214,16 +224,27 @@ def build_task_inventory(
             slot.occupants.append(_build_occupant(view, workload, task, now_ms, unreachable_s))
         elif not task.ended:
             stopping.append(_build_occupant(view, workload, task, now_ms, unreachable_s))
-        elif task.wanted:
+        elif task.wanted and not _precedes_retry(view, record, task):
             slots.setdefault(number, Slot(number, target)).ended.append(task)
     for slot in slots.values():
         if len(slot.occupants) > 1:
             slot.occupants = _mark_moving(slot.occupants)
         if slot.ended:
+            slot.keeps_outdated = record.spec.rollout.prefer_start_first
             slot.ended.sort(key=lambda task: (task.desired_create_revision, task.id))
             slot.has_new_login = has_new_login(view, slot.ended[-1])
             slot.evaluate_outcome(record.spec.restart_policy, now_ms)
     return TaskInventory(target, slots, tuple(stopping), tuple(foreign), unreachable_s, tuple(runs))
+
+
+def _precedes_retry(view: View, record: WorkloadRecord, task: Task) -> bool:
+    """Return whether a task failed in an earlier rollout of the current template, which now gets another attempt."""
+    is_reused = task.desired.task_generation == record.task_generation < record.rollout_generation
+    if not (record.spec.rollout.prefer_start_first and is_reused and record.history):
+        return False
+    # The newest revision was written by the change that started the current rollout.
+    revision = view.entries_of(Kind.REVISION).get((record.namespace, record.name, str(record.history[-1])))
+    return revision is not None and task.observed_revision <= revision.mod_revision
 
 
 def _mark_moving(occupants: list[Occupant]) -> list[Occupant]:

@@ -69,6 +69,9 @@ def describe_crash_loop(inventory: TaskInventory) -> str:
 
     Only tasks of the newest template count, because an update may be the fix for the old tasks.
     """
+    for slot in inventory.slots.values():
+        if slot.has_failed_update and slot.outcome.done is not None:
+            return f"{describe_exit(slot.outcome.done)}; the old task keeps running"
     crashes, description = find_worst_crash(inventory)
     return description if crashes >= CRASH_LOOP_THRESHOLD else ""
 
@@ -84,7 +87,7 @@ def find_worst_crash(inventory: TaskInventory) -> tuple[int, str]:
 def _explain_slot(slot: Slot) -> list[str]:
     unready = [occupant.task for occupant in slot.occupants if occupant.absent_s is None and not occupant.available]
     done = slot.outcome.done
-    if done is not None and done.state is not TaskState.COMPLETED:
+    if done is not None and (done.state is not TaskState.COMPLETED or slot.has_failed_update):
         unready.append(done)
     prefetches = map(describe_prefetch, slot.list_prefetch_occupants())
     return list(filter(None, (*map(_describe_task, unready), *prefetches)))

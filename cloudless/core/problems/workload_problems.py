@@ -334,7 +334,7 @@ def _is_started(slot: Slot) -> bool:
 
 
 def _is_ready(slot: Slot) -> bool:
-    if slot.outcome.done is not None:
+    if slot.outcome.done is not None and not slot.has_failed_update:
         return slot.outcome.done.state is TaskState.COMPLETED
     return any(occupant.available_in_s is not None and not occupant.unknown for occupant in slot.occupants)
 

@@ -42,6 +42,30 @@ def match_ports(ports: tuple[Port, ...], others: tuple[Port, ...]) -> dict[str, 
     return matched
 
 
+def match_route_ports(spec: WorkloadSpec, earlier: WorkloadSpec) -> dict[str, str]:
+    """Map each routed port of `spec` to the different port that its routes had in `earlier`.
+
+    A port is omitted if its routes had several ports, so that no request reaches the port of another route.
+    """
+    names: dict[str, set[str]] = {}
+    for route in spec.service.routes if _ties_routes_to_template(spec) else ():
+        if previous := _find_previous_route(route, earlier):
+            names.setdefault(route.port, set()).add(previous.port)
+        elif any(port.name == route.port for port in earlier.ports):
+            names.setdefault(route.port, set()).add(route.port)
+    return {name: old for name, (old, *others) in names.items() if name and old not in ("", name) and not others}
+
+
+def _ties_routes_to_template(spec: WorkloadSpec) -> bool:
+    """Return whether a route's new port applies only to new tasks. Otherwise it applies to all tasks immediately."""
+    return spec.rollout.prefer_start_first or bool(spec.readiness_probe and spec.readiness_probe.required_ports)
+
+
+def _find_previous_route(route: Route, earlier: WorkloadSpec) -> Route | None:
+    same_paths = (previous for previous in earlier.service.routes if previous.paths == route.paths)
+    return next((previous for previous in same_paths if not set(previous.hosts).isdisjoint(route.hosts)), None)
+
+
 def fit_service(spec: WorkloadSpec, earlier: WorkloadSpec) -> ServiceSpec:
     """Return the service settings of `spec`, adapted for tasks that still use the ports of the older spec `earlier`.
 
@@ -50,11 +74,12 @@ def fit_service(spec: WorkloadSpec, earlier: WorkloadSpec) -> ServiceSpec:
     The result has no host, path or published port that `spec` lacks, because another workload may have claimed those in
     the meantime.
     """
-    if spec.ports == earlier.ports:
+    restores_ports = _ties_routes_to_template(spec)
+    if spec.ports == earlier.ports and not restores_ports:
         return spec.service
     names = match_ports(spec.ports, earlier.ports)
     ports = (_fit_numbers(port, spec, earlier, names) for port in earlier.ports)
-    routes = (_fit_route(route, earlier, names) for route in spec.service.routes)
+    routes = (_fit_route(route, earlier, names, restores_port=restores_ports) for route in spec.service.routes)
     return replace(
         spec.service,
         aliases=spec.service.aliases if earlier.ports or earlier.container.discover_ports else (),
@@ -63,18 +88,16 @@ def fit_service(spec: WorkloadSpec, earlier: WorkloadSpec) -> ServiceSpec:
     )
 
 
-def _fit_route(route: Route, earlier: WorkloadSpec, names: dict[str, str]) -> Route:
+def _fit_route(route: Route, earlier: WorkloadSpec, names: dict[str, str], *, restores_port: bool) -> Route:
     """Return a copy of an ingress route whose target port is replaced with the matching port of the older spec
     `earlier`.
 
-    If no port matches, use the port that the route had in the earlier template.
+    With `restores_port`, or if no port matches, use the port that the route had in the earlier template.
     """
-    if route.redirect or route.port in names:
-        return replace(route, port=names.get(route.port, ""))
-    for previous in earlier.service.routes:
-        if previous.paths == route.paths and not set(previous.hosts).isdisjoint(route.hosts):
-            return replace(route, port=previous.port, protocol=previous.protocol)
-    return replace(route, port="")
+    previous = None if route.redirect else _find_previous_route(route, earlier)
+    if previous is not None and previous.port and (restores_port or route.port not in names):
+        return replace(route, port=previous.port, protocol=previous.protocol)
+    return replace(route, port=names.get(route.port, ""))
 
 
 def _fit_numbers(port: Port, spec: WorkloadSpec, earlier: WorkloadSpec, names: dict[str, str]) -> ServicePort:

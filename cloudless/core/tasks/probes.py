@@ -21,7 +21,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from zlib import crc32
 
-from cloudless.core.model import Probe, TaskState
+from cloudless.core.model import Probe, ProbeKind, TaskState
 from cloudless.core.tasks.state_machine_types import LocalTask, ProbePurpose
 
 STARTUP_PERIOD_MIN_S = 1.0
@@ -82,11 +82,13 @@ def probes_of(task: LocalTask) -> Iterator[tuple[ProbePurpose, Probe]]:
 def merge_image_healthcheck(probe: Probe, check: Probe, purpose: ProbePurpose) -> Probe:
     """Fill in the unset fields of a probe from the container image's health check.
 
-    This applies to probes that set `of_image`.
+    This applies to probes that set `of_image` or `prefers_image`. The latter take all their timing from the image.
 
     The initial delay of `check` is the image's start period. It protects a starting task from the liveness probe, but
     does not delay readiness. Docker runs its first check after one period.
     """
+    if probe.prefers_image:
+        probe = replace(probe, kind=check.kind, period_s=0.0, timeout_s=0.0, failure_threshold=0)
     period_s = probe.period_s or check.period_s
     grace_s = max(check.initial_delay_s, period_s) if purpose is ProbePurpose.LIVENESS else 0.0
     return replace(
@@ -94,9 +96,15 @@ def merge_image_healthcheck(probe: Probe, check: Probe, purpose: ProbePurpose) -
         command=check.command,
         initial_delay_s=probe.initial_delay_s or grace_s,
         period_s=period_s,
+        start_period_s=probe.start_period_s or check.initial_delay_s,
         timeout_s=probe.timeout_s or check.timeout_s,
         failure_threshold=probe.failure_threshold or check.failure_threshold,
     )
+
+
+def is_port_check(probe: Probe) -> bool:
+    """Return whether a probe only waits for its required ports. Such a probe does not check a task that is ready."""
+    return probe.kind is ProbeKind.TCP and probe.port in probe.required_ports
 
 
 def first_try_s(task: LocalTask, probe: Probe, now_s: float) -> float:

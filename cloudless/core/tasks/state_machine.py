@@ -105,6 +105,8 @@ def step(task: LocalTask, event: Event, now: Moment) -> Outcome:
     after, actions = handler(task, event, now) if handler else _record_only(task, event, now)
     if after.state is not task.state and not can_transition(task.state, after.state):
         raise InvariantBroken(f"task {task.id} cannot transition from state {task.state.value} to {after.state.value}")
+    if after.readiness_failure and (after.state is not _S.RUNNING or after.unhealthy or after.attempt != task.attempt):
+        after = replace(after, readiness_failure="")
     if after.state is not task.state:
         actions = (*actions, Report())
     if not after.listed and is_final(after.state) and after != task:
@@ -135,6 +137,7 @@ def observe(task: LocalTask, *, node_id: str, host: str) -> TaskObserved:
         ready_since_ms=task.ready_since_ms,
         probe_failures=task.probe_failures,
         retries=task.retries,
+        readiness_failure=task.readiness_failure,
     )
 
 
@@ -474,7 +477,13 @@ def _update_readiness(task: LocalTask, event: Probed, now: Moment) -> LocalTask:
     ready = task.ready if event.passed is None else event.passed
     unready = "" if ready or not event.words else f"not ready: {event.words}"
     since_ms = task.ready_since_ms if ready == task.ready else now.wall_ms
-    return replace(task, ready=ready, ready_since_ms=since_ms, unready="" if ready else unready or task.unready)
+    return replace(
+        task,
+        ready=ready,
+        ready_since_ms=since_ms,
+        unready="" if ready else unready or task.unready,
+        readiness_failure="" if ready else event.failure or task.readiness_failure,
+    )
 
 
 # --- adoption after an agent restart ------------------------------------------------------------

@@ -34,6 +34,7 @@ class LocalTask:
     - `attempt_started_s`: the start time of the attempt, in monotonic seconds.
     - `unhealthy`: the reason why this node is stopping the current attempt, or "" if it is not.
     - `unready`: the reason why the current attempt is not ready, if known.
+    - `readiness_failure`: see `TaskObserved`.
     - `note`: the executor's status message for the current attempt.
     - `held_up`: whether an agent problem blocked the last attempt, or the attempt was interrupted. The next attempt
       then does not count as a restart.
@@ -60,6 +61,7 @@ class LocalTask:
     probe_failures: int = 0
     unhealthy: str = ""
     unready: str = ""
+    readiness_failure: str = ""
     note: str = ""
     attempt_started_s: float = 0.0
     held_up: bool = False
@@ -197,13 +199,14 @@ class Probed:
     """Event: a probe of the attempt has run.
 
     `passed` is the overall result so far, or None if it is still undecided. `words` is the error from the latest run,
-    or "" if that run succeeded.
+    or "" if that run succeeded. `failure` is set once a readiness probe has used up its start period and retries.
     """
 
     attempt: int
     purpose: ProbePurpose
     passed: bool | None
     words: str = ""
+    failure: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1559,6 +1559,7 @@ class Probe(_message.Message):
     OF_IMAGE_FIELD_NUMBER: _builtins.int
     START_PERIOD_S_FIELD_NUMBER: _builtins.int
     PREFERS_IMAGE_FIELD_NUMBER: _builtins.int
+    REQUIRED_PORTS_FIELD_NUMBER: _builtins.int
     kind: Global___ProbeKind.ValueType
     """Required. An unknown kind makes the record unreadable, so that a task never runs without its probe."""
     port: _builtins.str
@@ -1583,6 +1584,10 @@ class Probe(_message.Message):
     """With kind TCP, use the image's HEALTHCHECK instead if the image has one. Since 0.12."""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def required_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the ports that must also accept connections before the task first becomes ready. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -1598,10 +1603,11 @@ class Probe(_message.Message):
         of_image: _builtins.bool = ...,
         start_period_s: _builtins.float = ...,
         prefers_image: _builtins.bool = ...,
+        required_ports: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_failure_threshold", b"_failure_threshold", "_period_s", b"_period_s", "_success_threshold", b"_success_threshold", "_timeout_s", b"_timeout_s", "failure_threshold", b"failure_threshold", "period_s", b"period_s", "success_threshold", b"success_threshold", "timeout_s", b"timeout_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failure_threshold", b"_failure_threshold", "_period_s", b"_period_s", "_success_threshold", b"_success_threshold", "_timeout_s", b"_timeout_s", "command", b"command", "failure_threshold", b"failure_threshold", "initial_delay_s", b"initial_delay_s", "kind", b"kind", "of_image", b"of_image", "path", b"path", "period_s", b"period_s", "port", b"port", "prefers_image", b"prefers_image", "start_period_s", b"start_period_s", "success_threshold", b"success_threshold", "timeout_s", b"timeout_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failure_threshold", b"_failure_threshold", "_period_s", b"_period_s", "_success_threshold", b"_success_threshold", "_timeout_s", b"_timeout_s", "command", b"command", "failure_threshold", b"failure_threshold", "initial_delay_s", b"initial_delay_s", "kind", b"kind", "of_image", b"of_image", "path", b"path", "period_s", b"period_s", "port", b"port", "prefers_image", b"prefers_image", "required_ports", b"required_ports", "start_period_s", b"start_period_s", "success_threshold", b"success_threshold", "timeout_s", b"timeout_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__failure_threshold: _TypeAlias = _typing.Literal["failure_threshold"]  # noqa: Y015
     _WhichOneofArgType__failure_threshold: _TypeAlias = _typing.Literal["_failure_threshold", b"_failure_threshold"]  # noqa: Y015
@@ -4705,12 +4711,17 @@ class PrefetchStatus(_message.Message):
     DONE_FIELD_NUMBER: _builtins.int
     FAILED_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    DECLARED_PATHS_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     done: _builtins.bool
     failed: _builtins.bool
     """Whether a retry is unlikely to succeed. The agent keeps retrying."""
     message: _builtins.str
     """The progress or the last error."""
+    @_builtins.property
+    def declared_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The `VOLUME` paths of the fetched image. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -4718,10 +4729,11 @@ class PrefetchStatus(_message.Message):
         done: _builtins.bool = ...,
         failed: _builtins.bool = ...,
         message: _builtins.str = ...,
+        declared_paths: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["done", b"done", "failed", b"failed", "message", b"message", "revision", b"revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["declared_paths", b"declared_paths", "done", b"done", "failed", b"failed", "message", b"message", "revision", b"revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

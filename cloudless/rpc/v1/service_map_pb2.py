@@ -25,17 +25,21 @@ _sym_db = _symbol_database.Default()
 from cloudless.rpc.v1 import objects_pb2 as cloudless_dot_rpc_dot_v1_dot_objects__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"cloudless/rpc/v1/service_map.proto\x12\x10\x63loudless.rpc.v1\x1a\x1e\x63loudless/rpc/v1/objects.proto\"\xac\x01\n\tMapUpdate\x12\x0f\n\x07\x65ntries\x18\x01 \x03(\x0c\x12\x14\n\x07secrets\x18\x02 \x01(\x0cH\x00\x88\x01\x01\x12\x0c\n\x04more\x18\x03 \x01(\x08\x12\x10\n\x08\x63omplete\x18\x04 \x01(\x08\x12\x10\n\x08revision\x18\x05 \x01(\x03\x12\x10\n\x08sequence\x18\x06 \x01(\x03\x12\x10\n\x08restored\x18\x07 \x01(\x08\x12\x16\n\x0esecrets_unsure\x18\x08 \x01(\x08\x42\n\n\x08_secrets\"+\n\x07HeldMap\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x06\"W\n\tMapStatus\x12\x18\n\x10\x61pplied_sequence\x18\x01 \x01(\x03\x12\x18\n\x10\x61waited_revision\x18\x02 \x01(\x03\x12\x16\n\rbusy_task_ids\x18\xdc\x01 \x03(\t\"5\n\tMapSpread\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x16\n\rbusy_task_ids\x18\xdc\x01 \x03(\t\"H\n\nMapApplied\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x10\n\x08node_ids\x18\x02 \x03(\t\x12\x16\n\rbusy_task_ids\x18\xdc\x01 \x03(\t\">\n\x07KeptMap\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\x0f\n\x07\x65ntries\x18\x03 \x03(\x0c\"\x83\x04\n\x08MapEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0e\n\x06unsure\x18\x02 \x01(\x08\x12.\n\x08settings\x18\x03 \x01(\x0b\x32\x1c.cloudless.rpc.v1.ServiceMap\x12\x0f\n\x07trusted\x18\x04 \x03(\t\x12*\n\x04node\x18\x05 \x01(\x0b\x32\x1c.cloudless.rpc.v1.MappedNode\x12\x0e\n\x06silent\x18\x06 \x01(\x08\x12\x30\n\x07service\x18\x07 \x01(\x0b\x32\x1f.cloudless.rpc.v1.MappedService\x12*\n\x04task\x18\x08 \x01(\x0b\x32\x1c.cloudless.rpc.v1.MappedTask\x12\x13\n\x0bservice_key\x18\t \x01(\t\x12\x14\n\x0cworkload_uid\x18\n \x01(\t\x12\x12\n\ngeneration\x18\x0b \x01(\x03\x12\x18\n\x10trial_generation\x18\x0c \x01(\x03\x12.\n\x0e\x64\x65\x63lared_ports\x18\r \x03(\x0b\x32\x16.cloudless.rpc.v1.Port\x12\x10\n\x07replica\x18\xd2\x01 \x01(\x03\x12/\n\x08stopping\x18\xd3\x01 \x01(\x0b\x32\x1c.cloudless.rpc.v1.MappedTask\x12\x33\n\x0cunready_task\x18\xde\x02 \x01(\x0b\x32\x1c.cloudless.rpc.v1.MappedTask\"\xba\x02\n\nServiceMap\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0e\n\x06\x64omain\x18\x02 \x01(\t\x12\x15\n\rservice_range\x18\x03 \x01(\t\x12\x13\n\x0bname_server\x18\x04 \x01(\t\x12\x0f\n\x07trusted\x18\x05 \x03(\t\x12+\n\x05nodes\x18\x06 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MappedNode\x12\x31\n\x08services\x18\x07 \x03(\x0b\x32\x1f.cloudless.rpc.v1.MappedService\x12\x35\n\x0ereplaced_tasks\x18\xd2\x01 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MappedTask\x12\x18\n\x0ftrusted_proxies\x18\x9a\x03 \x03(\t\x12\x1c\n\x13proxy_protocol_from\x18\x9b\x03 \x03(\t\"f\n\nMappedNode\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x0c\n\x04zone\x18\x04 \x01(\t\x12\r\n\x05proxy\x18\x05 \x01(\x08\x12\x11\n\x08\x64raining\x18\x9a\x03 \x01(\x08\"\x89\x05\n\rMappedService\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x0f\n\x07\x61liases\x18\x04 \x03(\t\x12+\n\x05ports\x18\x05 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MappedPort\x12+\n\x05tasks\x18\x06 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MappedTask\x12\'\n\x06routes\x18\x07 \x03(\x0b\x32\x17.cloudless.rpc.v1.Route\x12\x12\n\nopen_ports\x18\x08 \x01(\x08\x12\x17\n\x0f\x64iscovers_ports\x18\t \x01(\x08\x12\x10\n\x08networks\x18\n \x03(\t\x12\x1d\n\x0f\x64rain_timeout_s\x18\xdc\x01 \x01(\x01H\x00\x88\x01\x01\x12\x18\n\x0fshared_networks\x18\xe8\x02 \x03(\t\x12O\n\x10static_addresses\x18\xe9\x02 \x03(\x0b\x32\x34.cloudless.rpc.v1.MappedService.StaticAddressesEntry\x12.\n\x05names\x18\xde\x02 \x01(\x0b\x32\x1e.cloudless.rpc.v1.NetworkNames\x12\x18\n\x0f\x63ompose_project\x18\xdf\x02 \x01(\t\x12\x1d\n\x14traffic_before_ready\x18\xe0\x02 \x01(\x08\x12\x34\n\runready_tasks\x18\xe1\x02 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MappedTask\x1a\x36\n\x14StaticAddressesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x12\n\x10_drain_timeout_s\"\x8b\x01\n\nMappedPort\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x30\n\x08protocol\x18\x02 \x01(\x0e\x32\x1e.cloudless.rpc.v1.PortProtocol\x12\x0f\n\x07numbers\x18\x03 \x03(\x03\x12\x11\n\tpublished\x18\x04 \x01(\x03\x12\x19\n\x11published_address\x18\x05 \x01(\t\"\xaf\x01\n\nMappedTask\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\x12\x36\n\x05ports\x18\x04 \x03(\x0b\x32\'.cloudless.rpc.v1.MappedTask.PortsEntry\x12\x10\n\x08\x64oubtful\x18\x05 \x01(\x08\x1a,\n\nPortsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"\xdc\x02\n\x0cProxySecrets\x12\x38\n\x0c\x63\x65rtificates\x18\x01 \x03(\x0b\x32\".cloudless.rpc.v1.ProxyCertificate\x12\x42\n\nchallenges\x18\x02 \x03(\x0b\x32..cloudless.rpc.v1.ProxySecrets.ChallengesEntry\x12:\n\x06logins\x18\x03 \x03(\x0b\x32*.cloudless.rpc.v1.ProxySecrets.LoginsEntry\x12\x30\n\x07\x63onsole\x18\xd0\x05 \x01(\x0b\x32\x1e.cloudless.rpc.v1.ProxyConsole\x1a\x31\n\x0f\x43hallengesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a-\n\x0bLoginsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"w\n\x0cProxyConsole\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x11\n\tupstreams\x18\x02 \x03(\t\x12\r\n\x05roots\x18\x03 \x03(\t\x12\x37\n\x0b\x63\x65rtificate\x18\x04 \x01(\x0b\x32\".cloudless.rpc.v1.ProxyCertificate\"=\n\x10ProxyCertificate\x12\r\n\x05hosts\x18\x01 \x03(\t\x12\r\n\x05\x63hain\x18\x02 \x01(\t\x12\x0b\n\x03key\x18\x03 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"cloudless/rpc/v1/service_map.proto\x12\x10\x63loudless.rpc.v1\x1a\x1e\x63loudless/rpc/v1/objects.proto\"\xac\x01\n\tMapUpdate\x12\x0f\n\x07\x65ntries\x18\x01 \x03(\x0c\x12\x14\n\x07secrets\x18\x02 \x01(\x0cH\x00\x88\x01\x01\x12\x0c\n\x04more\x18\x03 \x01(\x08\x12\x10\n\x08\x63omplete\x18\x04 \x01(\x08\x12\x10\n\x08revision\x18\x05 \x01(\x03\x12\x10\n\x08sequence\x18\x06 \x01(\x03\x12\x10\n\x08restored\x18\x07 \x01(\x08\x12\x16\n\x0esecrets_unsure\x18\x08 \x01(\x08\x42\n\n\x08_secrets\"+\n\x07HeldMap\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x06\"W\n\tMapStatus\x12\x18\n\x10\x61pplied_sequence\x18\x01 \x01(\x03\x12\x18\n\x10\x61waited_revision\x18\x02 \x01(\x03\x12\x16\n\rbusy_task_ids\x18\xdc\x01 \x03(\t\"5\n\tMapSpread\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x16\n\rbusy_task_ids\x18\xdc\x01 \x03(\t\"H\n\nMapApplied\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x10\n\x08node_ids\x18\x02 \x03(\t\x12\x16\n\rbusy_task_ids\x18\xdc\x01 \x03(\t\">\n\x07KeptMap\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\x0f\n\x07\x65ntries\x18\x03 \x03(\x0c\"\xfa\x04\n\x08MapEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0e\n\x06unsure\x18\x02 \x01(\x08\x12.\n\x08settings\x18\x03 \x01(\x0b\x32\x1c.cloudless.rpc.v1.ServiceMap\x12\x0f\n\x07trusted\x18\x04 \x03(\t\x12*\n\x04node\x18\x05 \x01(\x0b\x32\x1c.cloudless.rpc.v1.MappedNode\x12\x0e\n\x06silent\x18\x06 \x01(\x08\x12\x30\n\x07service\x18\x07 \x01(\x0b\x32\x1f.cloudless.rpc.v1.MappedService\x12*\n\x04task\x18\x08 \x01(\x0b\x32\x1c.cloudless.rpc.v1.MappedTask\x12\x13\n\x0bservice_key\x18\t \x01(\t\x12\x14\n\x0cworkload_uid\x18\n \x01(\t\x12\x12\n\ngeneration\x18\x0b \x01(\x03\x12\x18\n\x10trial_generation\x18\x0c \x01(\x03\x12.\n\x0e\x64\x65\x63lared_ports\x18\r \x03(\x0b\x32\x16.cloudless.rpc.v1.Port\x12\x10\n\x07replica\x18\xd2\x01 \x01(\x03\x12/\n\x08stopping\x18\xd3\x01 \x01(\x0b\x32\x1c.cloudless.rpc.v1.MappedTask\x12\x33\n\x0cunready_task\x18\xde\x02 \x01(\x0b\x32\x1c.cloudless.rpc.v1.MappedTask\x12\x1a\n\x11prefers_old_tasks\x18\xda\x05 \x01(\x08\x12\x16\n\rcreated_at_ms\x18\xdb\x05 \x01(\x03\x12\x41\n\x13\x65\x61rlier_route_ports\x18\xdc\x05 \x03(\x0b\x32#.cloudless.rpc.v1.EarlierRoutePorts\"\x94\x01\n\x11\x45\x61rlierRoutePorts\x12\x12\n\ngeneration\x18\x01 \x01(\x03\x12=\n\x05names\x18\x02 \x03(\x0b\x32..cloudless.rpc.v1.EarlierRoutePorts.NamesEntry\x1a,\n\nNamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xba\x02\n\nServiceMap\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0e\n\x06\x64omain\x18\x02 \x01(\t\x12\x15\n\rservice_range\x18\x03 \x01(\t\x12\x13\n\x0bname_server\x18\x04 \x01(\t\x12\x0f\n\x07trusted\x18\x05 \x03(\t\x12+\n\x05nodes\x18\x06 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MappedNode\x12\x31\n\x08services\x18\x07 \x03(\x0b\x32\x1f.cloudless.rpc.v1.MappedService\x12\x35\n\x0ereplaced_tasks\x18\xd2\x01 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MappedTask\x12\x18\n\x0ftrusted_proxies\x18\x9a\x03 \x03(\t\x12\x1c\n\x13proxy_protocol_from\x18\x9b\x03 \x03(\t\"f\n\nMappedNode\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x0c\n\x04zone\x18\x04 \x01(\t\x12\r\n\x05proxy\x18\x05 \x01(\x08\x12\x11\n\x08\x64raining\x18\x9a\x03 \x01(\x08\"\x89\x05\n\rMappedService\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x0f\n\x07\x61liases\x18\x04 \x03(\t\x12+\n\x05ports\x18\x05 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MappedPort\x12+\n\x05tasks\x18\x06 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MappedTask\x12\'\n\x06routes\x18\x07 \x03(\x0b\x32\x17.cloudless.rpc.v1.Route\x12\x12\n\nopen_ports\x18\x08 \x01(\x08\x12\x17\n\x0f\x64iscovers_ports\x18\t \x01(\x08\x12\x10\n\x08networks\x18\n \x03(\t\x12\x1d\n\x0f\x64rain_timeout_s\x18\xdc\x01 \x01(\x01H\x00\x88\x01\x01\x12\x18\n\x0fshared_networks\x18\xe8\x02 \x03(\t\x12O\n\x10static_addresses\x18\xe9\x02 \x03(\x0b\x32\x34.cloudless.rpc.v1.MappedService.StaticAddressesEntry\x12.\n\x05names\x18\xde\x02 \x01(\x0b\x32\x1e.cloudless.rpc.v1.NetworkNames\x12\x18\n\x0f\x63ompose_project\x18\xdf\x02 \x01(\t\x12\x1d\n\x14traffic_before_ready\x18\xe0\x02 \x01(\x08\x12\x34\n\runready_tasks\x18\xe1\x02 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MappedTask\x1a\x36\n\x14StaticAddressesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x12\n\x10_drain_timeout_s\"\x8b\x01\n\nMappedPort\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x30\n\x08protocol\x18\x02 \x01(\x0e\x32\x1e.cloudless.rpc.v1.PortProtocol\x12\x0f\n\x07numbers\x18\x03 \x03(\x03\x12\x11\n\tpublished\x18\x04 \x01(\x03\x12\x19\n\x11published_address\x18\x05 \x01(\t\"\xa6\x02\n\nMappedTask\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\x12\x36\n\x05ports\x18\x04 \x03(\x0b\x32\'.cloudless.rpc.v1.MappedTask.PortsEntry\x12\x10\n\x08\x64oubtful\x18\x05 \x01(\x08\x12\x42\n\x0broute_ports\x18\xda\x05 \x03(\x0b\x32,.cloudless.rpc.v1.MappedTask.RoutePortsEntry\x1a,\n\nPortsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\x1a\x31\n\x0fRoutePortsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"\xdc\x02\n\x0cProxySecrets\x12\x38\n\x0c\x63\x65rtificates\x18\x01 \x03(\x0b\x32\".cloudless.rpc.v1.ProxyCertificate\x12\x42\n\nchallenges\x18\x02 \x03(\x0b\x32..cloudless.rpc.v1.ProxySecrets.ChallengesEntry\x12:\n\x06logins\x18\x03 \x03(\x0b\x32*.cloudless.rpc.v1.ProxySecrets.LoginsEntry\x12\x30\n\x07\x63onsole\x18\xd0\x05 \x01(\x0b\x32\x1e.cloudless.rpc.v1.ProxyConsole\x1a\x31\n\x0f\x43hallengesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a-\n\x0bLoginsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"w\n\x0cProxyConsole\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x11\n\tupstreams\x18\x02 \x03(\t\x12\r\n\x05roots\x18\x03 \x03(\t\x12\x37\n\x0b\x63\x65rtificate\x18\x04 \x01(\x0b\x32\".cloudless.rpc.v1.ProxyCertificate\"=\n\x10ProxyCertificate\x12\r\n\x05hosts\x18\x01 \x03(\t\x12\r\n\x05\x63hain\x18\x02 \x01(\t\x12\x0b\n\x03key\x18\x03 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.rpc.v1.service_map_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
+  _globals['_EARLIERROUTEPORTS_NAMESENTRY']._loaded_options = None
+  _globals['_EARLIERROUTEPORTS_NAMESENTRY']._serialized_options = b'8\001'
   _globals['_MAPPEDSERVICE_STATICADDRESSESENTRY']._loaded_options = None
   _globals['_MAPPEDSERVICE_STATICADDRESSESENTRY']._serialized_options = b'8\001'
   _globals['_MAPPEDTASK_PORTSENTRY']._loaded_options = None
   _globals['_MAPPEDTASK_PORTSENTRY']._serialized_options = b'8\001'
+  _globals['_MAPPEDTASK_ROUTEPORTSENTRY']._loaded_options = None
+  _globals['_MAPPEDTASK_ROUTEPORTSENTRY']._serialized_options = b'8\001'
   _globals['_PROXYSECRETS_CHALLENGESENTRY']._loaded_options = None
   _globals['_PROXYSECRETS_CHALLENGESENTRY']._serialized_options = b'8\001'
   _globals['_PROXYSECRETS_LOGINSENTRY']._loaded_options = None
@@ -53,29 +57,35 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_KEPTMAP']._serialized_start=526
   _globals['_KEPTMAP']._serialized_end=588
   _globals['_MAPENTRY']._serialized_start=591
-  _globals['_MAPENTRY']._serialized_end=1106
-  _globals['_SERVICEMAP']._serialized_start=1109
-  _globals['_SERVICEMAP']._serialized_end=1423
-  _globals['_MAPPEDNODE']._serialized_start=1425
-  _globals['_MAPPEDNODE']._serialized_end=1527
-  _globals['_MAPPEDSERVICE']._serialized_start=1530
-  _globals['_MAPPEDSERVICE']._serialized_end=2179
-  _globals['_MAPPEDSERVICE_STATICADDRESSESENTRY']._serialized_start=2105
-  _globals['_MAPPEDSERVICE_STATICADDRESSESENTRY']._serialized_end=2159
-  _globals['_MAPPEDPORT']._serialized_start=2182
-  _globals['_MAPPEDPORT']._serialized_end=2321
-  _globals['_MAPPEDTASK']._serialized_start=2324
-  _globals['_MAPPEDTASK']._serialized_end=2499
-  _globals['_MAPPEDTASK_PORTSENTRY']._serialized_start=2455
-  _globals['_MAPPEDTASK_PORTSENTRY']._serialized_end=2499
-  _globals['_PROXYSECRETS']._serialized_start=2502
-  _globals['_PROXYSECRETS']._serialized_end=2850
-  _globals['_PROXYSECRETS_CHALLENGESENTRY']._serialized_start=2754
-  _globals['_PROXYSECRETS_CHALLENGESENTRY']._serialized_end=2803
-  _globals['_PROXYSECRETS_LOGINSENTRY']._serialized_start=2805
-  _globals['_PROXYSECRETS_LOGINSENTRY']._serialized_end=2850
-  _globals['_PROXYCONSOLE']._serialized_start=2852
-  _globals['_PROXYCONSOLE']._serialized_end=2971
-  _globals['_PROXYCERTIFICATE']._serialized_start=2973
-  _globals['_PROXYCERTIFICATE']._serialized_end=3034
+  _globals['_MAPENTRY']._serialized_end=1225
+  _globals['_EARLIERROUTEPORTS']._serialized_start=1228
+  _globals['_EARLIERROUTEPORTS']._serialized_end=1376
+  _globals['_EARLIERROUTEPORTS_NAMESENTRY']._serialized_start=1332
+  _globals['_EARLIERROUTEPORTS_NAMESENTRY']._serialized_end=1376
+  _globals['_SERVICEMAP']._serialized_start=1379
+  _globals['_SERVICEMAP']._serialized_end=1693
+  _globals['_MAPPEDNODE']._serialized_start=1695
+  _globals['_MAPPEDNODE']._serialized_end=1797
+  _globals['_MAPPEDSERVICE']._serialized_start=1800
+  _globals['_MAPPEDSERVICE']._serialized_end=2449
+  _globals['_MAPPEDSERVICE_STATICADDRESSESENTRY']._serialized_start=2375
+  _globals['_MAPPEDSERVICE_STATICADDRESSESENTRY']._serialized_end=2429
+  _globals['_MAPPEDPORT']._serialized_start=2452
+  _globals['_MAPPEDPORT']._serialized_end=2591
+  _globals['_MAPPEDTASK']._serialized_start=2594
+  _globals['_MAPPEDTASK']._serialized_end=2888
+  _globals['_MAPPEDTASK_PORTSENTRY']._serialized_start=2793
+  _globals['_MAPPEDTASK_PORTSENTRY']._serialized_end=2837
+  _globals['_MAPPEDTASK_ROUTEPORTSENTRY']._serialized_start=2839
+  _globals['_MAPPEDTASK_ROUTEPORTSENTRY']._serialized_end=2888
+  _globals['_PROXYSECRETS']._serialized_start=2891
+  _globals['_PROXYSECRETS']._serialized_end=3239
+  _globals['_PROXYSECRETS_CHALLENGESENTRY']._serialized_start=3143
+  _globals['_PROXYSECRETS_CHALLENGESENTRY']._serialized_end=3192
+  _globals['_PROXYSECRETS_LOGINSENTRY']._serialized_start=3194
+  _globals['_PROXYSECRETS_LOGINSENTRY']._serialized_end=3239
+  _globals['_PROXYCONSOLE']._serialized_start=3241
+  _globals['_PROXYCONSOLE']._serialized_end=3360
+  _globals['_PROXYCERTIFICATE']._serialized_start=3362
+  _globals['_PROXYCERTIFICATE']._serialized_end=3423
 # @@protoc_insertion_point(module_scope)

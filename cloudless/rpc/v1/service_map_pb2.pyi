@@ -239,6 +239,9 @@ class MapEntry(_message.Message):
     REPLICA_FIELD_NUMBER: _builtins.int
     STOPPING_FIELD_NUMBER: _builtins.int
     UNREADY_TASK_FIELD_NUMBER: _builtins.int
+    PREFERS_OLD_TASKS_FIELD_NUMBER: _builtins.int
+    CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    EARLIER_ROUTE_PORTS_FIELD_NUMBER: _builtins.int
     key: _builtins.str
     unsure: _builtins.bool
     silent: _builtins.bool
@@ -247,6 +250,8 @@ class MapEntry(_message.Message):
     generation: _builtins.int
     trial_generation: _builtins.int
     replica: _builtins.int
+    prefers_old_tasks: _builtins.bool
+    created_at_ms: _builtins.int
     @_builtins.property
     def settings(self) -> Global___ServiceMap: ...
     @_builtins.property
@@ -263,6 +268,8 @@ class MapEntry(_message.Message):
     def stopping(self) -> Global___MappedTask: ...
     @_builtins.property
     def unready_task(self) -> Global___MappedTask: ...
+    @_builtins.property
+    def earlier_route_ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___EarlierRoutePorts]: ...
     def __init__(
         self,
         *,
@@ -282,14 +289,60 @@ class MapEntry(_message.Message):
         replica: _builtins.int = ...,
         stopping: Global___MappedTask | None = ...,
         unready_task: Global___MappedTask | None = ...,
+        prefers_old_tasks: _builtins.bool = ...,
+        created_at_ms: _builtins.int = ...,
+        earlier_route_ports: _abc.Iterable[Global___EarlierRoutePorts] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "service", b"service", "settings", b"settings", "stopping", b"stopping", "task", b"task", "unready_task", b"unready_task"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["declared_ports", b"declared_ports", "generation", b"generation", "key", b"key", "node", b"node", "replica", b"replica", "service", b"service", "service_key", b"service_key", "settings", b"settings", "silent", b"silent", "stopping", b"stopping", "task", b"task", "trial_generation", b"trial_generation", "trusted", b"trusted", "unready_task", b"unready_task", "unsure", b"unsure", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "declared_ports", b"declared_ports", "earlier_route_ports", b"earlier_route_ports", "generation", b"generation", "key", b"key", "node", b"node", "prefers_old_tasks", b"prefers_old_tasks", "replica", b"replica", "service", b"service", "service_key", b"service_key", "settings", b"settings", "silent", b"silent", "stopping", b"stopping", "task", b"task", "trial_generation", b"trial_generation", "trusted", b"trusted", "unready_task", b"unready_task", "unsure", b"unsure", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___MapEntry: _TypeAlias = MapEntry  # noqa: Y015
+
+@_typing.final
+class EarlierRoutePorts(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class NamesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    GENERATION_FIELD_NUMBER: _builtins.int
+    NAMES_FIELD_NUMBER: _builtins.int
+    generation: _builtins.int
+    @_builtins.property
+    def names(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        generation: _builtins.int = ...,
+        names: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["generation", b"generation", "names", b"names"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EarlierRoutePorts: _TypeAlias = EarlierRoutePorts  # noqa: Y015
 
 @_typing.final
 class ServiceMap(_message.Message):
@@ -531,17 +584,40 @@ class MappedTask(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class RoutePortsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int
     HOST_FIELD_NUMBER: _builtins.int
     PORTS_FIELD_NUMBER: _builtins.int
     DOUBTFUL_FIELD_NUMBER: _builtins.int
+    ROUTE_PORTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     node_id: _builtins.str
     host: _builtins.str
     doubtful: _builtins.bool
     @_builtins.property
     def ports(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
+    @_builtins.property
+    def route_ports(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
     def __init__(
         self,
         *,
@@ -550,10 +626,11 @@ class MappedTask(_message.Message):
         host: _builtins.str = ...,
         ports: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         doubtful: _builtins.bool = ...,
+        route_ports: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["doubtful", b"doubtful", "host", b"host", "id", b"id", "node_id", b"node_id", "ports", b"ports"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["doubtful", b"doubtful", "host", b"host", "id", b"id", "node_id", b"node_id", "ports", b"ports", "route_ports", b"route_ports"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

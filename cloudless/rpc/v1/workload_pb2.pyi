@@ -968,6 +968,8 @@ class PlannedWorkload(_message.Message):
     CHANGES_TEMPLATE_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     OVERWRITTEN_EDITS_FIELD_NUMBER: _builtins.int
+    INTERRUPTION_REASON_FIELD_NUMBER: _builtins.int
+    INTERRUPTED_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     action: _builtins.str
@@ -976,6 +978,10 @@ class PlannedWorkload(_message.Message):
     """Whether the task template of an existing workload would change, which replaces all of its tasks. Since 0.6."""
     revision: _builtins.int
     """The revision of the stored workload, or 0 if the workload does not exist. Since 0.11."""
+    interruption_reason: _builtins.str
+    """Why a Compose service is unavailable while its tasks are replaced, or "" if it stays available. Since 0.12."""
+    interrupted: _builtins.bool
+    """Whether the plan replaces the tasks of a service that has an `interruption_reason`. Since 0.12."""
     @_builtins.property
     def fields(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlannedField]: ...
     @_builtins.property
@@ -1020,10 +1026,12 @@ class PlannedWorkload(_message.Message):
         changes_template: _builtins.bool = ...,
         revision: _builtins.int = ...,
         overwritten_edits: _abc.Iterable[Global___ConsoleEdit] | None = ...,
+        interruption_reason: _builtins.str = ...,
+        interrupted: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "changes_template", b"changes_template", "fields", b"fields", "kept_defaults", b"kept_defaults", "name", b"name", "namespace", b"namespace", "overwritten_edits", b"overwritten_edits", "revision", b"revision", "starts", b"starts", "stops", b"stops", "unplaced", b"unplaced", "waiting", b"waiting", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "changes_template", b"changes_template", "fields", b"fields", "interrupted", b"interrupted", "interruption_reason", b"interruption_reason", "kept_defaults", b"kept_defaults", "name", b"name", "namespace", b"namespace", "overwritten_edits", b"overwritten_edits", "revision", b"revision", "starts", b"starts", "stops", b"stops", "unplaced", b"unplaced", "waiting", b"waiting", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

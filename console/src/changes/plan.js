@@ -26,7 +26,10 @@ export function workloadPlan(plan = {}, { title = plan.name, action = plan.actio
     h("div", { class: "change-heading" }, h("h3", {}, title), badge(...(ACTIONS[kind] ?? [kind, "idle"]))),
     rows.length ? fieldTable(title, rows, kind === "create") : null,
     noticeList([...describeTasks(plan), ...notes], "note"),
-    noticeList([...describeOverwrittenEdits(plan), ...describeScheduling(plan), ...(plan.warnings ?? [])], "warning"));
+    noticeList([
+      plan.interrupted && `The service is unavailable during the update, because ${plan.interruptionReason}.`,
+      ...describeOverwrittenEdits(plan), ...describeScheduling(plan), ...(plan.warnings ?? []),
+    ], "warning"));
 }
 
 // Return a list of messages, or null if there are none. `kind` is "warning" or "note".

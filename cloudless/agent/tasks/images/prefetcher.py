@@ -28,6 +28,7 @@ RETRY_MAX_S = 60.0
 TEMPORARY_FAILURES_MAX = 4
 """The number of consecutive temporary errors after which a fetch is reported as failed. It is still retried."""
 MESSAGE_LENGTH_MAX = 1_000
+PATHS_MAX = 32
 _ID_SUFFIX = ".next"
 """Distinguishes a prefetch from the attempts of its task in the executor's requests and status messages."""
 
@@ -110,7 +111,7 @@ class ImagePrefetcher:
         delay_s = RETRY_FIRST_S
         for failures in count(1):
             try:
-                await self._fetch(replacement)
+                declared_paths = await self._fetch(replacement)
             except (ExecutorError, OSError) as error:
                 level = "WARNING" if failures == 1 else "DEBUG"
                 logger.log(level, "task {task}: prefetch failed: {}", error, task=replacement.id)
@@ -118,11 +119,15 @@ class ImagePrefetcher:
                 failed = is_persistent or isinstance(error, PermanentError)
                 self._set_status(prefetch, str(error), failed=failed or prefetch.status.failed)
             else:
+                prefetch.status = replace(prefetch.status, declared_paths=declared_paths[:PATHS_MAX])
                 return self._set_status(prefetch, "", done=True)
             await self._clock.sleep(delay_s)
             delay_s = min(2 * delay_s, RETRY_MAX_S)
 
-    async def _fetch(self, replacement: TaskDesired) -> None:
+    async def _fetch(self, replacement: TaskDesired) -> tuple[str, ...]:
+        """Fetch an image, and return its `VOLUME` paths."""
+        from cloudless.adapters.docker.executor import DockerExecutor  # a node without Docker does not load it
+
         request = StartRequest(
             task_id=replacement.id + _ID_SUFFIX,
             attempt=1,
@@ -130,7 +135,11 @@ class ImagePrefetcher:
             labels={"namespace": replacement.namespace},
             login=self._logins.find(replacement) if self._logins is not None else None,
         )
-        await self._executors.get(LocalTask(desired=replacement)).prepare(request)
+        executor = self._executors.get(LocalTask(desired=replacement))
+        await executor.prepare(request)
+        if not isinstance(executor, DockerExecutor):
+            return ()
+        return tuple(await executor.anonymous_volumes.list_declared_paths(request))
 
     def _set_status(self, prefetch: _Prefetch, message: str, *, done: bool = False, failed: bool = False) -> None:
         status = replace(

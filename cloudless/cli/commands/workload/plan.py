@@ -97,6 +97,8 @@ def _format_plan(planned: PlannedWorkload) -> Iterator[str]:
     for edit in planned.overwritten_edits:
         author = f" by {edit.edited_by}" if edit.edited_by else ""
         yield f"  warning: {edit.field} was edited in the console{author}, and this edit would be overwritten"
+    if planned.interrupted:
+        yield f"  interruption: the service is unavailable during the update, because {planned.interruption_reason}"
     for warning in planned.warnings:
         yield f"  warning: {warning}"
     yield from _format_tasks_by_node("start", planned.starts)

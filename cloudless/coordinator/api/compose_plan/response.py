@@ -34,6 +34,8 @@ def add_services(
     }
     for preview in preview_services(desired, observed, changes, requirements, outdated):
         is_orphan = preview.action is Action.ORPHAN
+        if preview.restart_reason and not is_orphan:
+            plans[preview.service].interrupted = bool(plans[preview.service].interruption_reason)
         response.services.add(
             service=preview.service,
             workload=preview.workload,

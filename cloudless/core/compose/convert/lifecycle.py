@@ -146,6 +146,10 @@ def _convert_healthcheck(draft: ManifestDraft, check: ComposeSetting, facts: Dep
     # A rollout must not fail while Docker would still consider the container to be starting.
     retries = check["retries"].value or _CHECK_DEFAULTS["failureThreshold"]
     startup_s = start_period_s + retries * (overrides["period"] or _CHECK_DEFAULTS["period"])
+    # The retries that exceed the maximum threshold extend the start period.
+    grace_s = start_period_s + max(0, retries - THRESHOLD_MAX) * (overrides["period"] or _CHECK_DEFAULTS["period"])
+    if facts.safe_releases and grace_s:
+        draft.put("readinessProbe.startPeriod", min(grace_s, _PROGRESS_DEADLINE_MAX_S))
     if facts.supports("0.7") and startup_s > Rollout().progress_deadline_s:
         draft.put("rollout.progressDeadline", min(startup_s, _PROGRESS_DEADLINE_MAX_S))
 

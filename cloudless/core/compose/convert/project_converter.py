@@ -32,6 +32,7 @@ from cloudless.core.compose.convert.mounts import MountConverter, convert_volume
 from cloudless.core.compose.convert.network import convert_network, convert_networks
 from cloudless.core.compose.convert.placement import convert_placement
 from cloudless.core.compose.convert.resources import convert_resources
+from cloudless.core.compose.convert.routed_defaults import add_routed_defaults
 from cloudless.core.compose.convert.secrets_and_configs import convert_secrets_and_configs, mark_unused_declarations
 from cloudless.core.compose.convert.sidecars import (
     allow_privileged_owners,
@@ -101,7 +102,7 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
     pin_to_gateways(drafts, groups, facts)
     placement_warnings += assign_groups(groups, drafts, facts)
     reasons = {service: explain_placement(draft, groups, facts) for service, draft in drafts.items()}
-    manifests = {service: _build_manifest(draft, namespace, facts) for service, draft in drafts.items()}
+    manifests = {service: _build_manifest(draft, drafts, namespace, facts) for service, draft in drafts.items()}
     for job in jobs:
         if job.image:
             manifests[job.name], reasons[job.name] = build_run_manifest(job, namespace), "can run on any node"
@@ -144,7 +145,9 @@ def _create_drafts(services: list[ComposeSetting]) -> dict[str, ManifestDraft]:
     return drafts
 
 
-def _build_manifest(draft: ManifestDraft, namespace: str, facts: DeploymentFacts) -> dict[str, Any]:
+def _build_manifest(
+    draft: ManifestDraft, drafts: dict[str, ManifestDraft], namespace: str, facts: DeploymentFacts
+) -> dict[str, Any]:
     annotations = convert_labels(draft)
     if draft.bound_paths and facts.bind_mounts is not None:
         annotations[BIND_MOUNTS_ANNOTATION] = encode_annotation(facts.bind_mounts.location)
@@ -158,10 +161,13 @@ def _build_manifest(draft: ManifestDraft, namespace: str, facts: DeploymentFacts
         "spec": draft.spec,
     }
     try:
-        parse_manifest(manifest)
+        spec = parse_manifest(manifest).spec
     except InvalidSpec as error:
         for problem in error.problems:
             draft.service.report.reject_field(draft.service.key, problem.field, problem.message)
+    else:
+        if facts.safe_releases:
+            add_routed_defaults(draft, spec, drafts.values())
     for field in ("files", "ingress", "secrets", "volumes"):
         if draft.spec.get(field) is None:  # `x-cloudless` can set a list to null, but the planner iterates over it
             draft.spec.pop(field, None)

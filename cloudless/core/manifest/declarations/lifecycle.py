@@ -19,7 +19,9 @@ from cloudless.core.manifest.fields.value_types import (
     Integer,
     Literals,
     Text,
+    TextList,
 )
+from cloudless.core.manifest.ports import PORTS_MAX
 from cloudless.core.model import KillMode, Probe, ProbeKind, Reconcile, RestartCondition, RolloutStrategy
 from cloudless.core.model.service import DRAIN_TIMEOUT_S, resolve_drain_timeout_s
 from cloudless.core.text.field_reader import Fields
@@ -179,6 +181,29 @@ _PROBE = Nested(
                 _THRESHOLD,
                 "The number of consecutive failed checks after which the probe fails.",
                 written=lambda probe: probe.failure_threshold or not probe.of_image,
+            ),
+            Field(
+                "startPeriod",
+                "start_period_s",
+                _WEEK,
+                "For `readinessProbe`, how long the failed checks of a starting task do not count toward failing a "
+                "Compose release.",
+                since=(Since("0.12", feature=""),),
+            ),
+            Field(
+                "preferImage",
+                "prefers_image",
+                FLAG,
+                "For `readinessProbe`, uses the image's `HEALTHCHECK` and its timing instead if the image has one.",
+                since=(Since("0.12", feature=""),),
+            ),
+            Field(
+                "requiredPorts",
+                "required_ports",
+                TextList(PORTS_MAX),
+                "For `readinessProbe`, the names of the ports that must also accept connections before the task "
+                "becomes ready. They are not checked while the task is ready, not even by a `tcp` check.",
+                since=(Since("0.12", feature=""),),
             ),
         ),
         prepare=probes.prepare_probe,
@@ -393,6 +418,15 @@ ROLLOUT = (
         "The old task still stops first if a volume contains the data of a database server.",
         since=(Since("0.7", feature=""),),
         docker_only=True,
+    ),
+    Field(
+        "rollout.preferStartFirst",
+        "rollout.prefer_start_first",
+        FLAG,
+        "Keeps the traffic on each old task until its replacement is available. With `maxSurge: 0`, an update also "
+        "starts new tasks first if that is safe and there is capacity. See "
+        "[rollouts](../guides/rollouts.md#start-first-updates-of-compose-services).",
+        since=(Since("0.12", feature=""),),
     ),
     Field(
         "rollout.rollbackRelease",

@@ -183,9 +183,9 @@ class _NodeTopology:
         nearest = [node for node in proxies if node.id == self._node_id] or proxies
         return tuple(_address_record(self.addresses[node.host]) for node in nearest)[:ADDRESSES_MAX]
 
-    def srv_record(self, task: MappedTask, port_name: str, target: str, ttl_s: int) -> str:
+    def srv_record(self, task: MappedTask, port: int, target: str, ttl_s: int) -> str:
         target = target if task.host in self.addresses else task.host
-        return f"{ttl_s} SRV {self.priority(task)} 1 {task.ports[port_name]} {target}"
+        return f"{ttl_s} SRV {self.priority(task)} 1 {port} {target}"
 
 
 def _build_service_names(
@@ -214,19 +214,24 @@ def _workload_names(node: _NodeTopology, service: MappedService, tasks: Sequence
 def _port_names(node: _NodeTopology, service: MappedService, tasks: Sequence[MappedTask]) -> _Entries:
     for port in (candidate for candidate in service.ports if not is_discovered(candidate.name)):
         serving = [task for task in tasks if task.ports.get(port.name)]
-        by_task = (node.srv_record(task, port.name, _task_name(node, service, task), TTL_S) for task in serving)
+        by_task = (
+            node.srv_record(task, task.ports[port.name], _task_name(node, service, task), TTL_S) for task in serving
+        )
         yield f"_{port.name}._{port.protocol.value}.{_svc_name(node, service)}", tuple(by_task)[:SERVICES_MAX]
+        routed = [task for task in tasks if task.find_route_port(port.name)]
         upstream = upstream_name(node.domain, service.namespace, service.name, port.name)
-        yield upstream, _upstream_records(node, serving, port.name, address_name)
+        yield upstream, _upstream_records(node, routed, port.name, address_name)
         if any(route.port == port.name for route in service.routes):
-            yield stream_upstream_name(upstream), _upstream_records(node, serving, port.name, stream_address_name)
+            yield stream_upstream_name(upstream), _upstream_records(node, routed, port.name, stream_address_name)
 
 
 def _upstream_records(
     node: _NodeTopology, tasks: Sequence[MappedTask], port_name: str, build_name: Callable[[str, str], str]
 ) -> Records:
     return tuple(
-        node.srv_record(task, port_name, build_name(node.domain, node.addresses.get(task.host, "")), 0)
+        node.srv_record(
+            task, task.find_route_port(port_name), build_name(node.domain, node.addresses.get(task.host, "")), 0
+        )
         for task in tasks[:UPSTREAMS_MAX]
     )
 

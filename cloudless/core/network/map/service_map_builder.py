@@ -169,6 +169,8 @@ class MapAssembly:
         backends = self._list_backends(entry, lambda backend: backend.task)
         if superseded := tuple(list_superseded(backends, self._unresponsive)):
             self._superseded[key] = superseded
+        if entry.prefers_old_tasks:
+            backends = self._omit_replacements(backends)
         tasks = tuple(self._adapt_task(backend.task, backend, entry) for backend in backends if backend.task)
         service = replace(entry.service, tasks=tasks)
         if service.traffic_before_ready and all(task.doubtful for task in tasks):
@@ -178,6 +180,13 @@ class MapAssembly:
             return False
         self._services[key] = service
         return True
+
+    def _omit_replacements(self, backends: list[MapEntry]) -> list[MapEntry]:
+        """Omit the tasks whose predecessor still serves, so that a crash of a new version affects no request."""
+        responsive = (entry for entry in backends if entry.task and entry.task.node_id not in self._unresponsive)
+        newest_first = sorted(responsive, key=lambda entry: (entry.created_at_ms, entry.generation), reverse=True)
+        serving = {entry.replica: entry.generation for entry in newest_first}
+        return [entry for entry in backends if serving.get(entry.replica, entry.generation) == entry.generation]
 
     def _list_unready_tasks(self, service: MapEntry) -> tuple[MappedTask, ...]:
         """Return the tasks of a service that run on responsive nodes and are not ready."""
@@ -201,6 +210,9 @@ class MapAssembly:
         """Rename a task's ports to match the port names of its service. The task is also marked as doubtful if its node
         is unresponsive.
         """
+        for earlier in service.earlier_route_ports:
+            if earlier.generation == entry.generation:
+                task = replace(task, route_ports={new: task.ports.get(old, 0) for new, old in earlier.names.items()})
         if entry.declared_ports != service.declared_ports:
             task = replace(task, ports=fit_ports(task.ports, entry.declared_ports, service))
         return (

@@ -7,7 +7,8 @@ service. Information that combines several entries, such as which tasks are on a
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 from cloudless.core.model import Port
 from cloudless.core.model.unknown_fields import Evolving
@@ -19,6 +20,14 @@ NODES = "node/"
 SERVICES = "service/"
 TASKS = "task/"
 STOPPING_TASKS = "stopping/"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EarlierRoutePorts(Evolving):
+    """Maps the current port names of a service's routes to the names that they had in the template `generation`."""
+
+    generation: int = 0
+    names: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,6 +46,9 @@ class MapEntry(Evolving):
     agents wait for the removal of the task's regular entry before they stop the task.
 
     A running task that is not ready is stored in `unready_task` instead of `task`, so that older agents ignore it.
+
+    If a service has `prefers_old_tasks`, a task receives no traffic while its slot has a ready task of another
+    generation with an earlier `created_at_ms`.
     """
 
     key: str
@@ -55,6 +67,9 @@ class MapEntry(Evolving):
     replica: int = 0
     stopping: MappedTask | None = None
     unready_task: MappedTask | None = None
+    prefers_old_tasks: bool = False
+    created_at_ms: int = 0
+    earlier_route_ports: tuple[EarlierRoutePorts, ...] = ()
 
     @property
     def gone(self) -> bool:

@@ -36,6 +36,7 @@ from cloudless.core.network.map.service_map_entries import (
     MapEntry,
     service_key,
 )
+from cloudless.core.network.map.task_ports import list_earlier_route_ports
 from cloudless.core.network.service_addresses import find_address, name_server_of
 from cloudless.core.network.service_map import MappedNode, MappedPort, MappedService, MappedTask, ServiceMap
 from cloudless.core.network.settings import LEVEL, is_proxy_node, network_of
@@ -118,6 +119,7 @@ def build_task_entry(desired: TaskDesired, host: str, ports: Mapping[str, int]) 
         generation=desired.task_generation,
         declared_ports=desired.spec.ports,
         replica=desired.slot + 1,
+        created_at_ms=desired.created_at_ms,
     )
 
 
@@ -228,6 +230,8 @@ def _derive_service(view: View, namespace: str, name: str) -> MapEntry:
         generation=trial.stable_generation if trial else 0,
         trial_generation=trial.generation if trial else 0,
         declared_ports=record.spec.ports,
+        prefers_old_tasks=record.spec.rollout.prefer_start_first,
+        earlier_route_ports=tuple(list_earlier_route_ports(view, record)),
     )
 
 

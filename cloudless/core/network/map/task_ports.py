@@ -5,14 +5,28 @@ A task may use a different template than the service, or may have discovered add
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
-from cloudless.core.model import Port
-from cloudless.core.network.map.service_map_entries import MapEntry
+from cloudless.core.keys import Kind
+from cloudless.core.model import Port, RevisionRecord, WorkloadRecord
+from cloudless.core.network.map.service_map_entries import EarlierRoutePorts, MapEntry
 from cloudless.core.network.service_map import MappedPort, MappedService
 from cloudless.core.tasks.discovered_ports import build_discovered, is_discovered, list_discovered
-from cloudless.core.tasks.port_matching import match_ports
+from cloudless.core.tasks.port_matching import match_ports, match_route_ports
+
+if TYPE_CHECKING:
+    from cloudless.core.state.cluster_view import View
+
+
+def list_earlier_route_ports(view: View, record: WorkloadRecord) -> Iterator[EarlierRoutePorts]:
+    """Yield an entry for each earlier template whose tasks serve the workload's routes on other ports."""
+    for generation in record.history if record.spec.service.routes else ():
+        stored = view.entries_of(Kind.REVISION).get((record.namespace, record.name, str(generation)))
+        revision = stored.record if stored is not None else None
+        if isinstance(revision, RevisionRecord) and (names := match_route_ports(record.spec, revision.spec)):
+            yield EarlierRoutePorts(generation=generation, names=names)
 
 
 def fit_ports(numbers: Mapping[str, int], declared: tuple[Port, ...], service: MapEntry) -> dict[str, int]:

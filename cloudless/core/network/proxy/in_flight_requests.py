@@ -25,4 +25,5 @@ def find_busy_tasks(tasks: Iterable[MappedTask], busy_addresses: Iterable[str]) 
 
 def _owns_endpoint(task: MappedTask, label: str, port: str) -> bool:
     # The name server replaces a host name with its current IP address, so only the port can be compared in that case.
-    return port in map(str, task.ports.values()) and (not is_ip(task.host) or label == address_label(task.host))
+    numbers = (*task.ports.values(), *task.route_ports.values())
+    return port in map(str, numbers) and (not is_ip(task.host) or label == address_label(task.host))

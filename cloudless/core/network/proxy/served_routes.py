@@ -90,7 +90,7 @@ def list_upstreams(services: ServiceMap) -> dict[str, list[MappedTask]]:
     """Return the target tasks of all routes, keyed by the DNS name that the proxy looks up."""
     return {
         upstream_name(services.domain, service.namespace, service.name, route.port): [
-            task for task in service.tasks if route.port in task.ports
+            task for task in service.tasks if task.find_route_port(route.port)
         ]
         for service in services.services
         for route in service.routes

@@ -108,6 +108,8 @@ FULL = WorkloadSpec(
         auto_rollback=False,
         canary=2,
         auto_promote=True,
+        prefer_start_first=True,
+        rollback_release=True,
     ),
     stop_grace_s=9.0,
     lost_after_s=9.0,
@@ -121,6 +123,9 @@ FULL = WorkloadSpec(
         timeout_s=0.5,
         success_threshold=2,
         failure_threshold=4,
+        start_period_s=8.0,
+        prefers_image=True,
+        required_ports=("p",),
     ),
     secrets=(
         SecretUse(name="db", file="db.txt", mode=0o440, uid="postgres", gid="999"),

@@ -80,6 +80,9 @@ def test_each_field_of_a_probe_is_written() -> None:
         success_threshold=7,
         failure_threshold=7,
         of_image=True,
+        start_period_s=7,
+        prefers_image=True,
+        required_ports=("p",),
     )
     before = replace(PLAIN, readiness_probe=probe)
     for path, changed in changes(probe, other):

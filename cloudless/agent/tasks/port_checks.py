@@ -1,0 +1,73 @@
+"""Test whether a task's port accepts connections at the node's address, which is where proxies connect.
+
+Docker's userland proxy accepts every connection, and closes it if the container is not listening. A connection to a
+container therefore counts only if it stays open.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import closing, suppress
+from typing import NamedTuple
+
+from cloudless.adapters.host.procfs import is_namespace_init
+from cloudless.adapters.nftables.listening_ports import find_listeners
+from cloudless.core.external_access.connection_failures import explain_connection_failure, list_server_ports
+from cloudless.core.model import ExecutorKind, Port
+from cloudless.core.tasks.state_machine_types import LocalTask
+
+CONNECT_TIMEOUT_S = 1.0
+CLOSE_WAIT_S = 0.3
+UNCONFIRMED_CLOSE_WAIT_S = 2.0
+"""Applies if the agent sees no listening socket, because Docker's proxy can be slow to close on a busy host."""
+
+
+class PortFailure(NamedTuple):
+    """Why a port accepts no connections. `listens_elsewhere` refers to other ports and to the loopback address."""
+
+    message: str
+    hint: str
+    listens_elsewhere: bool
+
+
+async def check_port(host: str, task: LocalTask, port: Port) -> PortFailure | None:
+    """Connect to a declared port of a running task. Return None if the task accepts the connection."""
+    spec, host_port = task.desired.spec, task.ports.get(port.name, 0)
+    number = port.container_port or host_port
+    in_container = spec.executor is ExecutorKind.DOCKER and not spec.container.host_network
+    listening, on_loopback = await asyncio.to_thread(_list_tcp_ports, task.pid if in_container else None)
+    close_wait_s = CLOSE_WAIT_S if number in listening else UNCONFIRMED_CLOSE_WAIT_S
+    if await _accepts_connection(host, host_port, close_wait_s if in_container else 0.0):
+        return None
+    message, hint = explain_connection_failure(
+        port, number, in_container=in_container, listening=listening, on_loopback=on_loopback
+    )
+    elsewhere = number in on_loopback or (in_container and bool(listening or list_server_ports(on_loopback)))
+    return PortFailure(message, hint, elsewhere and number not in listening)
+
+
+async def _accepts_connection(host: str, port: int, close_wait_s: float) -> bool:
+    try:
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            reader, writer = await asyncio.open_connection(host, port)
+        with closing(writer), suppress(TimeoutError):
+            async with asyncio.timeout(close_wait_s):
+                return not close_wait_s or bool(await reader.read(1))
+    except OSError:
+        return False
+    return True
+
+
+def _list_tcp_ports(container_pid: int | None) -> tuple[set[int], set[int]]:
+    """Return the external and the loopback TCP ports on which a container, or else the host, listens.
+
+    Both sets are empty if the agent cannot read the socket tables.
+    """
+    with suppress(OSError):
+        if container_pid is None or is_namespace_init(container_pid):
+            external, on_loopback = find_listeners(container_pid or 0)
+            return (
+                {port.number for port in external if port.protocol == "tcp"},
+                {port.number for port in on_loopback if port.protocol == "tcp"},
+            )
+    return set(), set()

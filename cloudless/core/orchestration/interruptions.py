@@ -1,0 +1,59 @@
+"""Predict whether a Compose service is unavailable while its tasks are replaced."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from cloudless.core.model import RolloutStrategy, WorkloadMode, WorkloadRecord
+from cloudless.core.orchestration.placement_requests import build_placement_request
+from cloudless.core.orchestration.rollout_limits import effective_rollout, without_surge
+from cloudless.core.orchestration.task_inventory import tasks_of
+from cloudless.core.orchestration.task_transactions import Template
+from cloudless.core.orchestration.update_order import (
+    NO_CAPACITY,
+    chooses_order,
+    find_sidecar_conflict,
+    find_stop_first_reason,
+    fits_in_place,
+)
+from cloudless.core.orchestration.volumes.image_volumes import find_slot_binding, has_database
+from cloudless.core.scheduling import FreeCapacity, Placed, place
+from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.tasks.task_template import build_task_spec
+
+
+def predict_interruption(view: View, record: WorkloadRecord, capacity: FreeCapacity) -> str:
+    """Return why no task would be available during a rollout to `record`, as a clause that can follow "because".
+
+    Return "" if the workload stays available or is not running. A task that starts first is reserved in `capacity`.
+    """
+    spec = record.spec
+    tasks = [task for task in tasks_of(view, record.namespace, record.name) if task.active and not task.desired.run]
+    if not tasks or not spec.replicas:
+        return ""
+    if spec.rollout.strategy is RolloutStrategy.RECREATE:
+        return "it uses the RECREATE strategy"
+    old, rollout, is_global = tasks[0], effective_rollout(spec), spec.mode is WorkloadMode.PER_NODE
+    if is_global or has_database(view, record.namespace, record.name, old.desired.slot):
+        rollout = without_surge(rollout)
+    if rollout.available_least(len(tasks) if is_global else spec.replicas):
+        return ""
+    template = Template(record.task_generation, build_task_spec(spec))
+    if reason := find_stop_first_reason(record, old, template) or find_sidecar_conflict(view, record):
+        return reason
+    if chooses_order(spec):
+        return NO_CAPACITY if _lacks_capacity(view, record, old, template, capacity) else ""
+    if is_global:
+        return "it is a global service"
+    return "its update order is stop-first" + ("" if spec.service.routes else ", the default without an HTTP route")
+
+
+def _lacks_capacity(view: View, record: WorkloadRecord, old: Task, template: Template, capacity: FreeCapacity) -> bool:
+    binding = find_slot_binding(view, record, template, old.desired.slot, {})
+    request = replace(
+        build_placement_request(record, template, old.id, binding=binding),
+        tolerates_memory_pressure=True,
+        group_node=old.desired.node_id if record.spec.placement.group else "",
+    )
+    (outcome,) = place([request], view, capacity)
+    return not isinstance(outcome, Placed) and fits_in_place(request, old, capacity)
