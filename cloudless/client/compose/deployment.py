@@ -16,6 +16,7 @@ from cloudless.client.compose.identity.project_name_conflicts import (
     verify_record,
 )
 from cloudless.client.compose.identity.source_location import detect_origin
+from cloudless.client.compose.image_platforms import ImagePlatforms, parse_specs
 from cloudless.client.compose.manifest_apply import apply_manifests
 from cloudless.client.compose.network_facts import fetch_network_facts
 from cloudless.client.compose.observation import to_observed_project
@@ -42,7 +43,6 @@ from cloudless.client.compose.project_resources import (
 )
 from cloudless.client.compose.service_lifecycle import describe_offline_nodes
 from cloudless.client.compose.stopwatch import Stopwatch
-from cloudless.client.operations.artifacts.image_push import ImagePusher
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import LIST_NODES
 from cloudless.client.transport.sync_client import Client
@@ -77,11 +77,13 @@ class ServiceSelection:
 
     An empty `services` selects all services. `build` is True to build all images, False to build no images, or None to
     build only the missing images. `pull` is the value of `up --pull`. `bind_mounts` is True to mount local paths from
-    this node, False to copy them, or None to keep the project's choice.
+    this node, False to copy them, or None to keep the project's choice. `with_exec_jobs` also selects the jobs that
+    run inside the containers of the selected services.
     """
 
     services: Sequence[str] = ()
     with_dependencies: bool = True
+    with_exec_jobs: bool = True
     build: bool | None = None
     pull: str = "policy"
     bind_mounts: bool | None = None
@@ -266,18 +268,23 @@ class Deployment:
     def _build_and_push_images(self) -> Sequence[str]:
         """Export each image during the next build, push all images, and return their names.
 
-        The uploads start only after all builds have succeeded. Otherwise, a later `up` without `--build` would deploy
-        a mix of old and new images.
+        The uploads start only after all builds and platform checks have succeeded. Otherwise, a later `up` without
+        `--build` would deploy a mix of old and new images.
         """
         report_lost_images(self.builds, self.inventory)
-        with self.hooks.clean_up_before_termination(), ImagePusher(self.client, self.namespace) as pusher:
+        specs = parse_specs(self.full_conversion)
+        platforms = ImagePlatforms(specs, self._nodes, self.observed, self._facts, self.inventory)
+        builds = platforms.add_to_builds(self.builds)
+        with self.hooks.clean_up_before_termination(), platforms.create_pusher(self.client) as pusher:
             with self.stopwatch.measure("build"):
-                built = build_images(self.builds, self.project.variables, self.hooks, (), pusher.start_export)
+                built = build_images(builds, self.project.variables, self.hooks, (), pusher.start_export)
             if built:
                 self._convert_with_images(unbuilt=())
             with self.stopwatch.measure("push"):
                 pusher.wait_for_exports()
                 images = (*built, *list_images_to_push(self.conversion, self.inventory, built))
+                platforms.check_pushed(self.client, self.conversion.manifests, replaced=images)
+                platforms.check_local(pusher, images)
                 push_images(pusher, images)
         return images
 
@@ -295,9 +302,21 @@ class Deployment:
         whole = convert(self.project, self._facts)
         for service, count in self.selection.scale.items():
             select_services(whole, [service]).manifests[service]["spec"]["replicas"] = count
-        return whole, select_services(
-            whole, self.selection.services, with_dependencies=self.selection.with_dependencies
-        )
+        selected = select_services(whole, self.selection.services, with_dependencies=self.selection.with_dependencies)
+        if self.selection.with_exec_jobs and (jobs := _list_exec_jobs(whole, selected)):
+            selected = select_services(whole, [*selected.manifests, *jobs], with_dependencies=False)
+        return whole, selected
+
+
+def _list_exec_jobs(whole: Conversion, selected: Conversion) -> list[str]:
+    """Return the jobs that `down` removes together with the selected services."""
+    names = [manifest["metadata"]["name"] for manifest in selected.manifests.values()]
+    owners = ((service, manifest["spec"].get("sidecarOf")) for service, manifest in whole.manifests.items())
+    return [
+        service
+        for service, owner in owners
+        if isinstance(owner, dict) and owner.get("exec") and owner.get("workload") in names
+    ]
 
 
 def _build_placeholder(workload: ObservedWorkload) -> Manifest:

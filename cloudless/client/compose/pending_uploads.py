@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from pathlib import Path
 
 from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.folder_versions import read_version
 from cloudless.client.compose.project_resources import (
     Values,
     is_push_skipped,
@@ -19,7 +19,6 @@ from cloudless.client.compose.project_resources import (
     warn_about_unavailable_images,
 )
 from cloudless.client.compose.safeguards.secret_replacements import compare_value
-from cloudless.client.operations.artifacts.artifact_index import read_folder
 from cloudless.client.operations.artifacts.artifact_push import list_pushed
 from cloudless.client.operations.artifacts.image_export import inspect_local_image
 from cloudless.core.artifacts.index_encoding import digest_of, encode_index
@@ -76,7 +75,8 @@ def _compare_folders(deployment: Deployment, digests: Mapping[str, str]) -> Iter
             yield Difference(f"{folder.path} would be pushed", users)
         elif not folder.missing and not is_push_skipped(deployment.client, deployment.namespace, folder):
             try:
-                if digest_of(encode_index(read_folder(Path(folder.path)).index)) != digests[name]:
+                tree = read_version(deployment.client, deployment.namespace, folder, deployment.inventory)
+                if digest_of(encode_index(tree.index)) != digests[name]:
                     yield Difference(f"folder {folder.path} has changed and would be pushed to the cluster", users)
             except UserError as error:
                 yield Difference(f"{folder.path} cannot be compared: {error.message}", users, is_certain=False)

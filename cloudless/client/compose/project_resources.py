@@ -9,16 +9,16 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 from cloudless.client.compose.deployed_project import DeployedProject, list_volumes, read_deployed_project
+from cloudless.client.compose.folder_versions import read_version
 from cloudless.client.compose.hooks import Hooks
 from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.local_docker.local_images import ImageOrigin, detect_origin
 from cloudless.client.operations.artifacts.artifact_push import (
     list_pushed,
-    push_folder,
+    push_folder_tree,
     report_push_warnings,
 )
 from cloudless.client.operations.artifacts.image_push import ImagePusher
@@ -121,8 +121,8 @@ def push_folders(client: Client, namespace: str, folders: Iterable[Folder], inve
             folder = replace(folder, missing=True)
         if not (folder.missing and folder.name in inventory.folders):
             with report_step(f"push {folder.path}"):
-                path = None if folder.missing else Path(folder.path)
-                pushed = push_folder(client, namespace, folder.name, path)
+                tree = read_version(client, namespace, folder, inventory)
+                pushed = push_folder_tree(client, namespace, folder.name, tree)
             report_push_warnings(pushed)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 
 
@@ -32,3 +32,8 @@ class Entry:
 
 Index = tuple[Entry, ...]
 """The entries of an artifact. Each directory precedes its contents, and only directories have children."""
+
+
+def strip_irrelevant_owners(index: Index) -> Index:
+    """Reset the owner of each entry that every user can read and execute alike in a read-only mount."""
+    return tuple(replace(entry, user=0, group=0) if entry.mode & 0o555 in (0o444, 0o555) else entry for entry in index)

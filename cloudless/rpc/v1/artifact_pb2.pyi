@@ -633,14 +633,17 @@ class InspectArtifactRequest(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     DIGEST_FIELD_NUMBER: _builtins.int
     HEADS_FIELD_NUMBER: _builtins.int
+    HEAD_BYTES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """Default: "default"."""
     digest: _builtins.str
+    head_bytes: _builtins.int
+    """The maximum size of each message for `heads`. Default: 16. At most 1 MiB is returned. Since 0.12."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     @_builtins.property
     def heads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """The positions of up to 50 blobs. The response has one message with the first 16 bytes of each blob. If empty, the
+        """The positions of up to 50 blobs. The response has one message with the first bytes of each blob. If empty, the
         index is returned.
         """
 
@@ -651,10 +654,11 @@ class InspectArtifactRequest(_message.Message):
         namespace: _builtins.str = ...,
         digest: _builtins.str = ...,
         heads: _abc.Iterable[_builtins.int] | None = ...,
+        head_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "heads", b"heads", "namespace", b"namespace", "read", b"read"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "head_bytes", b"head_bytes", "heads", b"heads", "namespace", b"namespace", "read", b"read"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

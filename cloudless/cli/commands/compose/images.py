@@ -42,8 +42,8 @@ def build(services: tuple[str, ...], arguments: tuple[str, ...], push: bool, **p
     from cloudless.cli.output.formats import show_done
     from cloudless.client.compose.identity.project_name_conflicts import open_project
     from cloudless.client.compose.image_conversion import convert_images
+    from cloudless.client.compose.image_platforms import read_platforms
     from cloudless.client.compose.project_resources import build_images, push_images
-    from cloudless.client.operations.artifacts.image_push import ImagePusher
 
     project, conversion = convert_images(get_project_selection(), services)
     options = [
@@ -52,14 +52,19 @@ def build(services: tuple[str, ...], arguments: tuple[str, ...], push: bool, **p
         *(f"--ssh={value}" for value in params["ssh"]),
         *(f"--build-arg={argument}" for argument in arguments),
     ]
-    images = build_images(conversion.prerequisites.builds.values(), project.variables, TerminalHooks(), options)
-    if not images:
+    builds = conversion.prerequisites.builds.values()
+    if not builds:
         return click.echo("nothing to build: no service has a `build` section", err=True)
     if push:
         with current().client() as client:
             open_project(client, get_project_selection(), project)
-            with clean_up_before_termination(), ImagePusher(client, conversion.namespace) as pusher:
+            platforms = read_platforms(client, conversion.namespace, conversion)
+            images = build_images(platforms.add_to_builds(builds), project.variables, TerminalHooks(), options)
+            with clean_up_before_termination(), platforms.create_pusher(client) as pusher:
+                platforms.check_local(pusher, images)
                 push_images(pusher, images)
+    else:
+        images = build_images(builds, project.variables, TerminalHooks(), options)
     for image in images:
         show_done(current(), "image", image, "built and pushed" if push else "built")
 

@@ -13,22 +13,20 @@ from pathlib import Path
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.project_resources import has_unreadable_files
 from cloudless.client.operations.artifacts.artifact_index import read_folder
+from cloudless.client.operations.artifacts.artifact_inspection import read_heads, read_index
 from cloudless.client.operations.artifacts.artifact_push import list_pushed
-from cloudless.client.transport.rpc_catalog import INSPECT_ARTIFACT
 from cloudless.core.artifacts.file_index import Index
-from cloudless.core.artifacts.index_encoding import Blob, decode_index, digest_of, encode_index, list_blobs
+from cloudless.core.artifacts.index_encoding import Blob, digest_of, encode_index, list_blobs
 from cloudless.core.compose.convert.inputs_and_outputs import Folder
 from cloudless.core.compose.plan.manifests import list_values
 from cloudless.core.model import ArtifactKind
 from cloudless.core.volumes.database_detection import SQLITE_HEADER
 from cloudless.core.volumes.folder_safeguards import predict_deletions
 from cloudless.errors import CloudlessError, MethodNotAllowed
-from cloudless.rpc.v1.artifact_pb2 import InspectArtifactRequest
 
 LISTED_FILES_MAX = 50
 _HEADS_MAX = 50
 _SQLITE_PAGE_BYTES_MIN = 512
-_TIMEOUT_S = 60.0
 
 
 def describe_folder_deletions(deployment: Deployment) -> Iterator[str]:
@@ -66,7 +64,7 @@ def _list_deletions(deployment: Deployment, folder: Folder) -> list[str]:
     local = read_folder(Path(folder.path)).index
     if digest == digest_of(encode_index(local)):
         return []
-    deployed = decode_index(b"".join(_inspect(deployment, digest)))
+    deployed = read_index(deployment.client, deployment.namespace, digest)
     candidates = predict_deletions(deployed, local, lambda path: False)
     databases = _find_sqlite_files(deployment, digest, deployed, set(candidates))
     return [path for path in candidates if path not in databases]
@@ -90,10 +88,5 @@ def _find_sqlite_files(deployment: Deployment, digest: str, index: Index, paths:
     files = sorted(files, key=lambda entry: entry.size_bytes % _SQLITE_PAGE_BYTES_MIN != 0)[:_HEADS_MAX]
     positions = {blob: position for position, blob in enumerate(list_blobs(index))}
     blob_positions = [positions[Blob(entry.sha256, entry.size_bytes)] for entry in files]
-    heads = _inspect(deployment, digest, blob_positions) if blob_positions else []
+    heads = read_heads(deployment.client, deployment.namespace, digest, blob_positions)
     return {entry.path for entry, head in zip(files, heads, strict=True) if head == SQLITE_HEADER}
-
-
-def _inspect(deployment: Deployment, digest: str, heads: list[int] | None = None) -> list[bytes]:
-    request = InspectArtifactRequest(namespace=deployment.namespace, digest=digest, heads=heads)
-    return [part.data for part in deployment.client.stream(INSPECT_ARTIFACT, request, timeout_s=_TIMEOUT_S)]

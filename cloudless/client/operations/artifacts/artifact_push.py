@@ -74,9 +74,12 @@ def push_folder(client: Client, namespace: str, name: str, path: Path | None) ->
     If `path` is a file, the folder contains only that file. If `path` is None, the folder is empty and owned by root.
     Raises CloudlessError.
     """
+    return push_folder_tree(client, namespace, name, read_folder(path))
+
+
+def push_folder_tree(client: Client, namespace: str, name: str, tree: Tree) -> PushedArtifact:
     name = parse_artifact_name(ArtifactKind.FOLDER, namespace, name)
     begin = pb.PushArtifactRequest.Begin(namespace=namespace, kind=ARTIFACT_KIND_FOLDER, name=name)
-    tree = read_folder(path)
     return replace(push_tree(client, begin, tree), left_out=tree.left_out)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 import tempfile
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -62,11 +63,16 @@ def push_image(client: Client, namespace: str, image: str) -> PushedArtifact:
 
 
 class ImagePusher:
-    """Pushes images to one namespace. Consecutive names of the same image share one export from Docker."""
+    """Pushes images to one namespace. Consecutive names of the same image share one export from Docker.
 
-    def __init__(self, client: Client, namespace: str) -> None:
+    `targets` maps normalized image names to the architecture of each node that may run them. The default is all nodes.
+    """
+
+    def __init__(self, client: Client, namespace: str, targets: Mapping[str, Mapping[str, str]] | None = None) -> None:
+        self._targets = targets or {}
+        self._targets_by_id: dict[str, dict[str, str]] = {}
         self._spools: list[Path] = []
-        self._client = client
+        self.client = client
         self._namespace = namespace
         self._export: _Export | None = None
         self._prepared: dict[str, _Export] = {}
@@ -92,7 +98,7 @@ class ImagePusher:
 
         with suppress(CloudlessError):
             name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
-            local = inspect_local_image(name)
+            local = self._inspect(name)
             if (name, local.id) not in self._list_images() and (found := self._find_layers(name, local)) is not None:
                 self._worker = self._worker or BackgroundWorker()
                 self._worker.submit(f"export {image}", lambda: self._prepare_export(local, found))
@@ -107,14 +113,11 @@ class ImagePusher:
         Raises NotFound if the image does not exist, or another CloudlessError.
         """
         name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
-        local = inspect_local_image(name)
+        local = self._inspect(name)
         existing = self._existing_images.get((name, local.id))
         if existing is not None and existing.replicated:
             return to_pushed(existing)
-        if self._export is None or self._export.image_id != local.id:
-            found = self._find_layers(name, local)
-            self._export = self._take_prepared(local, found) or self._export_image(local, found)
-            self._delete_unused_spools(keep=self._export.spool)
+        self._export = self._get_export(name, local)
         if existing is not None and existing.digest != digest_of(encode_index(self._export.tree.index)):
             # The stored layers may be uncompressed. Another digest would start a rollout of an unchanged image.
             self._export = self._export_image(local, None)
@@ -124,11 +127,31 @@ class ImagePusher:
         self._export = self._export_image(local, pb.FindImageLayersResponse())
         return self._upload(begin, self._export)
 
+    def select_architecture(self, image: str) -> str:
+        """Export an image, and return the architecture that `push` would upload. The cluster does not change."""
+        name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
+        return self._get_export(name, self._inspect(name)).image.architecture
+
+    def _inspect(self, name: str) -> LocalImage:
+        local = inspect_local_image(name)
+        self._targets_by_id[local.id] = {**self._targets_by_id.get(local.id, {}), **self._targets.get(name, {})}
+        return local
+
+    def _get_machines(self, image_id: str) -> Mapping[str, str]:
+        return self._targets_by_id.get(image_id) or self._node_architectures
+
+    def _get_export(self, name: str, local: LocalImage) -> _Export:
+        if self._export is None or self._export.image_id != local.id:
+            found = self._find_layers(name, local)
+            self._export = self._take_prepared(local, found) or self._export_image(local, found)
+            self._delete_unused_spools(keep=self._export.spool)
+        return self._export
+
     def _find_layers(self, name: str, image: LocalImage) -> pb.FindImageLayersResponse | None:
         """Return the layers that the cluster has, or None if the coordinator is older than 0.8."""
         request = pb.FindImageLayersRequest(namespace=self._namespace, name=name, diff_ids=image.diff_ids[:LAYERS_MAX])
         with suppress(MethodNotAllowed):
-            return self._client.call(FIND_IMAGE_LAYERS, request)
+            return self.client.call(FIND_IMAGE_LAYERS, request)
         return None
 
     def _prepare_export(self, image: LocalImage, found: pb.FindImageLayersResponse) -> None:
@@ -179,23 +202,22 @@ class ImagePusher:
         if found is not None:
             report_detail("reading the image from Docker")
             try:
-                return export_missing_layers(image, known, spool, self._node_architectures)
+                return export_missing_layers(image, known, spool, self._get_machines(image.id))
             except LayerExportError as error:
                 reason = f" ({error})"
         from cloudless.client.operations.artifacts.docker_save import export_whole_image
 
         report_detail(f"reading the whole image with `docker save`{reason}")
-        return export_whole_image(image.id, known, spool, self._node_architectures)
+        return export_whole_image(image.id, known, spool, self._get_machines(image.id))
 
     def _upload(self, begin: pb.PushArtifactRequest.Begin, export: _Export) -> PushedArtifact:
-        warning = describe_platform_mismatch(export.image.architecture, self._node_architectures)
-        fits_no_node = len(list_incompatible_nodes(export.image.architecture, self._node_architectures)) == len(
-            self._node_architectures
-        )
+        machines = self._get_machines(export.image_id)
+        warning = describe_platform_mismatch(export.image.architecture, machines)
+        fits_no_node = len(list_incompatible_nodes(export.image.architecture, machines)) == len(machines)
         # All platforms of an image can share one ID, so the next push must not be skipped because of that ID.
         begin.image_id = "" if warning and fits_no_node else export.image_id
         begin.preferred_node_id = export.node_id
-        pushed = push_tree(self._client, begin, export.tree)
+        pushed = push_tree(self.client, begin, export.tree)
         return replace(pushed, warning="; ".join(filter(None, (warning, pushed.warning))))
 
     @cached_property
@@ -205,11 +227,11 @@ class ImagePusher:
 
     def _list_images(self) -> dict[tuple[str, str], pb.Artifact]:
         request = pb.ListArtifactsRequest(namespace=self._namespace, kind=ARTIFACT_KIND_IMAGE)
-        return {(image.name, image.image_id): image for image in self._client.call(LIST_ARTIFACTS, request).artifacts}
+        return {(image.name, image.image_id): image for image in self.client.call(LIST_ARTIFACTS, request).artifacts}
 
     @cached_property
     def _node_architectures(self) -> dict[str, str]:
-        return _list_node_architectures(self._client)
+        return _list_node_architectures(self.client)
 
 
 def _has_space_beside_build(image: LocalImage) -> bool:

@@ -124,7 +124,7 @@ class ArtifactHandlers:
             blob = pb.SendArtifactRequest(artifact=ref, blobs=pb.BlobList(positions=[position]))
             async with aclosing(self._transfers.read(sources[0], blob)) as chunks:
                 first_chunk = await anext(chunks, b"")
-            yield pb.ArtifactData(data=first_chunk[:HEAD_BYTES])
+            yield pb.ArtifactData(data=first_chunk[: request.head_bytes or HEAD_BYTES])
 
     async def FetchArtifact(
         self, request: pb.FetchArtifactRequest, context: Any

@@ -115,12 +115,14 @@ class Folder:
     """A local directory or file to push to the cluster as the folder `name`.
 
     If `path` is a file, the folder contains only that file. `missing` is true if `path` does not exist. In that case,
-    an existing folder with this name is kept, or an empty folder is used if the cluster has none.
+    an existing folder with this name is kept, or an empty folder is used if the cluster has none. `is_read_only` is
+    true if the folder is mounted directly, and false if it populates a volume.
     """
 
     name: str
     path: str
     is_file: bool = False
+    is_read_only: bool = False
     missing: bool = False
 
 

@@ -125,11 +125,12 @@ class LocalPaths:
         is_file = kind is PathKind.FILE or (kind is None and was_file)
         name = file_folder_name if is_file else directory_name
         sub_path = basename(root) if is_file else "" if path == root else relpath(path, root)
-        folder = Folder(name=name, path=root, is_file=is_file, missing=kind is None)
+        is_persistent = has_volume or writable_root is not None
+        folder = Folder(name=name, path=root, is_file=is_file, is_read_only=not is_persistent, missing=kind is None)
         return MountSource(
             folder,
             sub_path,
-            is_persistent=has_volume or writable_root is not None,
+            is_persistent=is_persistent,
             is_retained=has_volume and root != writable_root,
         )
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Generic
 
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
+from cloudless.core.compose.convert.jobs.ofelia_labels import list_job_names
 from cloudless.core.compose.names import PART_LENGTH_MAX, to_hashed_name
 from cloudless.core.compose.plan.conversion import convert
 from cloudless.core.compose.plan.manifests import list_anonymous_volume_names, list_values
@@ -109,11 +110,25 @@ def _list_anonymous_volumes(workloads: Sequence[AnyWorkload]) -> set[str]:
 
 def _choose_workloads(deployed: ProjectWorkloads[W], project: Project | None, selection: DownSelection) -> list[W]:
     if selection.services:
-        return list(deployed.select(selection.services).values())
+        return _add_exec_jobs(deployed, list(deployed.select(selection.services).values()))
     if project is None or selection.orphans:
         return [*deployed.services.values(), *deployed.one_offs]
     declared = project.document.get("services", {})
-    return [*(workload for name, workload in deployed.services.items() if name in declared), *deployed.one_offs]
+    jobs = {job for name, service in declared.items() for job in list_job_names(name, service.get("labels") or ())}
+    chosen = [
+        workload
+        for name, workload in deployed.services.items()
+        if name in declared or (name in jobs and workload.record.spec.schedule and workload.record.spec.schedule.cron)
+    ]
+    return [*_add_exec_jobs(deployed, chosen), *deployed.one_offs]
+
+
+def _add_exec_jobs(deployed: ProjectWorkloads[W], chosen: list[W]) -> list[W]:
+    """Add the jobs that run inside the containers of the chosen services. They could never run again."""
+    names = {workload.record.name for workload in chosen}
+    others = (workload for workload in deployed.services.values() if workload.record.name not in names)
+    owners = ((workload, workload.record.spec.container.sidecar_of) for workload in others)
+    return [*chosen, *(workload for workload, owner in owners if owner.exec and owner.workload in names)]
 
 
 def _find_deletable(

@@ -1,5 +1,7 @@
 """What `compose down` removes, and what it leaves."""
 
+import pytest
+
 from cloudless.cli.options import confirmation
 from cloudless.client.transport import rpc_catalog
 from tests.unit.cli.compose.projects import asked, has_written, hold, service, write
@@ -88,3 +90,23 @@ def test_down_v_is_advised_only_for_volumes_that_it_deletes(coordinator):
         assert advised == "kept volume data and its data; run `cloudless compose down -v` to delete it"
         assert lasting.startswith(f"kept volume {FOLDER}:")
         assert "`cloudless volume delete -n shop NAME`" in lasting
+
+
+@pytest.mark.parametrize(("selected", "remaining"), [((), ["app-old"]), (("app",), ["cron-report", "app-old"])])
+def test_jobs_from_labels_are_removed_with_their_services(coordinator, selected, remaining):
+    app = {"image": "x", "labels": {"ofelia.enabled": "true", "ofelia.job-exec.sync.schedule": "@daily"}}
+    write({"app": app, "cron": {"image": "ofelia", "labels": ["ofelia.job-run.report.schedule=@daily"]}})
+    schedule = {"cron": "0 0 * * *"}
+    sync = service("app-sync", schedule=schedule, container={"sidecar_of": {"workload": "app", "exec": True}})
+    others = (service(name, schedule=schedule) for name in ("cron-report", "app-old"))
+    workloads = hold(coordinator, service("app"), sync, *others)
+    assert run(coordinator, "compose", "down", *selected).exit_code == 0
+    assert list(workloads) == remaining
+
+
+def test_up_of_one_service_restores_its_jobs(coordinator, cluster, compose):
+    coordinator.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level="0.9"))
+    labels = ["ofelia.enabled=true", "ofelia.job-exec.sync.schedule=@daily", "ofelia.job-exec.sync.command=date"]
+    write({name: {"image": "x", "labels": labels} for name in ("app", "other")})
+    compose("up", "-d", "app")
+    assert {name for _, name in cluster.workloads} == {"app", "app-sync"}

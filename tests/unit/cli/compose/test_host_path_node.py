@@ -34,7 +34,7 @@ def test_a_new_project_gets_the_largest_node_that_can_run_it(compose, cluster, c
     unusable = (
         build_node("offline", 9_000, phase="OFFLINE"),
         build_node("without-docker", 9_000, executors=("process",)),
-        build_node("tainted", 9_000, taints=[{"key": "gpu"}]),
+        build_node("tainted", 9_000, taints=[{"key": "gpu", "effect": "TAINT_EFFECT_NO_SCHEDULE"}]),
     )
     set_nodes(coordinator, build_node("n1", 1_000), build_node("n2", 2_000), *unusable)
     assert "/srv/assets is not uploaded and must exist on node n2" in compose("up", "-d").stderr

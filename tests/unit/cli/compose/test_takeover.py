@@ -161,8 +161,8 @@ def test_a_folder_that_only_docker_may_read_is_taken_over_and_then_left_alone(co
     def import_volume(client, namespace, claim, archive, node_id, say):
         hold(coordinator, volumes=[claim])
 
-    def push_folder(client, namespace, name, path):
-        pushed.append(path)
+    def push_folder(client, namespace, name, tree):
+        pushed.append(tree.paths)
         return PushedArtifact(kind=None, namespace=namespace, name=name, digest="")
 
     pushed, access = [], os.access
@@ -171,9 +171,9 @@ def test_a_folder_that_only_docker_may_read_is_taken_over_and_then_left_alone(co
     write({"db": {"image": "x", "volumes": ["./pg:/pg"]}, "web": {"image": "x"}})
     monkeypatch.setattr(os, "access", lambda path, *rest: not str(path).endswith("/closed") and access(path, *rest))
     monkeypatch.setattr(docker_takeover, "import_volume", import_volume)
-    monkeypatch.setattr(project_resources, "push_folder", push_folder)
+    monkeypatch.setattr(project_resources, "push_folder_tree", push_folder)
     assert f"volumes to take over: {folder}/pg" in run(coordinator, *UP, "--take-over").stderr
-    assert pushed == [None]
+    assert pushed == [{}]
 
 
 def test_nothing_is_stopped_for_a_service_that_no_node_can_run(coordinator, orders):

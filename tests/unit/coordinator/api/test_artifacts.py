@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 import os
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
 
@@ -14,8 +15,10 @@ from cloudless.adapters.grpc.server import GrpcServer
 from cloudless.agent.api.artifacts import SERVICE, AgentArtifacts
 from cloudless.agent.coordinators.artifacts import ArtifactFetcher
 from cloudless.agent.state.artifacts import ArtifactStore
+from cloudless.client.compose.folder_versions import read_version
 from cloudless.client.operations.artifacts.artifact_index import read_folder
-from cloudless.client.operations.artifacts.artifact_push import list_pushed, push_folder, push_tree
+from cloudless.client.operations.artifacts.artifact_inspection import read_architecture
+from cloudless.client.operations.artifacts.artifact_push import list_pushed, push_folder, push_folder_tree, push_tree
 from cloudless.client.progress import reporting_to
 from cloudless.client.transport.sync_client import Client
 from cloudless.coordinator.api.grpc_services import SERVICES
@@ -23,6 +26,8 @@ from cloudless.coordinator.api.storage.artifact_pushes import ArtifactPushHandle
 from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfers
 from cloudless.coordinator.api.storage.artifacts import ArtifactHandlers
 from cloudless.core import keys
+from cloudless.core.compose.convert.inputs_and_outputs import Folder
+from cloudless.core.compose.plan.inventory import Inventory
 from cloudless.core.model import ClusterRecord, TaskDesired, Volume
 from cloudless.errors import Conflict, ExecutorUnavailable, Unavailable
 from cloudless.rpc.v1 import artifact_pb2 as pb
@@ -175,3 +180,38 @@ async def test_the_same_image_under_a_new_id_is_unchanged_and_known_by_that(tmp_
             begin = pb.PushArtifactRequest.Begin(kind=ARTIFACT_KIND_IMAGE, name="web", image_id=image_id)
             pushed = await asyncio.to_thread(push_tree, made.client, begin, read_folder(None))
         assert (pushed.changed, pushed.image_id) == (False, "second")
+
+
+@pytest.mark.parametrize(
+    ("mode", "is_read_only", "text", "is_changed"),
+    [
+        (0o644, True, "old", False),
+        (0o755, True, "old", False),
+        (0o644, True, "new", True),
+        (0o640, True, "old", True),
+        (0o744, True, "old", True),
+        (0o644, False, "old", True),
+    ],
+)
+async def test_another_owner_is_a_change_only_if_it_affects_access(tmp_path, mode, is_read_only, text, is_changed):
+    (path := tmp_path / "init.sql").write_text("old")
+    path.chmod(mode)
+    tree = read_folder(path)
+    foreign = replace(tree, index=tuple(replace(entry, user=entry.user + 1) for entry in tree.index))
+    async with serving(tmp_path, n1=0) as made:
+        push = partial(asyncio.to_thread, push_folder_tree, made.client, "default", "site")
+        inventory = Inventory(folder_digests={"site": ((await push(foreign)).digest,)})
+        path.write_text(text)
+        folder = Folder(name="site", path=str(path), is_read_only=is_read_only)
+        version = await asyncio.to_thread(read_version, made.client, "default", folder, inventory)
+        assert (await push(version)).changed is is_changed
+
+
+async def test_the_architecture_of_a_stored_image_is_read_from_its_configuration(tmp_path):
+    (image := tmp_path / "image").mkdir()
+    (image / "manifest.json").write_text('[{"Config": "config", "Layers": []}]')
+    (image / "config").write_text('{"rootfs": {}, "architecture": "arm64"}')
+    async with serving(tmp_path, n1=0) as made:
+        read = partial(asyncio.to_thread, read_architecture, made.client, "default")
+        assert await read((await made.push(image)).digest) == "arm64"
+        assert await read("0" * 64) == ""

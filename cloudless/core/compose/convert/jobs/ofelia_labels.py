@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -75,6 +75,16 @@ def read_jobs(services: list[ComposeSetting], facts: DeploymentFacts) -> tuple[l
     return jobs, [service for service in services if service not in schedulers]
 
 
+def list_job_names(service: str, labels: Iterable[str]) -> set[str]:
+    """Return the names that the jobs in a service's labels have if they are converted."""
+    keys = (label.removeprefix("ofelia.").rpartition(".")[0] for label in labels if label.startswith("ofelia.job-"))
+    return {_build_job_name(service, key) for key in keys}
+
+
+def _build_job_name(service: str, key: str) -> str:
+    return to_object_name(f"{service}-{key.partition('.')[2]}")
+
+
 def _is_scheduler(service: ComposeSetting) -> bool:
     return bool(_IMAGE.fullmatch(service.value.get("image", "")))
 
@@ -122,7 +132,6 @@ def _require_no_external_scheduler(jobs: list[OfeliaJob], facts: DeploymentFacts
 
 
 def _read_job(service: ComposeSetting, key: str, labels: Options, time_zone: str) -> OfeliaJob:
-    name = key.partition(".")[2]
     values = {option: str(label.value) for option, label in labels.items()}
     _require_supported(service, key, values)
     try:
@@ -130,7 +139,7 @@ def _read_job(service: ComposeSetting, key: str, labels: Options, time_zone: str
     except (ValueError, RecursionError) as error:
         raise UserError(f"the command or environment of {key} is malformed ({error})") from error
     return OfeliaJob(
-        name=to_object_name(f"{service.key}-{name}"),
+        name=_build_job_name(service.key, key),
         owner=service.key,
         image=values.get("image", ""),
         schedule={
