@@ -49,7 +49,7 @@ def find_sidecar_conflict(view: View, record: WorkloadRecord) -> str:
 
 
 def fits_in_place(request: PlacementRequest, old: Task, capacity: FreeCapacity) -> bool:
-    """Return whether stopping a task would make room for its replacement."""
+    """Return whether stopping a task would free enough capacity for its replacement."""
     node = capacity.nodes.get(old.desired.node_id)
     return (
         node is not None

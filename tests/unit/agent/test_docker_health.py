@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
+from types import SimpleNamespace
 from unittest import mock
 
 from cloudless.agent.tasks import container_checks, docker_health
@@ -42,6 +43,7 @@ class Host:
     port_open: bool = True
     changes: int = 0
     health: DockerHealth | None = None
+    probes: SimpleNamespace = field(default_factory=SimpleNamespace)
 
     def is_failing(self):
         return self.failing
@@ -115,6 +117,7 @@ async def test_a_stopped_engine_is_reported_after_a_delay_but_its_dead_task_is_u
         assert host.conditions == [("runtime-down", "Docker is not running")]
         await asyncio.sleep(600)
         assert host.changes == 1
+        assert host.probes.is_docker_failing
         host.failing = False
         await asyncio.sleep(1)
         assert (host.conditions, host.changes, host.task.ready) == ([], 2, False)

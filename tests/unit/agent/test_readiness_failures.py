@@ -8,7 +8,7 @@ from cloudless.agent.tasks import port_checks
 from cloudless.core.model import ExecutorKind, Port
 from cloudless.core.tasks.state_machine import observe
 from cloudless.core.tasks.state_machine_types import LocalTask
-from tests.harness.fake_executor import FakeMachine
+from tests.harness.fake_executor import FakeExecutor, FakeMachine
 from tests.unit.agent.test_probes import build_task, exec_probe, listen, living, tcp_probe
 from tests.waiting import until
 
@@ -40,6 +40,17 @@ async def test_a_restart_clears_the_failure_and_a_freeze_does_not_count(tmp_path
             await until(lambda: world.task().attempt == 2 and world.runs())
             await wait_for_checks(world, 4)
             assert not world.task().readiness_failure
+
+
+async def test_a_docker_outage_does_not_count(tmp_path, monkeypatch):
+    monkeypatch.setattr(FakeExecutor, "name", "docker")
+    async with living(tmp_path, FakeMachine()) as world:
+        world.runner.probes.is_docker_failing = True
+        world.runner.assign(build_task(executor=ExecutorKind.DOCKER, ports=PORTS, readiness_probe=tcp_probe()))
+        await wait_for_checks(world, 5)
+        assert not world.task().readiness_failure
+        world.runner.probes.is_docker_failing = False
+        await until(lambda: world.task().readiness_failure)
 
 
 @pytest.mark.parametrize("probe", [tcp_probe(), exec_probe("exit", "0", failure_threshold=1)])

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
+from cloudless.core.manifest.probes import THRESHOLD_MAX
 from cloudless.core.model import WorkloadMode, WorkloadSpec
 
 _ORDER_FIELDS = frozenset({"strategy", "maxSurge", "maxUnavailable", "minAvailable", "preferStartFirst"})
@@ -22,7 +23,9 @@ def add_routed_defaults(draft: ManifestDraft, spec: WorkloadSpec, drafts: Iterab
         draft.put("rollout.preferStartFirst", True)
     # A sidecar may be the one that listens on the routed port, and it may wait until this service is ready.
     if "readinessProbe" not in explicit and not any(_joins_network(other, draft) for other in drafts):
-        probe = draft.spec.get("readinessProbe") or {"tcp": {"port": ports[0]}, "preferImage": True}
+        # An older agent keeps checking a ready task. The threshold prevents it from withdrawing a busy one.
+        port_check = {"tcp": {"port": ports[0]}, "preferImage": True, "failureThreshold": THRESHOLD_MAX}
+        probe = draft.spec.get("readinessProbe") or port_check
         draft.put("readinessProbe", {**probe, "requiredPorts": ports})
 
 

@@ -166,3 +166,14 @@ async def test_what_is_new_in_a_report_is_stored_once_every_coordinator_knows_it
         seen = cluster.replica.machine.tasks["t1"].observed
         assert seen is not None
         assert (seen.retries, seen.gpus) == stored
+
+
+@pytest.mark.parametrize(("level", "stored"), [("0.11", ""), ("0.12", "nothing listens")])
+@virtually
+async def test_a_readiness_failure_is_stored_only_from_its_feature_level(level: str, stored: str) -> None:
+    async with reporting() as (cluster, writer, done):
+        await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
+        await cluster.replica.linearize(timeout_s=5)
+        writer.enqueue(replace(report("t1", 1), readiness_failure="nothing listens"))
+        await eventually(lambda: ("t1", 1) in done)
+        assert cluster.replica.machine.tasks["t1"].observed.readiness_failure == stored

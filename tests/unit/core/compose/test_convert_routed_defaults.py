@@ -2,11 +2,13 @@
 
 import pytest
 
+from cloudless.core.manifest import parse_manifest
+from cloudless.core.scheduling.required_features import needed_features
 from tests.unit.core.compose.converting import Converted
 
 LABELS = "labels: {traefik.http.routers.web.rule: Host(`example.com`)}"
 INGRESS = "ingress: [{host: example.com}]"
-PORT_CHECK = {"tcp": {"port": "tcp-80"}, "preferImage": True, "requiredPorts": ["tcp-80"]}
+PORT_CHECK = {"tcp": {"port": "tcp-80"}, "preferImage": True, "failureThreshold": 100, "requiredPorts": ["tcp-80"]}
 
 
 def convert(folder, settings, others="", safe_releases=True):
@@ -43,3 +45,10 @@ def test_nothing_is_added_without_safe_releases(tmp_path):
 
 def test_a_port_that_a_sidecar_may_serve_is_not_checked(tmp_path):
     assert convert(tmp_path, LABELS, "app: {image: app, network_mode: 'service:web'}") == (True, None)
+
+
+def test_the_defaults_require_no_newer_agent(tmp_path):
+    text = f"services: {{web: {{image: web, expose: [80], {LABELS}}}}}"
+    manifests = (Converted(tmp_path, text, safe_releases=safe).conversion.manifests["web"] for safe in (False, True))
+    before, after = (needed_features(parse_manifest(manifest).spec) for manifest in manifests)
+    assert before == after

@@ -166,7 +166,7 @@ def test_a_stop_first_update_is_predicted_and_reported(spec, reason):
     assert (site.versions(), site.plan().waiting) == ({"v2": 1}, ())
 
 
-def test_the_old_task_stays_if_stopping_it_would_not_make_room():
+def test_the_old_task_stays_if_stopping_it_would_not_free_enough_capacity():
     site = Site(requests=MOST_OF_A_NODE)
     site.cluster.update_workload(requests=CAPACITY + CAPACITY)
     assert site.go_on().unplaced
