@@ -371,7 +371,7 @@ class Components:
             RunScheduleController(replica, clock),
             self.standbys,
             FenceUpdater(replica, clock),
-            ComposeProjectController(replica, clock),
+            ComposeProjectController(replica, clock, ids),
             ProtectionController(replica, clock, recorder.record),
             VolumeMover(replica, self.transfers, clock),
             ArtifactKeeper(replica, self.artifact_transfers, clock),

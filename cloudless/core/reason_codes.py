@@ -24,6 +24,8 @@ class ReasonCode(StrEnum):
     """Marks a task message that warns that another task writes to the data directory of a database."""
     WAITING_FOR_WRITER = "to stop because it is"
     """Marks the message of a task that cannot start until another task on its node has stopped using a volume."""
+    AWAITING_WORKLOAD = "are waiting until workload"
+    """Marks the message about an unmet start condition. The name of the dependency follows the marker."""
     OUTDATED_VALUES = "--new-values"
     """Marks an apply warning about tasks that use outdated versions of secrets or configs."""
     PORT_RESERVED = "is reserved by cloudless"

@@ -41,6 +41,7 @@ from cloudless.client.compose.project_resources import (
     store_values,
     warn_about_unavailable_images,
 )
+from cloudless.client.compose.releases.history import list_reverted_images, read_history
 from cloudless.client.compose.service_lifecycle import describe_offline_nodes
 from cloudless.client.compose.stopwatch import Stopwatch
 from cloudless.client.transport.pagination import pages
@@ -48,6 +49,7 @@ from cloudless.client.transport.rpc_catalog import LIST_NODES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.bind_mounts import BindMounts
 from cloudless.core.compose.convert.inputs_and_outputs import Build, Conversion
+from cloudless.core.compose.convert.safe_releases import suggest_safe_releases
 from cloudless.core.compose.plan.conversion import convert, require_accepted, select_services
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.inventory import list_missing_external_values, strip_missing_references
@@ -78,7 +80,8 @@ class ServiceSelection:
     An empty `services` selects all services. `build` is True to build all images, False to build no images, or None to
     build only the missing images. `pull` is the value of `up --pull`. `bind_mounts` is True to mount local paths from
     this node, False to copy them, or None to keep the project's choice. `with_exec_jobs` also selects the jobs that
-    run inside the containers of the selected services.
+    run inside the containers of the selected services. With `rebuild_reverted`, an image that the cluster has rolled
+    back counts as missing, because `up` would otherwise succeed with the old code.
     """
 
     services: Sequence[str] = ()
@@ -87,6 +90,7 @@ class ServiceSelection:
     build: bool | None = None
     pull: str = "policy"
     bind_mounts: bool | None = None
+    rebuild_reverted: bool = True
     scale: Mapping[str, int] = field(default_factory=dict)
 
 
@@ -136,6 +140,10 @@ class Deployment:
             feature_level=fetch_feature_level(client),
         )
         local = replace(local, networks=fetch_network_facts(client, self.project, local))
+        history = read_history(client, self.namespace, local.feature_level or "")
+        local = replace(local, safe_releases=history.safe_releases)
+        self.safe_releases_note = suggest_safe_releases(self.project, local)
+        self._reverted = list_reverted_images(history) if selection.rebuild_reverted else set()
         self._nodes = nodes
         self.own_node, is_certain = find_local_node(nodes)
         facts = conversion_inputs.add_nodes(local, self.project, self.deployed, nodes, self.own_node)
@@ -291,6 +299,8 @@ class Deployment:
     def _needs_build(self, build: Build) -> bool:
         if self.selection.build is False:
             return not self.inventory.has_image(build.image)
+        if build.service in self._reverted:
+            return True
         return self.selection.build or build.always or not self.inventory.is_image_stored(build.image)
 
     def _convert_with_images(self, unbuilt: Sequence[str]) -> None:

@@ -8,7 +8,7 @@ service. A failed service is reported immediately, and the wait continues for th
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from cloudless.client.compose.crash_watch import CRASHES_MIN, GRACE_PERIOD_S, CrashWatch
 from cloudless.client.compose.deployed_project import DeployedProject, list_tasks
@@ -34,6 +34,7 @@ from cloudless.core.compose.plan.project_workloads import has_pending_start, is_
 from cloudless.core.compose.plan.steps import RestartReason, StartupPlan
 from cloudless.core.compose.project import Project
 from cloudless.core.model import StartCondition
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.errors import RolloutFailed, WaitTimeout
 from cloudless.rpc.v1.objects_pb2 import START_CONDITION_COMPLETED, START_CONDITION_STARTED, StartAfter
 from cloudless.rpc.v1.workload_pb2 import GetRolloutResponse, Workload
@@ -80,15 +81,28 @@ def report_reruns(services: Iterable[str]) -> None:
         report(f"{service} has exited; starting it again")
 
 
-def run_services(client: Client, observed: ObservedProject, plan: StartupPlan, timeout_s: float) -> None:
+def run_services(
+    client: Client,
+    observed: ObservedProject,
+    plan: StartupPlan,
+    timeout_s: float,
+    should_stop: Callable[[], bool] = lambda: False,
+    shown_output: set[str] | None = None,
+) -> None:
     """Start the stopped services of a plan, and wait until every awaited service is running or has completed.
 
+    The wait ends early if `should_stop` returns true. `shown_output` collects the workloads whose output was printed.
     Raises RolloutFailed or WaitTimeout.
     """
     services = {service: workload for service, workload in observed.services.items() if service in plan.awaited}
-    tracker = _StartupTracker(client, services, plan.starts, timeout_s)
+    tracker = _StartupTracker(client, services, plan.starts, timeout_s, set() if shown_output is None else shown_output)
     try:
-        wait_for(tracker.poll, timeout_s, "running", lambda: tracker.watch.blocked_s)
+        wait_for(
+            lambda: (True, None, "") if should_stop() else tracker.poll(),
+            timeout_s,
+            "running",
+            lambda: tracker.watch.blocked_s,
+        )
     except WaitTimeout as error:
         tracker.accept_stopping()
         if pending := tracker.list_pending():
@@ -106,7 +120,12 @@ class _StartupTracker:
     """Track the startup progress of services, keyed by workload name."""
 
     def __init__(
-        self, client: Client, services: Mapping[str, ObservedWorkload], starts: Collection[str], timeout_s: float
+        self,
+        client: Client,
+        services: Mapping[str, ObservedWorkload],
+        starts: Collection[str],
+        timeout_s: float,
+        shown_output: set[str],
     ) -> None:
         self._client = client
         self._starts = starts
@@ -125,7 +144,8 @@ class _StartupTracker:
         self._responses: dict[str, GetRolloutResponse] = {}
         self._waiting: set[str] = set()
         self._stopping: set[str] = set()
-        self._output_reported: set[str] = set()
+        self._interrupted: set[str] = set()
+        self._output_reported = shown_output
         self._jobs = {
             dependency.workload
             for workload in services.values()
@@ -181,10 +201,11 @@ class _StartupTracker:
         workload, is_first_poll = response.workload, name not in self._seen
         self._seen[name] = workload
         self._responses[name] = response
+        self._report_interruption(name, response)
         self.crashing.pop(name, None)
         self._waiting.discard(name)
         self._stopping.discard(name)
-        unmet = [dependency for dependency in workload.record.spec.after if not self._is_met(dependency)]
+        unmet = [dependency for dependency in workload.record.spec.after if not self._is_met(dependency, response)]
         if is_stopped(workload) and not has_pending_start(workload) and self.service_of[name] not in self._starts:
             self.failed[name] = f"workload {self.namespace}/{name} was stopped by another command"
             return ""
@@ -219,6 +240,12 @@ class _StartupTracker:
             return self._describe_dependencies(unmet)
         return missing
 
+    def _report_interruption(self, name: str, response: GetRolloutResponse) -> None:
+        line = next(filter(ReasonCode.STOPS_FIRST.matches, response.waiting), "")
+        if line and name not in self._interrupted:
+            self._interrupted.add(name)
+            report(f"{self.service_of[name]}: {line}")
+
     def _has_failed_step(self, workload: Workload) -> bool:
         """Return whether a pre-deploy step has failed the awaited rollout, which may have been rolled back since."""
         if not workload.summary.HasField("runs"):
@@ -250,6 +277,8 @@ class _StartupTracker:
         goal = self._goals.setdefault(record.name, current)
         if summary.failed and goal == current and to_observed_workload(response.workload).has_exited:
             raise RolloutFailed(f"the task of workload {goal.qualified_name} has exited and will not be restarted")
+        if response.readiness_failure and not self._are_others_starting(record.name):
+            raise RolloutFailed(f"workload {goal.qualified_name} is not ready: {response.readiness_failure}")
         if response.crashing and self._may_recover(record.name):
             return self._record_crashes(record.name, response.crashing)
         is_done, missing = check_rollout(response, goal)
@@ -267,6 +296,10 @@ class _StartupTracker:
         if summary.updated < min(summary.active, summary.desired):  # The ready tasks may run the old version.
             counts = f"{summary.updated} of {summary.desired} updated"
         return "; ".join(response.hindrances) or _describe_monitoring(response) or counts
+
+    def _are_others_starting(self, name: str) -> bool:
+        others = set(self.list_pending()) - {name, *self._waiting, *self.crashing}
+        return any(other not in self._responses or not self._responses[other].readiness_failure for other in others)
 
     def _record_crashes(self, name: str, last_crash: str) -> str:
         if name not in self._output_reported:
@@ -290,10 +323,14 @@ class _StartupTracker:
         jobs = {dependency.workload for dependency in after if dependency.condition == START_CONDITION_COMPLETED}
         return jobs.union(*map(self._list_jobs_before, jobs))
 
-    def _is_met(self, dependency: StartAfter) -> bool:
+    def _is_met(self, dependency: StartAfter, response: GetRolloutResponse) -> bool:
         name = dependency.workload
         if name not in self.service_of or name in self._done or name in self._stopping:
             return True
+        marker = f"{ReasonCode.AWAITING_WORKLOAD} {name} "
+        is_awaited = has_pending_start(response.workload) or any(marker in line for line in response.hindrances)
+        if name in self.failed and is_awaited:  # The dependency has failed without ever starting.
+            return False
         has_started = name in self.failed or (name in self._seen and self._seen[name].summary.running > 0)
         return has_started and dependency.condition == START_CONDITION_STARTED
 

@@ -29,6 +29,7 @@ from cloudless.client.compose.placement.mount_choice import offer_bind_mounts
 from cloudless.client.compose.project_apply import apply_then_restart, apply_with_startup
 from cloudless.client.compose.project_resources import Values, push_folders, read_values
 from cloudless.client.compose.releases.history import list_releases, suggest_rollback
+from cloudless.client.compose.releases.release_wait import ReleaseWait
 from cloudless.client.compose.safeguards.anonymous_volumes import confirm_renewal, renew_volumes
 from cloudless.client.compose.safeguards.common_ports import check_deployment
 from cloudless.client.compose.safeguards.deployment_confirmation import review_deployment
@@ -50,6 +51,7 @@ from cloudless.core.compose.plan.up import (
 from cloudless.core.compose.plan.write_conflicts import (
     require_no_write_conflict,
 )
+from cloudless.core.model.release import SAFE_RELEASES_LEVEL
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.errors import RolloutFailed, StoreTimeout, TooLarge, Unavailable
 from cloudless.rpc.v1.workload_pb2 import ApplyResult
@@ -94,6 +96,8 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
     if not options.assume_yes:
         offer_bind_mounts(deployment)
     report_conversion_notes(deployment.conversion)
+    if deployment.safe_releases_note:
+        report(f"note: {deployment.safe_releases_note}")
     warn_about_pull_policies(deployment)
     values = read_values(deployment.conversion.prerequisites)
     desired = _build_desired(deployment, options)
@@ -166,6 +170,10 @@ def apply_and_start(
     else:
         current, plan = read_observed_project(client, namespace), replace(plan, starts=())
     deployment.is_submitted = not plan.starts
+    wait = ReleaseWait(client, namespace, deployment.release, timeout_s)
+    if deployment.supports(SAFE_RELEASES_LEVEL) and wait.is_monitored():
+        wait.run(current, plan)
+        return results
     with suggest_rollback(client, namespace):
         run_services(client, current, plan, timeout_s)
     return results

@@ -25,7 +25,7 @@ from cloudless.coordinator.api.state_access import (
     with_puts,
 )
 from cloudless.coordinator.api.storage.data_loss_warnings import find_scale_warnings, find_spec_warnings
-from cloudless.coordinator.api.workload_admission import authorize_updates, build_transaction, pair_records
+from cloudless.coordinator.api.workload_admission import authorize_updates
 from cloudless.coordinator.api.workload_cache import WorkloadMessageCache, to_workload
 from cloudless.coordinator.identity.caller import current_actor, is_viewer, may_see
 from cloudless.coordinator.problems.messages import to_messages
@@ -63,6 +63,7 @@ from cloudless.core.validation_errors import ValidationErrors
 from cloudless.core.volumes.claims import belongs_to_workload, list_stored_volumes
 from cloudless.core.volumes.multi_writer_warnings import find_writer_warnings
 from cloudless.core.volumes.protection_declarations import declares_protection
+from cloudless.core.workload_transactions import build_transaction, pair_records
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
 from cloudless.rpc.preserialized_response import PackedResponse
 from cloudless.rpc.v1 import workload_pb2 as pb
@@ -264,8 +265,8 @@ class WorkloadHandlers:
         if projects and stores_releases(view) and not request.dry_run:
             from cloudless.coordinator.api.releases.deployments import add_releases
 
-            is_up = request.HasField("compose")
-            change, release = add_releases(self._access, view, change, projects, updates, is_up=is_up)
+            is_up, applied = request.HasField("compose"), {manifest.name for manifest in manifests}
+            change, release = add_releases(self._access, view, change, projects, updates, is_up=is_up, applied=applied)
         by_name = {(after.namespace, after.name): (before, after) for before, after in pairs}
         return WriteDecision(change if change.keys() else None, {"results": results, **release}), by_name
 

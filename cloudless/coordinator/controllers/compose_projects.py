@@ -1,4 +1,4 @@
-"""Start the pending services of Compose projects, and store the status of each project's newest release.
+"""Start the pending services of Compose projects, store the status of their releases, and roll back failed releases.
 
 The planners in `core.compose.releases` are imported only when there is work.
 """
@@ -13,11 +13,12 @@ from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
 from cloudless.core.keys import Kind
-from cloudless.core.model import ComposeProjectRecord, Record, ReleaseStatus, WorkloadRecord
+from cloudless.core.model import AutoRollbackState, ComposeProjectRecord, Record, ReleaseStatus, WorkloadRecord
 from cloudless.core.plan import Change
 from cloudless.core.state import Applied, Workload
 from cloudless.core.state.releases import list_projects, stores_releases
-from cloudless.ports import Clock
+from cloudless.errors import UserError
+from cloudless.ports import Clock, IdGenerator
 
 ACTIVE_PERIOD_S = 1.0
 """The polling interval during a deployment. Readiness depends on timers, so state changes alone are not enough."""
@@ -28,7 +29,9 @@ IDLE_PERIOD_S = 10.0
 
 
 class ComposeProjectController:
-    def __init__(self, replica: Replica, clock: Clock) -> None:
+    def __init__(self, replica: Replica, clock: Clock, ids: IdGenerator) -> None:
+        self._ids = ids
+        self._is_monitoring = False
         self._replica = replica
         self._clock = clock
         self._changed = asyncio.Event()
@@ -42,10 +45,17 @@ class ComposeProjectController:
                     changed_at_s = self._clock.monotonic_s()
                 self._changed.clear()
                 pending, projects = self._list_pending(), self._list_unsettled()
+                self._is_monitoring = any(project.releases[-1].is_monitored for project in projects)
                 await commit_changes(committer, self._replica, self._plan(pending, projects))
                 is_deploying = any(project.releases[-1].status is ReleaseStatus.DEPLOYING for project in projects)
                 is_active = (pending or is_deploying) and self._clock.monotonic_s() - changed_at_s < ACTIVE_DURATION_S
-                period_s = ACTIVE_PERIOD_S if is_active else IDLE_PERIOD_S if pending or projects else None
+                period_s = (
+                    ACTIVE_PERIOD_S
+                    if is_active or self._is_monitoring
+                    else IDLE_PERIOD_S
+                    if pending or projects
+                    else None
+                )
                 await wait_for_event(self._changed, period_s)
         finally:
             stop_listening()
@@ -63,16 +73,39 @@ class ComposeProjectController:
         if not pending and not projects:
             return []
         from cloudless.core.compose.releases.startup import plan_pending_start
-        from cloudless.core.compose.releases.status import plan_status_update
 
         view, now_ms = self._replica.machine, self._clock.wall_ms()
         starts = (plan_pending_start(view, workload, now_ms) for workload in pending)
-        statuses = (plan_status_update(view, project, now_ms) for project in projects)
+        statuses = (self._plan_release(project, now_ms) for project in projects)
         return [change for change in (*starts, *statuses) if change is not None]
 
+    def _plan_release(self, project: ComposeProjectRecord, now_ms: int) -> Change | None:
+        from cloudless.coordinator.state.release_transactions import build_rollback, merge
+        from cloudless.core.compose.releases.auto_rollback.planner import enter_state, plan_auto_rollback
+        from cloudless.core.compose.releases.status import evaluate_release, plan_status_update
+
+        view, namespace, newest = self._replica.machine, project.namespace, project.releases[-1]
+        if not newest.is_monitored:
+            return plan_status_update(view, project, evaluate_release(view, namespace, newest, now_ms))
+        decision = plan_auto_rollback(view, project, now_ms, self._ids.new)
+        if decision.plan is None:
+            return plan_status_update(view, project, decision.summary)
+        try:
+            change = build_rollback(None, view, namespace, decision.plan, lambda other: other == namespace)
+        except UserError as error:
+            blocked = enter_state(decision.summary, AutoRollbackState.BLOCKED, [error.message])
+            return plan_status_update(view, project, blocked)
+        return merge(change, Change(preconditions=decision.preconditions))
+
     def _on_applied(self, applied: Applied) -> None:
-        if Kind.PROJECT in applied.kinds or (
-            Kind.WORKLOAD in applied.kinds and any(_is_pending(transition.after) for transition in applied.transitions)
+        # `compose up` waits for the decision about its release, which must therefore follow the last rollout promptly.
+        if (
+            Kind.PROJECT in applied.kinds
+            or (self._is_monitoring and Kind.ROLLOUT in applied.kinds)
+            or (
+                Kind.WORKLOAD in applied.kinds
+                and any(_is_pending(transition.after) for transition in applied.transitions)
+            )
         ):
             self._changed.set()
 

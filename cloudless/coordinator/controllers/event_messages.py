@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from cloudless.core import keys
 from cloudless.core.model import (
     AutopilotStatus,
+    ComposeProjectRecord,
     CoordinatorRecord,
     Desired,
     JoinRecord,
@@ -26,6 +27,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.model.node_condition import SHUTTING_DOWN
 from cloudless.core.state import Task, Transition
+from cloudless.core.state.releases import find_rolled_back
 from cloudless.core.volumes.restore_state import find_restore
 from cloudless.core.volumes.volume_lookup import find_move
 
@@ -101,6 +103,8 @@ def describe_transition(transition: Transition) -> Iterator[EventMessage]:
                 yield "MembersChanged", "cluster", status.doing, Severity.INFO
         case before, RolloutRecord() as rollout:
             yield from _describe_rollout(before if isinstance(before, RolloutRecord) else None, rollout)
+        case ComposeProjectRecord() as earlier, ComposeProjectRecord() as project:
+            yield from _describe_release_rollback(earlier, project)
         case None, TaskDesired() as task:
             yield "TaskCreated", f"task/{task.id}", f"on {task.node_id}: {task.reason}", Severity.INFO
         case TaskDesired(desired=Desired.RUNNING), TaskDesired(desired=Desired.STOPPED) as task:
@@ -132,6 +136,12 @@ def _describe_conditions(
         if (condition.kind, condition.warning) not in known:
             severity = Severity.WARNING if condition.warning or condition.kind == SHUTTING_DOWN else Severity.ERROR
             yield "NodeConditionReported", subject, f"{condition.kind}: {condition.message}", severity
+
+
+def _describe_release_rollback(before: ComposeProjectRecord, after: ComposeProjectRecord) -> Iterator[EventMessage]:
+    if (failed := find_rolled_back(after)) and not find_rolled_back(before):
+        message = f"release {failed.number} was rolled back to release {after.releases[-1].restored_number}"
+        yield "ReleaseRolledBack", f"namespace/{after.namespace}", f"{message}: {failed.reason}", Severity.WARNING
 
 
 def _describe_failed_switch(before: VolumeRecord, after: VolumeRecord) -> Iterator[EventMessage]:

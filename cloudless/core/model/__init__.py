@@ -59,7 +59,10 @@ from cloudless.core.model.placement import (
 from cloudless.core.model.port import Port, PortProtocol
 from cloudless.core.model.probe import Probe, ProbeKind
 from cloudless.core.model.release import (
+    AutoRollback,
+    AutoRollbackState,
     ComposeProjectRecord,
+    ProtectedService,
     ReleaseKind,
     ReleaseRecord,
     ReleaseStatus,
@@ -216,6 +219,8 @@ __all__ = [
     "AuthorityPhase",
     "AuthorityPurpose",
     "AuthorityRecord",
+    "AutoRollback",
+    "AutoRollbackState",
     "AutopilotRecord",
     "AutopilotStatus",
     "AutopilotWait",
@@ -281,6 +286,7 @@ __all__ = [
     "PrefetchStatus",
     "Probe",
     "ProbeKind",
+    "ProtectedService",
     "PublishedConsole",
     "Reachability",
     "Reconcile",

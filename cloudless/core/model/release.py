@@ -12,6 +12,8 @@ from enum import Enum
 from cloudless.core.model.unknown_fields import Evolving
 from cloudless.core.model.workload import WorkloadRecord
 
+SAFE_RELEASES_LEVEL = "0.12"
+
 
 class ReleaseKind(Enum):
     """The reason why a release was created.
@@ -41,6 +43,52 @@ class ReleaseStatus(Enum):
     INTERRUPTED = "INTERRUPTED"
 
 
+class AutoRollbackState(Enum):
+    """The leader's decision about the automatic rollback of a release.
+
+    MONITORING  the changed services are not ready yet
+    WAITING     a service has failed, but a task that may be migrating data is still running
+    BLOCKED     a service has failed, but the earlier release cannot be restored at the moment
+    UNNEEDED    the changed services became ready (final)
+    SKIPPED     the release is left to the user (final)
+    DONE        a new release has restored the earlier release (final)
+    """
+
+    MONITORING = "MONITORING"
+    WAITING = "WAITING"
+    BLOCKED = "BLOCKED"
+    UNNEEDED = "UNNEEDED"
+    SKIPPED = "SKIPPED"
+    DONE = "DONE"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProtectedService(Evolving):
+    """A service that is not downgraded automatically below its version in release `number`."""
+
+    workload: str
+    number: int
+    reason: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AutoRollback(Evolving):
+    """The progress of the leader, which restores release `target_number` if one of `workloads` fails.
+
+    `failed_generation` is the template generation of `failed_workload`. `notes` explains the state, and lists what is
+    not restored. `is_partial` means that services or writable folders stay on the new version.
+    """
+
+    target_number: int = 0
+    state: AutoRollbackState = AutoRollbackState.MONITORING
+    workloads: tuple[str, ...] = ()
+    protections: tuple[ProtectedService, ...] = ()
+    failed_workload: str = ""
+    failed_generation: int = 0
+    notes: tuple[str, ...] = ()
+    is_partial: bool = False
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServiceChange(Evolving):
     """A difference between two releases. `action` is "added", "changed" or "removed".
@@ -59,6 +107,7 @@ class ReleaseSummary(Evolving):
 
     `restored_number` is the release that a rollback restored. `reason` explains the status. `image_volume_users` lists
     the workloads that had an image volume when the status was recorded, because a spec does not mention that volume.
+    An automatic rollback has the same `auto_rollback` as the release that it replaces.
     """
 
     number: int
@@ -70,15 +119,32 @@ class ReleaseSummary(Evolving):
     status: ReleaseStatus = ReleaseStatus.DEPLOYING
     reason: str = ""
     image_volume_users: tuple[str, ...] = ()
+    auto_rollback: AutoRollback | None = None
+
+    @property
+    def is_monitored(self) -> bool:
+        """Whether the leader may still roll back this release, provided that it is the newest release."""
+        undecided = (AutoRollbackState.MONITORING, AutoRollbackState.WAITING, AutoRollbackState.BLOCKED)
+        return self.auto_rollback is not None and self.auto_rollback.state in undecided
+
+    @property
+    def has_succeeded(self) -> bool:
+        """Whether at least the services that this release changed became ready."""
+        is_unneeded = self.auto_rollback is not None and self.auto_rollback.state is AutoRollbackState.UNNEEDED
+        return is_unneeded or self.status is ReleaseStatus.HEALTHY
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ComposeProjectRecord(Evolving):
-    """The Compose project in a namespace and its retained releases, oldest first. There is at least one release."""
+    """The Compose project in a namespace and its retained releases, oldest first. There is at least one release.
+
+    `safe_releases` is the default for `safeReleases`. It depends on the feature level of the first deployment.
+    """
 
     namespace: str
     name: str = ""
     releases: tuple[ReleaseSummary, ...] = ()
+    safe_releases: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -149,6 +149,8 @@ class NotificationPlanner:
         return {key: self._unsent[key] for key in failed[:capacity]}
 
     def _select_delay_s(self, problem: ClusterProblem, outages: Sequence[NotifiedProblem]) -> float:
+        if (problem.kind, problem.severity) == ("release-failed", WARNING):  # A rollback is final, so it cannot flap.
+            return 0.0
         if problem.kind in FAILED_ATTEMPTS and any(outage.key not in self._groups for outage in outages):
             return RECOVERY_DELAY_S
         return OUTAGE_DELAY_S if any(may_result_from(problem, outage) for outage in outages) else DELAY_S

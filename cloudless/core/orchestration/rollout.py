@@ -51,6 +51,7 @@ from cloudless.core.orchestration.task_inventory import Slot, TaskInventory
 from cloudless.core.orchestration.task_transactions import DecisionStamp
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View, Workload
+from cloudless.core.state.releases import is_rolled_back_with_release
 from cloudless.core.volumes.claims import has_move
 
 PROGRESS_WRITE_INTERVAL_MS = 2_000
@@ -417,7 +418,8 @@ def fail_rollout(
         reason += f": {'; '.join(blockers)[:BLOCKERS_LENGTH_MAX]}"
     target = _find_rollback_target(view, record, status)
     if target is None:
-        message = f"{reason}; {_explain_no_rollback(record, status)}"
+        is_in_release = is_rolled_back_with_release(view, record)
+        message = reason if is_in_release else f"{reason}; {_explain_no_rollback(record, status)}"
         failed = replace(
             status, phase=_Phase.FAILED, reason=message, since_ms=stamp.now_ms, progress_at_ms=stamp.now_ms
         )
@@ -473,7 +475,7 @@ def _find_rollback_target(view: View, record: WorkloadRecord, status: RolloutRec
     """Return the revision to roll back to, or None if a rollback is impossible or disabled."""
     if not record.spec.rollout.auto_rollback or record.rollback_of or status.stable_generation == status.generation:
         return None
-    return find_revision(view, record, status.stable_generation)
+    return None if is_rolled_back_with_release(view, record) else find_revision(view, record, status.stable_generation)
 
 
 def _describe_rollback(action: str, generation: int, cause: str) -> str:

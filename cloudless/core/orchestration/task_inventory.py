@@ -240,7 +240,8 @@ def build_task_inventory(
 def _precedes_retry(view: View, record: WorkloadRecord, task: Task) -> bool:
     """Return whether a task failed in an earlier rollout of the current template, which now gets another attempt."""
     is_reused = task.desired.task_generation == record.task_generation < record.rollout_generation
-    if not (record.spec.rollout.prefer_start_first and is_reused and record.history):
+    rollout = record.spec.rollout
+    if not ((rollout.prefer_start_first or rollout.rollback_release) and is_reused and record.history):
         return False
     # The newest revision was written by the change that started the current rollout.
     revision = view.entries_of(Kind.REVISION).get((record.namespace, record.name, str(record.history[-1])))

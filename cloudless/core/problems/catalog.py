@@ -150,6 +150,11 @@ _WORKLOADS = (
     ProblemKind("tasks-unplaced", ERROR,
         "No node fits some tasks, and the affected workloads are too large or too many to analyze individually."),
 )
+_RELEASES = (
+    ProblemKind("release-failed", ERROR,
+        "A release of a Compose project has failed. If the cluster has rolled it back, this is a warning until the "
+        "next deployment."),
+)
 # fmt: on
 
 GROUPS = (
@@ -161,6 +166,7 @@ GROUPS = (
     ("Protected volumes", _STANDBYS),
     ("Recovery from total loss", _RECOVERY),
     ("Workloads", _WORKLOADS),
+    ("Releases", _RELEASES),
 )
 KINDS = {kind.name: kind for _, kinds in GROUPS for kind in kinds}
 CONDITION_KINDS = frozenset(kind.name for kind in _CONDITIONS)

@@ -18,6 +18,7 @@ from cloudless.core.problems.node_contents import ContentsIndex, NodeContents
 from cloudless.core.problems.node_problems import blocks_tasks, find_node_problems
 from cloudless.core.problems.notification_problems import find_notification_problems
 from cloudless.core.problems.recovery_problems import find_recovery_problems
+from cloudless.core.problems.release_problems import find_release_problems
 from cloudless.core.problems.workload_problems import Blockers, WorkloadAnalysis
 from cloudless.core.problems.workload_scan import Ref, scan_workloads
 from cloudless.core.scheduling import FreeCapacity
@@ -123,6 +124,7 @@ def list_problems(
         *coordinators,
         *(problem for problem in nodes if problem.id not in host_ids),
         *find_recovery_problems(view, restricted=restricted),
+        *find_release_problems(view, may_see),
         *(problem for problem in workloads.problems if may_see(problem.subject.partition("/")[0])),
         *(() if restricted else find_notification_problems(view)),
         *_find_unattributed_tasks(observed, workloads),

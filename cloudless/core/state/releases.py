@@ -9,7 +9,8 @@ from collections.abc import Iterator
 
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
 from cloudless.core.keys import Kind
-from cloudless.core.model import ComposeProjectRecord, ReleaseRecord, WorkloadRecord
+from cloudless.core.model import ComposeProjectRecord, ReleaseRecord, ReleaseSummary, WorkloadRecord
+from cloudless.core.model.release import SAFE_RELEASES_LEVEL
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.versions import has_reached
 
@@ -45,3 +46,29 @@ def list_released_services(view: View, namespace: str = "") -> Iterator[Workload
     for entry in view.entries_of(Kind.RELEASE).values():
         if isinstance(entry.record, ReleaseRecord) and namespace in ("", entry.record.namespace):
             yield from entry.record.services
+
+
+def defaults_to_safe_releases(view: View, namespace: str) -> bool:
+    """Return whether a project was first deployed, or would now be, at a feature level that has safe releases."""
+    if (project := find_project(view, namespace)) is not None:
+        return project.safe_releases
+    records = (workload.record for ref, workload in view.workloads.items() if ref[0] == namespace)
+    return has_reached(feature_level_of(view), SAFE_RELEASES_LEVEL) and not any(map(is_compose_service, records))
+
+
+def find_rolled_back(project: ComposeProjectRecord | None) -> ReleaseSummary | None:
+    """Return the failed release if the newest release is its automatic rollback."""
+    if project is None or not (project.releases[-1].restored_number and project.releases[-1].auto_rollback):
+        return None
+    return project.releases[-2]
+
+
+def is_rolled_back_with_release(view: View, record: WorkloadRecord) -> bool:
+    """Return whether a workload's rollout belongs to a release, and must therefore not be rolled back separately."""
+    project = find_project(view, record.namespace) if record.spec.rollout.rollback_release else None
+    if project is None or not is_compose_service(record):
+        return False
+    newest = project.releases[-1]
+    release = find_release(view, record.namespace, newest.number)
+    rollouts = {service.name: service.rollout_generation for service in release.services} if release else {}
+    return not newest.has_succeeded or rollouts.get(record.name) == record.rollout_generation

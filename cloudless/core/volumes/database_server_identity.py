@@ -30,6 +30,17 @@ _OPTIONS_WITH_VALUE = {"sudo": ("-u", "--user", "-g"), "runuser": ("-u", "--user
 _POSTGRESQL_CONTROLS = frozenset({"pg_ctl", "pg_ctlcluster"})
 _SHELL_TOKEN = re.compile(r"""(?P<word>(?:"[^"]*"|'[^']*'|\\\n|[^\s;&|()"'])+)|[;&|()\n]""")
 _INFO_OPTIONS = frozenset({"--version", "-V", "--help"})
+_SERVER_IMAGES = {
+    "postgis": "postgres",
+    "pgvector": "postgres",
+    "mysql": "mysqld",
+    "mariadb": "mariadbd",
+    "mongo": "mongod",
+    "redis": "redis-server",
+    "valkey": "valkey-server",
+    "influxdb": "influxd",
+}
+"""The executables of the database images that are not named after their executable."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +86,14 @@ def is_same_server(first: Program, second: Program, kind: str) -> bool:
         other = second if kind in first.servers else first
         return not other.command
     return first.command == second.command
+
+
+def starts_database_server(image: str, argv: Sequence[str]) -> bool:
+    """Return whether a command starts a database server. The image's name stands for its default command."""
+    if not argv or argv[0].startswith("-"):
+        name = image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+        argv = (_SERVER_IMAGES.get(name, name),)
+    return bool(find_started_servers(argv))
 
 
 def find_started_servers(argv: Sequence[str]) -> frozenset[str]:

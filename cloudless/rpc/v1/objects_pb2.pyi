@@ -496,6 +496,43 @@ RELEASE_STATUS_INTERRUPTED: ReleaseStatus.ValueType  # 4
 """The release was replaced or removed while it was deploying."""
 Global___ReleaseStatus: _TypeAlias = ReleaseStatus  # noqa: Y015
 
+class _AutoRollbackState:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _AutoRollbackStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_AutoRollbackState.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    AUTO_ROLLBACK_STATE_UNSPECIFIED: _AutoRollbackState.ValueType  # 0
+    AUTO_ROLLBACK_STATE_MONITORING: _AutoRollbackState.ValueType  # 1
+    """Default. The changed services are not ready yet."""
+    AUTO_ROLLBACK_STATE_WAITING: _AutoRollbackState.ValueType  # 2
+    """A service has failed, but a task that may be migrating data is still running."""
+    AUTO_ROLLBACK_STATE_BLOCKED: _AutoRollbackState.ValueType  # 3
+    """A service has failed, but the earlier release cannot be restored at the moment."""
+    AUTO_ROLLBACK_STATE_UNNEEDED: _AutoRollbackState.ValueType  # 4
+    """The changed services became ready."""
+    AUTO_ROLLBACK_STATE_SKIPPED: _AutoRollbackState.ValueType  # 5
+    """The release is left to the user."""
+    AUTO_ROLLBACK_STATE_DONE: _AutoRollbackState.ValueType  # 6
+    """A new release has restored the earlier release."""
+
+class AutoRollbackState(_AutoRollbackState, metaclass=_AutoRollbackStateEnumTypeWrapper): ...
+
+AUTO_ROLLBACK_STATE_UNSPECIFIED: AutoRollbackState.ValueType  # 0
+AUTO_ROLLBACK_STATE_MONITORING: AutoRollbackState.ValueType  # 1
+"""Default. The changed services are not ready yet."""
+AUTO_ROLLBACK_STATE_WAITING: AutoRollbackState.ValueType  # 2
+"""A service has failed, but a task that may be migrating data is still running."""
+AUTO_ROLLBACK_STATE_BLOCKED: AutoRollbackState.ValueType  # 3
+"""A service has failed, but the earlier release cannot be restored at the moment."""
+AUTO_ROLLBACK_STATE_UNNEEDED: AutoRollbackState.ValueType  # 4
+"""The changed services became ready."""
+AUTO_ROLLBACK_STATE_SKIPPED: AutoRollbackState.ValueType  # 5
+"""The release is left to the user."""
+AUTO_ROLLBACK_STATE_DONE: AutoRollbackState.ValueType  # 6
+"""A new release has restored the earlier release."""
+Global___AutoRollbackState: _TypeAlias = AutoRollbackState  # noqa: Y015
+
 class _RolloutPhase:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -4193,6 +4230,7 @@ class ReleaseSummary(_message.Message):
     STATUS_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     IMAGE_VOLUME_USERS_FIELD_NUMBER: _builtins.int
+    AUTO_ROLLBACK_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     kind: Global___ReleaseKind.ValueType
     created_at_ms: _builtins.int
@@ -4208,6 +4246,10 @@ class ReleaseSummary(_message.Message):
     def image_volume_users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The workloads that had an image volume when the status was recorded."""
 
+    @_builtins.property
+    def auto_rollback(self) -> Global___AutoRollback:
+        """Set if the leader monitors or has monitored the release, and on the rollback that the leader created. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -4220,14 +4262,90 @@ class ReleaseSummary(_message.Message):
         status: Global___ReleaseStatus.ValueType = ...,
         reason: _builtins.str = ...,
         image_volume_users: _abc.Iterable[_builtins.str] | None = ...,
+        auto_rollback: Global___AutoRollback | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["auto_rollback", b"auto_rollback"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "image_volume_users", b"image_volume_users", "kind", b"kind", "number", b"number", "reason", b"reason", "restored_number", b"restored_number", "status", b"status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_rollback", b"auto_rollback", "changes", b"changes", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "image_volume_users", b"image_volume_users", "kind", b"kind", "number", b"number", "reason", b"reason", "restored_number", b"restored_number", "status", b"status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ReleaseSummary: _TypeAlias = ReleaseSummary  # noqa: Y015
+
+@_typing.final
+class AutoRollback(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TARGET_NUMBER_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    WORKLOADS_FIELD_NUMBER: _builtins.int
+    PROTECTIONS_FIELD_NUMBER: _builtins.int
+    FAILED_WORKLOAD_FIELD_NUMBER: _builtins.int
+    FAILED_GENERATION_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
+    IS_PARTIAL_FIELD_NUMBER: _builtins.int
+    target_number: _builtins.int
+    """The release that is restored if one of `workloads` fails."""
+    state: Global___AutoRollbackState.ValueType
+    failed_workload: _builtins.str
+    failed_generation: _builtins.int
+    """The template generation of `failed_workload`."""
+    is_partial: _builtins.bool
+    """Whether services or writable folders stay on the new version."""
+    @_builtins.property
+    def workloads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def protections(self) -> _containers.RepeatedCompositeFieldContainer[Global___ProtectedService]: ...
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Explains the state, and lists what is not restored."""
+
+    def __init__(
+        self,
+        *,
+        target_number: _builtins.int = ...,
+        state: Global___AutoRollbackState.ValueType = ...,
+        workloads: _abc.Iterable[_builtins.str] | None = ...,
+        protections: _abc.Iterable[Global___ProtectedService] | None = ...,
+        failed_workload: _builtins.str = ...,
+        failed_generation: _builtins.int = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
+        is_partial: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed_generation", b"failed_generation", "failed_workload", b"failed_workload", "is_partial", b"is_partial", "notes", b"notes", "protections", b"protections", "state", b"state", "target_number", b"target_number", "workloads", b"workloads"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AutoRollback: _TypeAlias = AutoRollback  # noqa: Y015
+
+@_typing.final
+class ProtectedService(_message.Message):
+    """A service that is not downgraded automatically below its version in release `number`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WORKLOAD_FIELD_NUMBER: _builtins.int
+    NUMBER_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    workload: _builtins.str
+    number: _builtins.int
+    reason: _builtins.str
+    def __init__(
+        self,
+        *,
+        workload: _builtins.str = ...,
+        number: _builtins.int = ...,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["number", b"number", "reason", b"reason", "workload", b"workload"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProtectedService: _TypeAlias = ProtectedService  # noqa: Y015
 
 @_typing.final
 class ComposeProjectRecord(_message.Message):
@@ -4238,8 +4356,11 @@ class ComposeProjectRecord(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     RELEASES_FIELD_NUMBER: _builtins.int
+    SAFE_RELEASES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
+    safe_releases: _builtins.bool
+    """The default for `safeReleases`. Since 0.12."""
     @_builtins.property
     def releases(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReleaseSummary]: ...
     def __init__(
@@ -4248,10 +4369,11 @@ class ComposeProjectRecord(_message.Message):
         namespace: _builtins.str = ...,
         name: _builtins.str = ...,
         releases: _abc.Iterable[Global___ReleaseSummary] | None = ...,
+        safe_releases: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "releases", b"releases"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "releases", b"releases", "safe_releases", b"safe_releases"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

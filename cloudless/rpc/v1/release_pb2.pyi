@@ -51,8 +51,11 @@ class ListReleasesResponse(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     PROJECT_FIELD_NUMBER: _builtins.int
     RELEASES_FIELD_NUMBER: _builtins.int
+    SAFE_RELEASES_FIELD_NUMBER: _builtins.int
     project: _builtins.str
     """The project's name. Empty if there are no releases."""
+    safe_releases: _builtins.bool
+    """The default for `safeReleases` in this namespace. Since 0.12."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -65,10 +68,11 @@ class ListReleasesResponse(_message.Message):
         header: _common_pb2.ResponseHeader | None = ...,
         project: _builtins.str = ...,
         releases: _abc.Iterable[_objects_pb2.ReleaseSummary] | None = ...,
+        safe_releases: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "project", b"project", "releases", b"releases"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "project", b"project", "releases", b"releases", "safe_releases", b"safe_releases"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1196,6 +1196,7 @@ class GetRolloutResponse(_message.Message):
     PREFETCH_ERROR_FIELD_NUMBER: _builtins.int
     WAITED_S_FIELD_NUMBER: _builtins.int
     AVAILABLE_IN_S_FIELD_NUMBER: _builtins.int
+    READINESS_FAILURE_FIELD_NUMBER: _builtins.int
     available: _builtins.int
     """The number of replicas whose task uses the latest template and has either been ready for minReady or succeeded."""
     crashing: _builtins.str
@@ -1226,6 +1227,8 @@ class GetRolloutResponse(_message.Message):
     """The seconds until the next task has been ready for minReady. That does not end a wait, so limit the next `wait_s` to
     this value. Absent if there is no such task, or if the request has no `wait_s`.
     """
+    readiness_failure: _builtins.str
+    """With `rollout.rollbackRelease`, why a new task has used up the retries of its readiness probe. Since 0.12."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -1268,10 +1271,11 @@ class GetRolloutResponse(_message.Message):
         prefetch_error: _builtins.str | None = ...,
         waited_s: _builtins.float | None = ...,
         available_in_s: _builtins.float | None = ...,
+        readiness_failure: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_rollback_in_s", b"_rollback_in_s", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "crashes", b"crashes", "header", b"header", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "surplus", b"surplus", "waited_s", b"waited_s", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "crashes", b"crashes", "header", b"header", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "surplus", b"surplus", "waited_s", b"waited_s", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_rollback_in_s", b"_rollback_in_s", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "blocked_by", b"blocked_by", "crashes", b"crashes", "crashing", b"crashing", "header", b"header", "hindrances", b"hindrances", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "second_server", b"second_server", "surplus", b"surplus", "waited_s", b"waited_s", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "blocked_by", b"blocked_by", "crashes", b"crashes", "crashing", b"crashing", "header", b"header", "hindrances", b"hindrances", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "second_server", b"second_server", "surplus", b"surplus", "waited_s", b"waited_s", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__available: _TypeAlias = _typing.Literal["available"]  # noqa: Y015
     _WhichOneofArgType__available: _TypeAlias = _typing.Literal["_available", b"_available"]  # noqa: Y015
@@ -1283,6 +1287,8 @@ class GetRolloutResponse(_message.Message):
     _WhichOneofArgType__last_crash: _TypeAlias = _typing.Literal["_last_crash", b"_last_crash"]  # noqa: Y015
     _WhichOneofReturnType__prefetch_error: _TypeAlias = _typing.Literal["prefetch_error"]  # noqa: Y015
     _WhichOneofArgType__prefetch_error: _TypeAlias = _typing.Literal["_prefetch_error", b"_prefetch_error"]  # noqa: Y015
+    _WhichOneofReturnType__readiness_failure: _TypeAlias = _typing.Literal["readiness_failure"]  # noqa: Y015
+    _WhichOneofArgType__readiness_failure: _TypeAlias = _typing.Literal["_readiness_failure", b"_readiness_failure"]  # noqa: Y015
     _WhichOneofReturnType__rollback_in_s: _TypeAlias = _typing.Literal["rollback_in_s"]  # noqa: Y015
     _WhichOneofArgType__rollback_in_s: _TypeAlias = _typing.Literal["_rollback_in_s", b"_rollback_in_s"]  # noqa: Y015
     _WhichOneofReturnType__surplus: _TypeAlias = _typing.Literal["surplus"]  # noqa: Y015
@@ -1299,6 +1305,8 @@ class GetRolloutResponse(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__last_crash) -> _WhichOneofReturnType__last_crash | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__prefetch_error) -> _WhichOneofReturnType__prefetch_error | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__readiness_failure) -> _WhichOneofReturnType__readiness_failure | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__rollback_in_s) -> _WhichOneofReturnType__rollback_in_s | None: ...
     @_typing.overload

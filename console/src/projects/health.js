@@ -52,7 +52,7 @@ function assessService(namespace, service, problems) {
 
 function findDeploymentProblems({ namespace, lastRelease: release, services }, reported) {
   // The problem of a missing image already explains the failure of the release, and offers the rollback.
-  const isExplained = reported.some(({ kind }) => kind === IMAGE_UNAVAILABLE);
+  const isExplained = reported.some(({ kind }) => kind === IMAGE_UNAVAILABLE || kind === "release-failed");
   if (release?.status === "RELEASE_STATUS_FAILED" && services.length && !isExplained) {
     const rollback = `, or run \`cloudless compose rollback -p ${namespace}\``;
     return [{

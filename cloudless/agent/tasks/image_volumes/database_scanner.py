@@ -1,6 +1,7 @@
 """Detect databases in the volumes that store the `VOLUME` paths of container images (image volumes).
 
-A task whose image volume contains a database is not started on another node.
+A task whose image volume contains a database is not started on another node. The other volumes of Compose
+services are scanned too, because the leader does not downgrade a database when it rolls back a release.
 """
 
 from __future__ import annotations
@@ -13,6 +14,8 @@ from pathlib import Path
 from cloudless.adapters.host.database_detection import ENTRIES_MAX, find_databases
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
+from cloudless.core.model.release import SAFE_RELEASES_LEVEL
+from cloudless.core.versions import has_reached
 
 INTERVAL_SHARE = 0.25
 INTERVAL_MAX_S = 120.0
@@ -38,12 +41,20 @@ class DatabaseScanner:
         """
         store, now_s = self._state.store, asyncio.get_running_loop().time()
         known = {volume_id: times for volume_id, times in self._times_s.items() if volume_id not in store.opened}
-        self._times_s = {volume_id: known.get(volume_id, (now_s, now_s)) for volume_id in store.list_ids()}
+        volume_ids = (*store.list_ids(), *self._list_mounted_ids())
+        self._times_s = {volume_id: known.get(volume_id, (now_s, now_s)) for volume_id in volume_ids}
         store.opened.clear()
         for volume_id, (started_s, due_s) in list(self._times_s.items()):
             if due_s <= now_s:
                 self._volumes.set_database(volume_id, await self._inspect(volume_id))
                 self._times_s[volume_id] = started_s, now_s + min(INTERVAL_MAX_S, (now_s - started_s) * INTERVAL_SHARE)
+
+    def _list_mounted_ids(self) -> list[str]:
+        if not has_reached(self._state.feature_level, SAFE_RELEASES_LEVEL):
+            return []
+        tasks = [task.desired for task in self._state.list_tasks().values() if task.desired.keeps_image_volumes]
+        mounted = {volume_id for task in tasks for volume_id in task.volume_ids.values()}
+        return [volume.id for volume in self._volumes.volumes if volume.id in mounted] if mounted else []
 
     async def _inspect(self, volume_id: str) -> str:
         directories = (await self._state.locate_unmigrated(volume_id)).values()

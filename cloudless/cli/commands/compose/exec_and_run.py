@@ -112,7 +112,11 @@ def run(ctx: click.Context, /, service: str, command: tuple[str, ...], **params:
     from cloudless.client.compose.run import RunOptions
 
     request = ServiceSelection(
-        services=[service], with_exec_jobs=False, with_dependencies=not params["no_deps"], build=params["build"] or None
+        services=[service],
+        with_exec_jobs=False,
+        rebuild_reverted=False,
+        with_dependencies=not params["no_deps"],
+        build=params["build"] or None,
     )
     call = RunOptions(
         service=service,

@@ -99,9 +99,14 @@ def _build_listing() -> Listing[ReleaseSummary]:
         Column("BY", lambda release: release.created_by or "-"),
         Column("CHANGES", _summarize_changes),
         Column("FIELDS", lambda release: "; ".join(describe_change(c) for c in release.changes if c.fields), wide=True),
-        Column("REASON", lambda release: release.reason, wide=True),
+        Column("REASON", _describe_reason, wide=True),
     ]
     return Listing("release", lambda release: str(release.number), columns, to_plain)
+
+
+def _describe_reason(release: ReleaseSummary) -> str:
+    notes = () if release.restored_number else release.auto_rollback.notes
+    return "; ".join(filter(None, (release.reason, *notes)))
 
 
 def _summarize_changes(release: ReleaseSummary) -> str:
@@ -110,8 +115,8 @@ def _summarize_changes(release: ReleaseSummary) -> str:
     if release.kind == RELEASE_KIND_ADOPTION:
         return "deployed before releases were recorded"
     if release.restored_number:
-        return f"rollback to release {release.restored_number}"
+        return f"{'partial ' if release.auto_rollback.is_partial else ''}rollback to release {release.restored_number}"
     by_action: dict[str, list[str]] = {}
     for change in release.changes:
         by_action.setdefault(change.action, []).append(change.service)
-    return "; ".join(f"{action} {', '.join(services)}" for action, services in by_action.items())
+    return "; ".join(f"{action} {', '.join(services)}" for action, services in by_action.items()) or "none"

@@ -8,16 +8,37 @@ from contextlib import contextmanager, suppress
 from cloudless.client.transport.rpc_catalog import DELETE_RELEASES, LIST_RELEASES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.names import to_object_name
+from cloudless.core.model.release import SAFE_RELEASES_LEVEL
+from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError, Conflict, MethodNotAllowed, RolloutFailed, StoreTimeout
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.objects_pb2 import RELEASE_STATUS_HEALTHY, ReleaseSummary, ServiceChange
-from cloudless.rpc.v1.release_pb2 import DeleteReleasesRequest, ListReleasesRequest
+from cloudless.rpc.v1.release_pb2 import DeleteReleasesRequest, ListReleasesRequest, ListReleasesResponse
 
 
 def list_releases(client: Client, namespace: str, *, read: ReadOptions | None = None) -> list[ReleaseSummary]:
     """Return the releases of the project in a namespace, newest first. Raises Conflict below feature level 0.6."""
     with require_release_support():
         return list(client.call(LIST_RELEASES, ListReleasesRequest(read=read, namespace=namespace)).releases)
+
+
+def read_history(client: Client, namespace: str, feature_level: str) -> ListReleasesResponse:
+    """Return the releases and the defaults of a project, or an empty response if the cluster has no safe releases."""
+    if not has_reached(feature_level, SAFE_RELEASES_LEVEL):
+        return ListReleasesResponse()
+    return client.call(LIST_RELEASES, ListReleasesRequest(namespace=namespace))
+
+
+def list_reverted_images(history: ListReleasesResponse) -> set[str]:
+    """Return the services whose image the cluster has rolled back, and that have not been given an image since."""
+    reverted: set[str] = set()
+    for release in reversed(history.releases):
+        services = {change.service for change in release.changes if any(f.startswith("image") for f in change.fields)}
+        if release.restored_number and release.HasField("auto_rollback"):
+            reverted |= services
+        else:
+            reverted = reverted - services if release.changes else set()
+    return reverted
 
 
 def delete_releases(client: Client, namespace: str) -> int:
@@ -54,11 +75,11 @@ def suggest_rollback(client: Client, namespace: str) -> Iterator[None]:
             response = client.call(LIST_RELEASES, ListReleasesRequest(namespace=namespace))
             newest = response.releases[0] if len(response.releases) > 1 else None
             if newest is not None and newest.status != RELEASE_STATUS_HEALTHY and not newest.restored_number:
-                command = f"cloudless compose rollback {_format_selection(response.project, namespace)}"
+                command = f"cloudless compose rollback {format_selection(response.project, namespace)}"
                 hint = f"run `{command}` to undo release {newest.number} for all services"
                 error.hint = "; ".join(filter(None, (error.hint, hint)))
         raise
 
 
-def _format_selection(project: str, namespace: str) -> str:
+def format_selection(project: str, namespace: str) -> str:
     return f"-p {project}" if project and to_object_name(project) == namespace else f"-n {namespace}"

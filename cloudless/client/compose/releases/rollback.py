@@ -12,21 +12,20 @@ from typing import TYPE_CHECKING
 
 from cloudless.client.compose.deployed_project import list_workloads
 from cloudless.client.compose.hooks import Confirmation, Hooks
-from cloudless.client.compose.observation import read_observed_project
-from cloudless.client.compose.releases.history import describe_change, require_release_support
+from cloudless.client.compose.releases.history import describe_change, list_releases, require_release_support
+from cloudless.client.compose.releases.release_wait import wait_for_project
 from cloudless.client.compose.service_lifecycle import wait_until_removed
-from cloudless.client.compose.service_startup import run_services
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import INSPECT_ARTIFACT, RESTORE_RELEASE
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.file_index import Index
 from cloudless.core.artifacts.index_encoding import decode_index
-from cloudless.core.compose.plan.project_workloads import get_service_name, has_pending_start, is_stopped
-from cloudless.core.compose.plan.steps import StartupPlan
+from cloudless.core.compose.plan.project_workloads import get_service_name
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.volumes.folder_safeguards import predict_deletions
 from cloudless.errors import CloudlessError, RolloutFailed, UserError
 from cloudless.rpc.v1.artifact_pb2 import InspectArtifactRequest
+from cloudless.rpc.v1.objects_pb2 import AUTO_ROLLBACK_STATE_SKIPPED
 from cloudless.rpc.v1.release_pb2 import FolderChange, RestoreReleaseRequest, RestoreReleaseResponse
 
 if TYPE_CHECKING:
@@ -96,6 +95,8 @@ def roll_back_on_failure(deployment: Deployment, timeout_s: float) -> Iterator[N
             report("nothing is rolled back, because this command did not create a release")
             raise
         options = RollbackOptions(timeout_s=timeout_s, if_newest_release=release)
+        if _is_left_to_cluster(deployment):
+            raise
         try:
             result = roll_back_project(deployment.client, deployment.namespace, options, Hooks())
         except UserError as error:
@@ -106,6 +107,19 @@ def roll_back_on_failure(deployment: Deployment, timeout_s: float) -> Iterator[N
         else:
             failure.hint = f"release {release} was rolled back, and release {result.restored_number} is running again"
         raise
+
+
+def _is_left_to_cluster(deployment: Deployment) -> bool:
+    """A release that the leader monitors is rolled back only if the leader has skipped it and no data is at risk."""
+    try:
+        releases = list_releases(deployment.client, deployment.namespace)
+    except CloudlessError as error:
+        warn(f"cannot check whether release {deployment.release} was rolled back: {error.message}")
+        return True
+    rollback = next((entry.auto_rollback for entry in releases if entry.number == deployment.release), None)
+    if rollback is None or not rollback.target_number:
+        return False
+    return rollback.state != AUTO_ROLLBACK_STATE_SKIPPED or bool(rollback.protections) or not rollback.failed_workload
 
 
 def _select_folders(client: Client, request: RestoreReleaseRequest, changes: Sequence[FolderChange]) -> list[str]:
@@ -155,13 +169,7 @@ def _build_confirmation(namespace: str, problems: Sequence[str]) -> Confirmation
 
 def _wait_until_restored(client: Client, namespace: str, result: RestoreReleaseResponse, timeout_s: float) -> None:
     """Wait for all services that should run. A repeated rollback therefore continues an interrupted wait."""
-    observed = read_observed_project(client, namespace)
-    awaited = tuple(
-        service
-        for service, workload in observed.services.items()
-        if not workload.record.deleted_at_ms and (has_pending_start(workload) or not is_stopped(workload))
-    )
-    run_services(client, observed, StartupPlan(awaited=awaited), timeout_s)
+    wait_for_project(client, namespace, timeout_s)
     removed = {change.service for change in result.changes if change.action == "removed"}
     leaving = (workload for workload in list_workloads(client, namespace) if workload.record.deleted_at_ms)
     wait_until_removed(client, [workload for workload in leaving if get_service_name(workload) in removed], timeout_s)

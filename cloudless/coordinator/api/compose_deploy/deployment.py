@@ -18,8 +18,8 @@ from cloudless.coordinator.api.compose_deploy.values import PLACEHOLDER_HINT, Va
 from cloudless.coordinator.api.compose_plan.observation import list_outdated, observe_volumes
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
 from cloudless.coordinator.api.plan_preview import list_overwritten_edits
-from cloudless.coordinator.api.releases.transactions import add_history, fits, merge
 from cloudless.coordinator.identity.caller import current_actor
+from cloudless.coordinator.state.release_transactions import add_history, fits, merge
 from cloudless.coordinator.workers.manifest_cache import Manifests
 from cloudless.core.artifacts.pinned_versions import list_pins
 from cloudless.core.compose.plan.desired_state import DesiredProject
@@ -157,7 +157,7 @@ class Deployment:
         change = reduce(merge, (self._apply_change, self.first_step, self._plan_metadata(), source_change, guard))
         response: dict[str, Any] = {"source_version": version, "workloads": self._list_workloads(services)}
         if history is not None:
-            change, is_stored = add_history(access, view, change, history)
+            change, is_stored = add_history(access.event, view, change, history)
             if history.newest.kind is ReleaseKind.DEPLOYMENT:
                 response |= {"release": history.newest.number, "release_too_large": not is_stored}
         if not fits(change):

@@ -7,7 +7,6 @@ from dataclasses import replace
 
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers
 from cloudless.coordinator.api.state_access import StateAccess
-from cloudless.coordinator.api.workload_admission import build_transaction
 from cloudless.core import keys
 from cloudless.core.compose.plan.observed_state import ObservedProject, ObservedWorkload
 from cloudless.core.compose.project_record import RECORD_CONFIG, ProjectRecord, decode_record
@@ -20,6 +19,7 @@ from cloudless.core.orchestration import SpecChange
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.secrets import LIMITS, find_secret
 from cloudless.core.state import View
+from cloudless.core.workload_transactions import build_transaction
 from cloudless.errors import Conflict, TooLarge
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 

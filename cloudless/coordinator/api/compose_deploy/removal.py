@@ -10,8 +10,8 @@ from cloudless.coordinator.api.compose_deploy import project_store
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
 from cloudless.coordinator.api.releases.deployments import add_adoption, require_releases
 from cloudless.coordinator.api.releases.handlers import parse_namespace
-from cloudless.coordinator.api.releases.transactions import merge
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
+from cloudless.coordinator.state.release_transactions import merge
 from cloudless.core import keys
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.plan.down import DownSelection, plan_down

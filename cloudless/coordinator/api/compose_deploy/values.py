@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
-from cloudless.coordinator.api.releases.transactions import merge
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.identity.secret_encryption import decrypt_secret_version
+from cloudless.coordinator.state.release_transactions import merge
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.self_contained.inputs_and_outputs import SourceProblem, SubmittedValue
 from cloudless.core.compose.self_contained.stored_source import PLACEHOLDER, restore_secret

@@ -29,6 +29,7 @@ from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind, WorkloadRecord, WorkloadSpec
 from cloudless.core.secrets import find_secret, list_secrets, map_users
 from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.state.releases import defaults_to_safe_releases
 from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.core.volumes.status import list_volumes
 
@@ -53,6 +54,7 @@ def observe_namespace(view: View, observed: ObservedProject) -> NamespaceFacts:
         or not all(node.info and node.info.network and node.info.network.plain for node in nodes),
         networks=_observe_networks(view, namespace),
         feature_level=feature_level_of(view),
+        safe_releases=defaults_to_safe_releases(view, namespace),
         has_older_agents=any(
             node.info and is_older_agent(node.info.executors, node.info.capabilities) for node in nodes
         ),

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any
 
-from cloudless.coordinator.api.releases.transactions import add_history, fits
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.identity.caller import current_actor
+from cloudless.coordinator.state.release_transactions import add_history, fits
 from cloudless.core.compose.releases.history import plan_adoption, plan_deployment_release
 from cloudless.core.compose.releases.services import list_services
 from cloudless.core.compose.releases.startup import Restart, add_pending_starts, add_restarts
@@ -63,6 +63,7 @@ def add_releases(
     updates: Sequence[SpecChange],
     *,
     is_up: bool,
+    applied: Collection[str] = (),
 ) -> tuple[Change, dict[str, Any]]:
     """Add a release for each project that an apply changes. Also return the response fields that describe it.
 
@@ -75,11 +76,11 @@ def add_releases(
         merged = {**list_services(view, namespace), **records}
         services = {name: record for name, record in merged.items() if is_compose_service(record)}
         update = plan_deployment_release(
-            view, namespace, services, current_actor(), access.clock.wall_ms(), is_up=is_up
+            view, namespace, services, current_actor(), access.clock.wall_ms(), is_up=is_up, applied=applied
         )
         if update is None:
             continue
-        extended, is_stored = add_history(access, view, change, update)
+        extended, is_stored = add_history(access.event, view, change, update)
         if is_up or fits(extended):
             change = extended
             if update.newest.kind is ReleaseKind.DEPLOYMENT and len(namespaces) == 1:
@@ -90,4 +91,4 @@ def add_releases(
 def add_adoption(access: StateAccess, view: View, change: Change, namespace: str) -> Change:
     """Record a project without a history before one of its services is deleted, for example as an orphan."""
     adoption = plan_adoption(view, namespace, access.clock.wall_ms())
-    return add_history(access, view, change, adoption)[0] if adoption is not None else change
+    return add_history(access.event, view, change, adoption)[0] if adoption is not None else change

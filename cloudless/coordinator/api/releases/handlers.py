@@ -7,10 +7,13 @@ from typing import Any
 
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
 from cloudless.coordinator.api.releases.deployments import require_releases
-from cloudless.coordinator.api.releases.transactions import add_history, fits, merge, require_rollback_fits
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
-from cloudless.coordinator.api.workload_admission import authorize_updates, build_transaction, guard_updates
-from cloudless.coordinator.identity.caller import current_actor
+from cloudless.coordinator.api.workload_admission import authorize_updates
+from cloudless.coordinator.identity.caller import current_actor, may_see
+from cloudless.coordinator.state.release_transactions import (
+    build_rollback,
+    merge,
+)
 from cloudless.core import keys
 from cloudless.core.compose.releases.history import plan_adoption, plan_history_deletion
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
@@ -19,9 +22,9 @@ from cloudless.core.compose.releases.status import evaluate_release
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
 from cloudless.core.manifest import diff_values
 from cloudless.core.model import ComposeProjectRecord
-from cloudless.core.plan import Change, Precondition
+from cloudless.core.plan import Change
 from cloudless.core.state import View
-from cloudless.core.state.releases import find_project
+from cloudless.core.state.releases import defaults_to_safe_releases, find_project
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
@@ -41,12 +44,15 @@ class ReleaseHandlers:
         adoption = plan_adoption(view, namespace, now_ms)
         project = adoption.project if adoption is not None else find_project(view, namespace)
         if project is None:
-            return pb.ListReleasesResponse(header=self._access.header())
+            return pb.ListReleasesResponse(
+                header=self._access.header(), safe_releases=defaults_to_safe_releases(view, namespace)
+            )
         # The leader stores a new status after a short delay.
         releases = (evaluate_release(view, namespace, project.releases[-1], now_ms), *reversed(project.releases[:-1]))
         return pb.ListReleasesResponse(
             header=self._access.header(),
             project=project.name,
+            safe_releases=project.safe_releases,
             releases=[codec.to_message(release, objects_pb2.ReleaseSummary) for release in releases],
         )
 
@@ -88,8 +94,8 @@ class ReleaseHandlers:
         plan = plan_rollback(
             view, project, options, current_actor(), self._access.clock.wall_ms(), self._access.ids.new
         )
-        change = self._build_change(view, namespace, plan)
-        require_rollback_fits(change, plan.target.number)
+        authorize_updates(view, list(plan.updates.values()))
+        change = build_rollback(self._access.event, view, namespace, plan, may_see)
         unaccepted = [text for text in plan.volume_changes if text not in request.accepted_volume_changes]
         if unaccepted and not request.dry_run:
             raise Conflict(
@@ -100,34 +106,6 @@ class ReleaseHandlers:
         if request.dry_run:  # The response to a write is stored, so it must not contain the values of variables.
             response["fields"] = _list_restored_fields(view, namespace, plan)
         return WriteDecision(change if change.keys() else None, response)
-
-    def _build_change(self, view: View, namespace: str, plan: RollbackPlan) -> Change:
-        message = f"rolled back to release {plan.target.number}"
-        events = [
-            self._access.event(
-                "WorkloadDeleted" if update.record.deleted_at_ms else "WorkloadApplied",
-                f"workload/{namespace}/{name}",
-                message,
-            )
-            for name, update in plan.updates.items()
-        ]
-        updates = list(plan.updates.values())
-        authorize_updates(view, updates)
-        change = build_transaction(
-            view, updates, guard_updates(view, updates), events, f"namespace {namespace}: {message}"
-        )
-        # The services that already match the release must still match it when the transaction is committed.
-        unchanged = (
-            Precondition(keys.workload(namespace, name), view.workloads[namespace, name].mod_revision)
-            for name in list_services(view, namespace)
-        )
-        change = merge(change, Change(preconditions=tuple(unchanged)))
-        if plan.history is not None:
-            change = add_history(self._access, view, change, plan.history)[0]
-        for promotion in plan.promotions:
-            if fits(promoted := merge(change, promotion)):
-                change = promoted
-        return change
 
 
 def parse_namespace(namespace: str) -> str:

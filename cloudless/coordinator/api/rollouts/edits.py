@@ -11,9 +11,9 @@ from cloudless.coordinator.api.plan_preview import ManifestChange, plan_manifest
 from cloudless.coordinator.api.releases.deployments import add_releases
 from cloudless.coordinator.api.state_access import WriteDecision, check_revision, serialize_request
 from cloudless.coordinator.api.storage.data_loss_warnings import find_replacement_warnings, find_scale_warnings
-from cloudless.coordinator.api.workload_admission import authorize_updates, build_transaction, guard_updates
+from cloudless.coordinator.api.workload_admission import authorize_updates
 from cloudless.coordinator.api.workloads import find_workload
-from cloudless.coordinator.identity.caller import current_actor
+from cloudless.coordinator.identity.caller import current_actor, may_see
 from cloudless.coordinator.workers.planner_thread import check_task_limit
 from cloudless.core.artifacts.references import require_pushed
 from cloudless.core.compose.console_edits import record_edits
@@ -24,6 +24,7 @@ from cloudless.core.secrets import renew_secrets, require_versions_exist
 from cloudless.core.state import View, Workload
 from cloudless.core.state.releases import is_compose_service, stores_releases
 from cloudless.core.workload_edits import WorkloadEdit, plan_edit
+from cloudless.core.workload_transactions import build_transaction, guard_updates
 from cloudless.errors import Conflict, InvalidSpec, Problem, TooLarge
 from cloudless.rpc.v1 import edit_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
@@ -85,7 +86,7 @@ class EditHandlers:
         fields = ", ".join(diff_fields(existing.record.spec, record.spec)) or "replicas"
         message = f"edited {fields} in generation {record.generation}"
         event = self._access.event("WorkloadApplied", f"workload/{record.namespace}/{record.name}", message)
-        change = build_transaction(view, updates, guard_updates(view, updates), [event], message)
+        change = build_transaction(view, updates, guard_updates(view, updates, may_see), [event], message)
         release: dict[str, Any] = {}
         if is_compose_service(record) and stores_releases(view):
             change, release = add_releases(self._access, view, change, [record.namespace], updates, is_up=False)
@@ -99,7 +100,7 @@ class EditHandlers:
         if update is None:
             return PlannedWorkload(namespace=namespace, name=name, action="unchanged")
         authorize_updates(view, [update])
-        guard_updates(view, [update])
+        guard_updates(view, [update], may_see)
         changes = [ManifestChange(WorkloadManifest(namespace=namespace, name=name), existing, update, "changed")]
         tasks, now_ms = count_planned(view, namespace, name, update.record.spec), self._access.clock.wall_ms()
         check_task_limit(tasks)

@@ -27,11 +27,14 @@ from cloudless.core.manifest import diff_fields
 from cloudless.core.model import WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration import SpecChange, count_planned, explain_workload, find_revision, find_rollout
 from cloudless.core.orchestration.rollout_operations import pause, promote, restart, resume, undo
+from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.secrets import list_versions, renew_secrets, require_versions_exist, with_secret_preconditions
 from cloudless.core.state import View, Workload
 from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.state.releases import find_project, find_rolled_back
 from cloudless.core.tasks.task_template import with_template
+from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.versions import has_reached
 from cloudless.core.volumes import image_volumes
 from cloudless.errors import Conflict, InvalidSpec, Problem
@@ -72,6 +75,7 @@ class RolloutHandlers:
             response = _describe_rollout(view, find_workload(view, *ref), now_ms)
             response.header.CopyFrom(header)
             response.outcome.CopyFrom(build_outcome(response, "/".join(ref), request.generation))
+            _explain_release_rollback(view, find_workload(view, *ref).record, response.outcome)
             if request.HasField("wait_s"):
                 response.waited_s = waited_s
                 if (delay_s := find_available_in_s(view, find_workload(view, *ref).record, now_ms)) is not None:
@@ -179,11 +183,27 @@ def _describe_rollout(view: View, workload: Workload, now_ms: int) -> pb.GetRoll
         blocked_by=explanation.blocked_by,
         second_server=explanation.second_server,
         prefetch_error=explanation.prefetch_error or None,
+        readiness_failure=_find_readiness_failure(view, record),
     )
     rollout = find_rollout(view, record)
     if rollout is not None and rollout.record.rollout == record.rollout_generation:
         response.rollout.CopyFrom(codec.to_message(rollout.record, objects_pb2.RolloutRecord))
     return response
+
+
+def _find_readiness_failure(view: View, record: WorkloadRecord) -> str | None:
+    tasks = tasks_of(view, record.namespace, record.name) if record.spec.rollout.rollback_release else ()
+    new = (task.observed for task in tasks if task.active and task.desired.task_generation == record.task_generation)
+    return next(
+        (escape_controls(report.readiness_failure) for report in new if report and report.readiness_failure), None
+    )
+
+
+def _explain_release_rollback(view: View, record: WorkloadRecord, outcome: pb.RolloutOutcome) -> None:
+    """Name the cause if the change that superseded a rollout is the automatic rollback of its release."""
+    project = find_project(view, record.namespace) if outcome.reason == "superseded" else None
+    if project and (failed := find_rolled_back(project)) and project.releases[-1].created_at_ms == record.updated_at_ms:
+        outcome.reason, outcome.message = "rolled-back", f"release {failed.number} was rolled back: {failed.reason}"
 
 
 def _describe_revision(record: WorkloadRecord, generation: int, specs: Mapping[int, WorkloadSpec]) -> dict[str, Any]:

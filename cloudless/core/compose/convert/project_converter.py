@@ -33,6 +33,7 @@ from cloudless.core.compose.convert.network import convert_network, convert_netw
 from cloudless.core.compose.convert.placement import convert_placement
 from cloudless.core.compose.convert.resources import convert_resources
 from cloudless.core.compose.convert.routed_defaults import add_routed_defaults
+from cloudless.core.compose.convert.safe_releases import apply_safe_releases
 from cloudless.core.compose.convert.secrets_and_configs import convert_secrets_and_configs, mark_unused_declarations
 from cloudless.core.compose.convert.sidecars import (
     allow_privileged_owners,
@@ -64,6 +65,7 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
     """
     report, prerequisites = ConversionReport(project, facts.ignored), Prerequisites()
     root, namespace = report.root, facts.namespace or to_object_name(project.name)
+    facts = apply_safe_releases(root, facts)
     routers, mounts = (
         RouterConverter(root["services"], facts, prerequisites),
         MountConverter(root, facts, prerequisites),
@@ -149,6 +151,8 @@ def _build_manifest(
     draft: ManifestDraft, drafts: dict[str, ManifestDraft], namespace: str, facts: DeploymentFacts
 ) -> dict[str, Any]:
     annotations = convert_labels(draft)
+    if facts.safe_releases:
+        draft.put("rollout.rollbackRelease", True)
     if draft.bound_paths and facts.bind_mounts is not None:
         annotations[BIND_MOUNTS_ANNOTATION] = encode_annotation(facts.bind_mounts.location)
     report_minor_differences(draft)

@@ -4,19 +4,7 @@ from __future__ import annotations
 
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
-from cloudless.core.volumes.database_server_identity import find_started_servers
-
-_SERVER_IMAGES = {
-    "postgis": "postgres",
-    "pgvector": "postgres",
-    "mysql": "mysqld",
-    "mariadb": "mariadbd",
-    "mongo": "mongod",
-    "redis": "redis-server",
-    "valkey": "valkey-server",
-    "influxdb": "influxd",
-}
-"""The executables of the database images that are not named after their executable."""
+from cloudless.core.volumes.database_server_identity import starts_database_server
 
 
 def convert_update_order(draft: ManifestDraft, facts: DeploymentFacts) -> None:
@@ -59,8 +47,6 @@ def _find_conflict(draft: ManifestDraft) -> str:
     """
     if draft.spec.get("hostNetwork"):
         return "both tasks would listen on the same ports of the node that stores the service's volumes"
-    image = str(draft.spec.get("image", "")).partition("@")[0].rpartition("/")[2].partition(":")[0]
     argv = (*draft.spec.get("command", ()), *draft.spec.get("args", ()))
-    if not argv or argv[0].startswith("-"):
-        argv = (_SERVER_IMAGES.get(image, image),)
-    return "two database servers must not use the same data" if find_started_servers(argv) else ""
+    is_database = starts_database_server(str(draft.spec.get("image", "")), argv)
+    return "two database servers must not use the same data" if is_database else ""

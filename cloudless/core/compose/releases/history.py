@@ -6,17 +6,19 @@ Every change to the history has a precondition on the project record, which ther
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
 from cloudless.core.compose.names import NAME_ANNOTATION
+from cloudless.core.compose.releases.auto_rollback.setup import build_auto_rollback
 from cloudless.core.compose.releases.services import (
     Services,
     as_started,
     diff_services,
     get_service_name,
     list_services,
+    map_released,
 )
 from cloudless.core.compose.releases.status import evaluate_release, interrupt
 from cloudless.core.membership.membership_queries import revision_of
@@ -30,7 +32,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
-from cloudless.core.state.releases import find_project, find_release
+from cloudless.core.state.releases import defaults_to_safe_releases, find_project, find_rolled_back
 from cloudless.errors import Conflict
 
 RELEASES_MAX = 10
@@ -73,19 +75,26 @@ def plan_adoption(view: View, namespace: str, now_ms: int) -> HistoryUpdate | No
 
 
 def plan_deployment_release(
-    view: View, namespace: str, services: Services, actor: str, now_ms: int, *, is_up: bool
+    view: View,
+    namespace: str,
+    services: Services,
+    actor: str,
+    now_ms: int,
+    *,
+    is_up: bool,
+    applied: Collection[str] = (),
 ) -> HistoryUpdate | None:
     """Plan the history update for an apply, after which the project consists of `services`.
 
     A release is added if the apply changes a service. `compose up` removes orphans before its apply, so for `is_up`, a
-    release is also added if a service of the newest release no longer exists.
+    release is also added if a service of the newest release no longer exists. `applied` names the applied workloads.
     """
     if keys.project(namespace) in view.quarantined:
         return None
     adoption = plan_adoption(view, namespace, now_ms)
     deployed, released = list_services(view, namespace), _list_newest_services(view, namespace)
     changes = list_changes(deployed, services)
-    if not changes and not (is_up and released.keys() - services.keys()):
+    if not changes and not (is_up and (released.keys() - services.keys() or _ends_failure(view, namespace, applied))):
         return adoption
     # After `down`, it is more useful to list the differences from the previous release than to list every service.
     removed = {name: record for name, record in released.items() if name not in deployed}
@@ -98,12 +107,23 @@ def plan_deployment_release(
     return add_release(view, namespace, services, summary, adoption)
 
 
+def _ends_failure(view: View, namespace: str, applied: Collection[str]) -> bool:
+    """Return whether an unchanged `up` shows that the user has reverted the change that the cluster rolled back."""
+    failed = find_rolled_back(find_project(view, namespace))
+    if failed is None or failed.auto_rollback is None:
+        return False
+    name = failed.auto_rollback.failed_workload
+    return name in applied or name not in list_services(view, namespace)
+
+
 def add_release(
     view: View, namespace: str, services: Services, summary: ReleaseSummary, adoption: HistoryUpdate | None = None
 ) -> HistoryUpdate:
     """Append a release with the next number, and remove the releases that are no longer retained."""
     project = adoption.project if adoption is not None else find_project(view, namespace)
-    project = project or ComposeProjectRecord(namespace=namespace)
+    project = project or ComposeProjectRecord(
+        namespace=namespace, safe_releases=defaults_to_safe_releases(view, namespace)
+    )
     earlier, name = list(project.releases), _find_name(services) or project.name
     number = earlier[-1].number + 1 if earlier else 1
     if earlier:
@@ -111,6 +131,9 @@ def add_release(
         earlier[-1] = interrupt(evaluated, f"release {number} replaced it before all services were ready")
     if project.name not in ("", name) and not list_services(view, namespace):
         earlier = []  # A different project now uses the namespace.
+    if summary.kind is ReleaseKind.DEPLOYMENT:
+        rollback = build_auto_rollback(view, namespace, services, earlier, summary.created_at_ms)
+        summary = replace(summary, auto_rollback=rollback)
     retained = _select_retained([*earlier, replace(summary, number=number)])
     numbers = {release.number for release in retained}
     return HistoryUpdate(
@@ -160,8 +183,7 @@ def _select_retained(releases: Sequence[ReleaseSummary]) -> tuple[ReleaseSummary
 
 def _list_newest_services(view: View, namespace: str) -> Services:
     project = find_project(view, namespace)
-    release = find_release(view, namespace, project.releases[-1].number) if project is not None else None
-    return {record.name: record for record in release.services} if release is not None else {}
+    return map_released(view, namespace, project.releases[-1].number) if project is not None else {}
 
 
 def _build_release(namespace: str, number: int, services: Services) -> ReleaseRecord:

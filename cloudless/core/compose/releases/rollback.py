@@ -16,7 +16,7 @@ A completed job therefore runs again only on request.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
@@ -31,6 +31,7 @@ from cloudless.core.compose.releases.services import (
     is_stopped,
     list_awaited_jobs,
     list_services,
+    stays_stopped,
     with_pending_start,
 )
 from cloudless.core.compose.releases.startup import Updates, shares_claim, with_metadata
@@ -50,11 +51,17 @@ _REASON = "replaced by a rollback of the Compose project"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RollbackOptions:
-    """`number` is the release to restore, or 0 for the default. See `VersionSelector` for `synced_folders`."""
+    """`number` is the release to restore, or 0 for the default. See `VersionSelector` for `synced_folders`.
+
+    `substitutes` replaces services of the release, where None omits a service. It is set only by an automatic rollback,
+    which also leaves a failed service alone if it has nothing to restore. `jobs` adds jobs that no service awaits.
+    """
 
     number: int = 0
     run_jobs: bool = False
     synced_folders: Collection[str] = ()
+    jobs: Collection[str] = ()
+    substitutes: Mapping[str, WorkloadRecord | None] | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,15 +94,20 @@ def plan_rollback(
     target, release = select_target(view, project, options.number)
     deployed = list_services(view, namespace)
     selector = VersionSelector(view, namespace, deployed, options.synced_folders)
-    restored = {record.name: replace(record, spec=selector.restore(record.spec)) for record in release.services}
+    selected = {**{record.name: record for record in release.services}, **(options.substitutes or {})}
+    restored = {
+        name: replace(record, spec=selector.restore(record.spec)) for name, record in selected.items() if record
+    }
     if blockers := [*selector.missing, *_describe_taken_names(view, deployed, restored)]:
         raise Conflict(
             f"cannot restore release {target.number}: {'; '.join(blockers)}",
             hint="nothing was changed; select another release with `--to RELEASE`, or deploy the earlier Compose files "
             "with `cloudless compose up`",
         )
-    skipped_jobs = set() if options.run_jobs else _list_completed_jobs(view, deployed, restored)
+    skipped_jobs = set() if options.run_jobs else _list_completed_jobs(view, deployed, restored, options)
     updates = _plan_updates(view, deployed, restored, skipped_jobs, options.run_jobs, now_ms, new_uid)
+    if options.substitutes is not None:
+        updates = _omit_reruns(updates, deployed, restored)
     changes, newest = list_changes(deployed, restored), project.releases[-1]
     summary = ReleaseSummary(
         number=0,
@@ -118,6 +130,12 @@ def plan_rollback(
     )
 
 
+def _omit_reruns(updates: Updates, deployed: Services, restored: Services) -> Updates:
+    unchanged = {name for name in restored if name in deployed and not diff_services(deployed[name], restored[name])}
+    omitted = unchanged - list_awaited_jobs(restored.values())
+    return {name: update for name, update in updates.items() if name not in omitted}
+
+
 def _describe_taken_names(view: View, deployed: Services, restored: Services) -> list[str]:
     problems = []
     for name, record in restored.items():
@@ -131,8 +149,8 @@ def _describe_taken_names(view: View, deployed: Services, restored: Services) ->
     return problems
 
 
-def _list_completed_jobs(view: View, deployed: Services, restored: Services) -> set[str]:
-    jobs = sorted(list_awaited_jobs(restored.values()) & deployed.keys() & restored.keys())
+def _list_completed_jobs(view: View, deployed: Services, restored: Services, options: RollbackOptions) -> set[str]:
+    jobs = sorted({*list_awaited_jobs(restored.values()), *options.jobs} & deployed.keys() & restored.keys())
     return {name for name in jobs if _get_state(view, deployed[name]) is WorkloadState.COMPLETED}
 
 
@@ -257,7 +275,7 @@ def _list_notes(
         if name in needed
         else f"service {get_service_name(record)} stays stopped"
         for name, record in deployed.items()
-        if is_stopped(record) and PENDING_START_ANNOTATION not in record.annotations
+        if stays_stopped(record)
         if name in needed or (name in updates and not updates[name].record.deleted_at_ms)
     ]
     return tuple(notes)

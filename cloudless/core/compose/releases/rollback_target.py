@@ -43,7 +43,7 @@ def _select_default(view: View, project: ComposeProjectRecord) -> int:
         raise Conflict(
             f"the project has already been rolled back to release {newest.restored_number}", hint=_SELECT_HINT
         )
-    if not (candidates := _exclude_reverted(earlier)):
+    if not (candidates := exclude_reverted(earlier)):
         raise NotFound(
             f"cannot roll back, because the project in namespace {project.namespace} has no release before release "
             f"{newest.number}",
@@ -52,7 +52,7 @@ def _select_default(view: View, project: ComposeProjectRecord) -> int:
     return next((release for release in candidates if release.status is ReleaseStatus.HEALTHY), candidates[0]).number
 
 
-def _exclude_reverted(releases: Sequence[ReleaseSummary]) -> list[ReleaseSummary]:
+def exclude_reverted(releases: Sequence[ReleaseSummary]) -> list[ReleaseSummary]:
     """Return the releases that no rollback has reverted, newest first."""
     candidates: list[ReleaseSummary] = []
     for release in reversed(releases):

@@ -13,7 +13,7 @@ from cloudless.core.compose_labels import EDITS_ANNOTATION, PENDING_START_ANNOTA
 from cloudless.core.manifest import diff_fields
 from cloudless.core.model import SpreadTopology, StartCondition, WorkloadMode, WorkloadRecord
 from cloudless.core.state.cluster_view import View
-from cloudless.core.state.releases import is_compose_service
+from cloudless.core.state.releases import find_release, is_compose_service
 
 Services = Mapping[str, WorkloadRecord]
 """The services of a project, keyed by workload name."""
@@ -28,6 +28,12 @@ def list_services(view: View, namespace: str) -> dict[str, WorkloadRecord]:
     return {record.name: record for record in records if is_compose_service(record) and not record.deleted_at_ms}
 
 
+def map_released(view: View, namespace: str, number: int) -> dict[str, WorkloadRecord]:
+    """Return the services of a release. The result is empty if the release is not stored."""
+    release = find_release(view, namespace, number)
+    return {record.name: record for record in release.services} if release is not None else {}
+
+
 def list_awaited_jobs(services: Iterable[WorkloadRecord]) -> set[str]:
     """Return the names of the workloads that must complete before another service starts."""
     dependencies = (dependency for record in services for dependency in record.spec.after)
@@ -40,6 +46,10 @@ def get_service_name(record: WorkloadRecord) -> str:
 
 def is_stopped(record: WorkloadRecord) -> bool:
     return STOPPED_ANNOTATION in record.annotations and not record.spec.replicas
+
+
+def stays_stopped(record: WorkloadRecord) -> bool:
+    return is_stopped(record) and PENDING_START_ANNOTATION not in record.annotations
 
 
 def as_stopped(record: WorkloadRecord) -> WorkloadRecord:

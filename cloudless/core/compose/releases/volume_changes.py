@@ -30,6 +30,11 @@ def describe_volume_changes(view: View, deployed: Services, restored: Services, 
     return changes
 
 
+def list_data_sources(record: WorkloadRecord) -> set[str]:
+    """Identify the volumes and host paths whose data outlives the tasks of a service."""
+    return {_describe_source(record.name, volume) for volume in _map_mounts(record).values()}
+
+
 def _describe_mount_changes(view: View, existing: WorkloadRecord | None, restored: WorkloadRecord) -> Iterator[str]:
     service = f"service {get_service_name(restored)}"
     before, after = _map_mounts(existing) if existing is not None else {}, _map_mounts(restored)

@@ -67,6 +67,10 @@ class Assembler:
     def _read(self, raw: Node, file: str, scope: Scope, includers: tuple[str, ...]) -> Node:
         interpolated = interpolate(raw, scope.variables, self._findings)
         without_extensions = interpolated.without(*(key for key in interpolated.entries if key.startswith("x-")))
+        # The other keys of this section are ignored, because it can also be an anchor for the sections of services.
+        if "safeReleases" in (extension := interpolated["x-cloudless"]).entries:
+            others = extension.entries.keys() - {"safeReleases"}
+            without_extensions = without_extensions.put("x-cloudless", extension.without(*sorted(others)))
         document = self._create_context(scope.directory).read(FILE, without_extensions)
         if services := document["services"].entries:
             extender = ExtendsResolver(self._sources, scope, file, document["services"])
@@ -111,7 +115,7 @@ class Assembler:
             for declaration in project[kind].entries.values()
         )
         self.included_variables.update({name: variables[name] for name in referenced if name in variables})
-        return project.without("name", "version")
+        return project.without("name", "version", "x-cloudless")
 
     def _create_context(self, directory: str) -> ValidationContext:
         return ValidationContext(self._findings, directory, self._sources.machine.home)

@@ -215,5 +215,6 @@ FILE = record(
         "include": list_of(or_short("path", _INCLUDE)),
         "name": text,
         "version": lambda node, _: node.with_value(node.source_text),
+        "x-cloudless": record({"safeReleases": flag}),
     }
 )

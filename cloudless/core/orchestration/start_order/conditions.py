@@ -33,6 +33,7 @@ from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.runs.status import find_last_result, find_pre_deploy_error, read_history
 from cloudless.core.orchestration.start_order.failed_hooks import find_blocking_hook
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, TaskInventory, build_task_inventory
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 
@@ -80,7 +81,7 @@ def check_dependencies(
     return tuple(
         replace(
             unmet,
-            text=f"new tasks are waiting until workload {dependency.workload} "
+            text=f"new tasks {ReasonCode.AWAITING_WORKLOAD} {dependency.workload} "
             f"{_CONDITION_PHRASES[dependency.condition]}: {unmet.text}",
             workload=dependency.workload,
         )

@@ -1,12 +1,14 @@
 """A Compose project on a coordinator with real handlers and controllers, and a node that runs every task instantly.
 
-A task's behavior depends on its `MODE` variable: `crash` crashes repeatedly, `fail` exits with an error, and `slow`
-never starts. Other tasks become ready, or complete if their restart policy is NEVER.
+A task's behavior depends on its `MODE` variable: `crash` crashes repeatedly, `fail` exits with an error, `slow`
+never starts, `unhealthy` fails its health check, and `serve` becomes ready. Other tasks become ready, or complete if
+their restart policy is NEVER.
 """
 
 import json
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 
 from cloudless.coordinator.api.releases.handlers import ReleaseHandlers
@@ -27,6 +29,7 @@ from cloudless.core.model import (
     ArtifactRecord,
     ArtifactVersion,
     ClusterRecord,
+    PrefetchStatus,
     RestartCondition,
     TaskObserved,
     TaskState,
@@ -149,6 +152,10 @@ class Shop:
             for task in list(self.view.tasks.values()):
                 if not task.ended and (task.observed is None or not task.wanted):
                     await self.put(keys.task_observed(task.id), self._build_report(task))
+                elif task.active and (request := task.desired.prefetch):
+                    status = PrefetchStatus(revision=request.revision, done=True)
+                    if task.observed.prefetch != status:
+                        await self.put(keys.task_observed(task.id), replace(task.observed, prefetch=status))
             await CLOCK.sleep(0.5)
 
     def _build_report(self, task):
@@ -164,7 +171,11 @@ class Shop:
                 return replace(report, state=TaskState.FAILED, exit_code=1)
             case "slow":
                 return report
-        if spec.restart_policy.condition is RestartCondition.NEVER:
+            case "unhealthy":
+                return replace(
+                    report, state=TaskState.RUNNING, ready=False, readiness_failure="curl exited with code 7"
+                )
+        if spec.restart_policy.condition is RestartCondition.NEVER and spec.env.get("MODE") != "serve":
             return replace(report, state=TaskState.COMPLETED, exit_code=0)
         return replace(report, state=TaskState.RUNNING, ready=True, ready_since_ms=now_ms)
 
@@ -178,7 +189,7 @@ async def run_shop(directory, level="0.6"):
         await cluster.set_reachable("n1", True)
         await cluster.replica.linearize(timeout_s=1)
         await shop.push("v1")
-        controllers = (WorkloadScheduler, GarbageCollector, ComposeProjectController)
+        controllers = (WorkloadScheduler, GarbageCollector, partial(ComposeProjectController, ids=service.access.ids))
         loops = (controller(cluster.replica, CLOCK).run(1, cluster.committer) for controller in controllers)
         async with running(*loops, shop.run_node()):
             yield shop

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.coordinator.api.releases import transactions
+from cloudless.coordinator.state import release_transactions
 from cloudless.core import keys
 from cloudless.core.artifacts.image_references import list_registry_images, list_unreferenced_images
 from cloudless.core.artifacts.replication import plan_replication
@@ -146,7 +146,9 @@ async def test_a_release_that_does_not_fit_in_the_transaction_does_not_block_the
 async def test_an_apply_that_has_no_space_for_the_history_is_committed_without_a_release(tmp_path, monkeypatch):
     async with run_shop(tmp_path) as shop:
         await shop.up(WEB)
-        monkeypatch.setattr(transactions, "RESERVED_BYTES", transactions.CommitSettings().batch_bytes_max)
+        monkeypatch.setattr(
+            release_transactions, "RESERVED_BYTES", release_transactions.CommitSettings().batch_bytes_max
+        )
         assert (await shop.apply(WEB, WORKER)).release == 0
         assert len(shop.view.workloads) == 2
         assert list(list_released(shop, 1)) == ["web"]

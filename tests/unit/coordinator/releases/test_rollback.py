@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.coordinator.api.releases import transactions
+from cloudless.coordinator.state import release_transactions
 from cloudless.coordinator.state.group_commit import CommitSettings
 from cloudless.core import keys
 from cloudless.core.compose.names import STOPPED_ANNOTATION
@@ -348,7 +348,7 @@ async def test_the_dry_run_of_an_oversized_rollback_fails(tmp_path, monkeypatch)
     async with run_shop(tmp_path) as shop:
         await shop.up(build_manifest("web", env={"LARGE": "x" * 5000}))
         await shop.up(WEB)
-        monkeypatch.setattr(transactions, "CommitSettings", lambda: CommitSettings(batch_bytes_max=4000))
+        monkeypatch.setattr(release_transactions, "CommitSettings", lambda: CommitSettings(batch_bytes_max=4000))
         with pytest.raises(TooLarge, match="cloudless compose up"):
             await shop.roll_back(dry_run=True)
 

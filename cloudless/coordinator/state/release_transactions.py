@@ -6,15 +6,18 @@ therefore omitted. The release still appears in the history, but it cannot be re
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 
-from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.state.group_commit import CommitSettings, exceeds_limits
 from cloudless.core import keys
 from cloudless.core.compose.releases.history import HistoryUpdate
+from cloudless.core.compose.releases.rollback import RollbackPlan
+from cloudless.core.compose.releases.services import list_services
 from cloudless.core.model import ReleaseKind
-from cloudless.core.plan import Change, PutRecord
+from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
+from cloudless.core.workload_transactions import build_transaction, guard_updates
 from cloudless.errors import TooLarge
 from cloudless.rpc.codec import encode_record
 
@@ -22,16 +25,20 @@ RESERVED_BYTES = 64 * 1024
 """The space that is reserved for the request record."""
 RESERVED_OPERATIONS = 2
 _BYTES_PER_OPERATION = 200
+BuildEvent = Callable[[str, str, str], PutRecord]
+"""Builds an audit event from its kind, subject and message. The leader records its events separately instead."""
 
 
-def add_history(access: StateAccess, view: View, change: Change, update: HistoryUpdate) -> tuple[Change, bool]:
+def add_history(
+    build_event: BuildEvent | None, view: View, change: Change, update: HistoryUpdate
+) -> tuple[Change, bool]:
     """Return the extended change, and whether it contains the record of the newest release."""
     namespace, newest = update.project.namespace, update.newest
     message = f"created release {newest.number}"
     if newest.kind is ReleaseKind.ROLLBACK:
         message += f", which restores release {newest.restored_number}"
-    event = access.event("ReleaseCreated", f"namespace/{namespace}", message)
-    change = merge(merge(change, update.build_change(view)), Change(puts=(event,)))
+    events = (build_event("ReleaseCreated", f"namespace/{namespace}", message),) if build_event else ()
+    change = merge(merge(change, update.build_change(view)), Change(puts=events))
     stored_numbers = []
     for release in update.added:
         extended = merge(change, Change(puts=(PutRecord(keys.release(namespace, release.number), release),)))
@@ -39,6 +46,39 @@ def add_history(access: StateAccess, view: View, change: Change, update: History
             change = extended
             stored_numbers.append(release.number)
     return change, newest.number in stored_numbers
+
+
+def build_rollback(
+    build_event: BuildEvent | None, view: View, namespace: str, plan: RollbackPlan, may_see: Callable[[str], bool]
+) -> Change:
+    """Return the transaction of a rollback. Raises Conflict, InvalidSpec or TooLarge."""
+    message = f"rolled back to release {plan.target.number}"
+    events = [
+        build_event(
+            "WorkloadDeleted" if update.record.deleted_at_ms else "WorkloadApplied",
+            f"workload/{namespace}/{name}",
+            message,
+        )
+        for name, update in plan.updates.items()
+        if build_event
+    ]
+    updates = list(plan.updates.values())
+    change = build_transaction(
+        view, updates, guard_updates(view, updates, may_see), events, f"namespace {namespace}: {message}"
+    )
+    # The services that already match the release must still match it when the transaction is committed.
+    unchanged = (
+        Precondition(keys.workload(namespace, name), view.workloads[namespace, name].mod_revision)
+        for name in list_services(view, namespace)
+    )
+    change = merge(change, Change(preconditions=tuple(unchanged)))
+    if plan.history is not None:
+        change = add_history(build_event, view, change, plan.history)[0]
+    for promotion in plan.promotions:
+        if fits(promoted := merge(change, promotion)):
+            change = promoted
+    _require_rollback_fits(change, plan.target.number)
+    return change
 
 
 def merge(change: Change, other: Change) -> Change:
@@ -61,7 +101,7 @@ def fits(change: Change) -> bool:
     return size_bytes + RESERVED_BYTES <= limits.batch_bytes_max and operations <= limits.batch_ops_max
 
 
-def require_rollback_fits(change: Change, number: int) -> None:
+def _require_rollback_fits(change: Change, number: int) -> None:
     """Raise TooLarge if the rollback to a release cannot be committed, so that its dry run fails too."""
     if exceeds_limits(change, CommitSettings()):
         raise TooLarge(

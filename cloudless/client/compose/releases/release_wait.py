@@ -1,0 +1,127 @@
+"""Wait for the services of a new release, and report the result of the cluster's automatic rollback.
+
+The leader decides whether a monitored release has failed. The client only shows the progress, so that the exit code
+agrees with what the cluster does.
+"""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+
+from cloudless.client.compose.observation import read_observed_project
+from cloudless.client.compose.releases.history import format_selection
+from cloudless.client.compose.service_startup import run_services
+from cloudless.client.operations.polling import wait_for
+from cloudless.client.operations.tasks.failed_task_logs import report_last_output
+from cloudless.client.progress import report, warn
+from cloudless.client.transport.rpc_catalog import LIST_RELEASES
+from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.plan.observed_state import ObservedProject
+from cloudless.core.compose.plan.project_workloads import has_pending_start, is_stopped
+from cloudless.core.compose.plan.steps import StartupPlan
+from cloudless.errors import NotFound, RolloutFailed, WaitTimeout
+from cloudless.rpc.v1 import objects_pb2 as pb
+from cloudless.rpc.v1.release_pb2 import ListReleasesRequest
+
+_UNDECIDED = (pb.AUTO_ROLLBACK_STATE_MONITORING, pb.AUTO_ROLLBACK_STATE_WAITING)
+_FAILED = (pb.AUTO_ROLLBACK_STATE_BLOCKED, pb.AUTO_ROLLBACK_STATE_SKIPPED, pb.AUTO_ROLLBACK_STATE_DONE)
+
+
+class ReleaseWait:
+    """The wait for release `number`. If the command has created no release, 0 selects one that is still undecided."""
+
+    def __init__(self, client: Client, namespace: str, number: int, timeout_s: float) -> None:
+        self._client = client
+        self._namespace = namespace
+        self._number = number
+        self._timeout_s = timeout_s
+        self._deadline_s = time.monotonic() + timeout_s
+        self._release = self._newest = pb.ReleaseSummary()
+        self._selection = ""
+        self._shown_output: set[str] = set()
+
+    def is_monitored(self) -> bool:
+        wait_for(lambda: (True, self._has_failed(), ""), self._timeout_s, "running")
+        if not self._number and self._newest.auto_rollback.state in _UNDECIDED:
+            self._release, self._number = self._newest, self._newest.number
+        return self._release.HasField("auto_rollback")
+
+    def run(self, observed: ObservedProject, plan: StartupPlan) -> None:
+        """Wait until the services are running. Raises WaitTimeout, or RolloutFailed after the rollback."""
+        is_running = False
+        try:
+            with suppress(RolloutFailed, NotFound):  # A rollback replaces and deletes the awaited workloads.
+                run_services(self._client, observed, plan, self._timeout_s, self._has_failed, self._shown_output)
+                is_running = self._release.auto_rollback.state != pb.AUTO_ROLLBACK_STATE_WAITING
+            wait_for(self._poll_decision, self._remaining_s, "running")
+        except WaitTimeout as error:
+            error.hint = (
+                f"the cluster rolls back release {self._number} unless it becomes ready; run `cloudless compose "
+                f"history {self._selection}` to see the result, or increase --wait-timeout"
+            )
+            if self._release.status == pb.RELEASE_STATUS_FAILED:
+                raise self._build_error(error.hint) from error
+            raise
+        if self._release.auto_rollback.state in _FAILED:
+            raise self._build_error(self._report_failure())
+        if self._release.auto_rollback.state in _UNDECIDED and not is_running:
+            raise self._build_error(f"another command has created release {self._newest.number} in the meantime")
+        if not is_running:  # Either the service has recovered, or the release did not change it.
+            run_services(self._client, observed, plan, self._remaining_s, shown_output=self._shown_output)
+
+    @property
+    def _remaining_s(self) -> float:
+        return max(0.0, self._deadline_s - time.monotonic())
+
+    def _has_failed(self) -> bool:
+        response = self._client.call(LIST_RELEASES, ListReleasesRequest(namespace=self._namespace))
+        self._selection = format_selection(response.project, self._namespace)
+        self._newest = next(iter(response.releases), pb.ReleaseSummary())
+        self._release = next((entry for entry in response.releases if entry.number == self._number), self._release)
+        return self._release.auto_rollback.state in (*_FAILED, pb.AUTO_ROLLBACK_STATE_WAITING)
+
+    def _poll_decision(self) -> tuple[bool, None, str]:
+        self._has_failed()
+        rollback = self._release.auto_rollback
+        is_decided = rollback.state not in _UNDECIDED or self._newest.number != self._number
+        reason = "; ".join(filter(None, (self._release.reason, *rollback.notes)))
+        return is_decided, None, reason or f"release {self._number} is being monitored"
+
+    def _report_failure(self) -> str:
+        """Show the output of the failed task, wait for the restored services, and return a hint with the result."""
+        rollback, target = self._release.auto_rollback, self._release.auto_rollback.target_number
+        if rollback.failed_workload and rollback.failed_workload not in self._shown_output:
+            report_last_output(self._client, self._namespace, rollback.failed_workload, rollback.failed_generation)
+        command = f"`cloudless compose rollback {self._selection} --to {target}`"
+        advice = f"deploy a corrected version, or run {command}"
+        if rollback.is_partial:
+            advice += " if the earlier version can still use the data"
+        if rollback.state == pb.AUTO_ROLLBACK_STATE_BLOCKED:
+            return f"release {self._number} cannot be rolled back yet; the cluster retries until the next deployment"
+        if rollback.state == pb.AUTO_ROLLBACK_STATE_SKIPPED:
+            return f"release {self._number} was not rolled back; {advice}"
+        report(f"release {self._number} has failed; rolling back to release {target}")
+        try:
+            wait_for_project(self._client, self._namespace, self._timeout_s)
+        except (RolloutFailed, WaitTimeout, NotFound) as error:
+            warn(f"not all services are running after the rollback: {error.message}")
+            return advice
+        if rollback.is_partial:
+            return f"everything else was rolled back to release {target}; {advice}"
+        return f"release {self._number} was rolled back, and release {target} is running again"
+
+    def _build_error(self, hint: str) -> RolloutFailed:
+        message = ": ".join(filter(None, (f"release {self._number} failed", self._release.reason)))
+        return RolloutFailed("\n".join((message, *self._release.auto_rollback.notes)), hint=hint)
+
+
+def wait_for_project(client: Client, namespace: str, timeout_s: float) -> None:
+    """Wait for all services that should run. Raises RolloutFailed or WaitTimeout."""
+    observed = wait_for(lambda: (True, read_observed_project(client, namespace), ""), timeout_s, "running")
+    awaited = tuple(
+        service
+        for service, workload in observed.services.items()
+        if not workload.record.deleted_at_ms and (has_pending_start(workload) or not is_stopped(workload))
+    )
+    run_services(client, observed, StartupPlan(awaited=awaited), timeout_s)

@@ -1,0 +1,29 @@
+"""Convert the top-level `x-cloudless: {safeReleases: …}`, which overrides the project's default."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from cloudless.core.compose.convert.conversion_report import ComposeSetting
+from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
+from cloudless.core.compose.project import Project
+from cloudless.core.model.release import SAFE_RELEASES_LEVEL
+
+
+def apply_safe_releases(root: ComposeSetting, facts: DeploymentFacts) -> DeploymentFacts:
+    setting = root["x-cloudless"]["safeReleases"]
+    if setting.value and not facts.supports(SAFE_RELEASES_LEVEL):
+        setting.mark_different("this setting has no effect until you run `cloudless cluster upgrade --finish`")
+        return facts
+    setting.accept("selects start-first updates and the automatic rollback of failed releases")
+    return replace(facts, safe_releases=bool(setting.value)) if setting else facts
+
+
+def suggest_safe_releases(project: Project, facts: DeploymentFacts) -> str:
+    """Return a note for a project that could use safe releases but has not chosen yet, or ""."""
+    if facts.safe_releases or "x-cloudless" in project.document or not facts.supports(SAFE_RELEASES_LEVEL):
+        return ""
+    return (
+        "to start new versions before the old versions stop, and to roll back failed releases automatically, add "
+        "`x-cloudless: {safeReleases: true}` at the top level of the Compose file"
+    )

@@ -1,0 +1,1 @@
+"""Roll back a failed release without a client, unless that would endanger data."""

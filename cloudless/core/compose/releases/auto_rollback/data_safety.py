@@ -1,0 +1,106 @@
+"""Decide which services an automatic rollback must not downgrade, and which tasks it must not interrupt.
+
+An old version may be unable to read what a new version has written, and an interrupted migration may leave data that
+neither version can read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from cloudless.core.compose.releases.service_state import ServiceState
+from cloudless.core.compose.releases.services import Services
+from cloudless.core.model import ProtectedService, RolloutPhase, TaskSpec, TaskState, WorkloadSpec
+from cloudless.core.state.cluster_view import Task
+from cloudless.core.tasks.image_volume_paths import is_mounted
+from cloudless.core.tasks.task_template import same_task_template
+from cloudless.core.text.durations import format_duration
+from cloudless.core.volumes.database_detection import SERVER_EXECUTABLES
+from cloudless.core.volumes.database_server_identity import starts_database_server
+from cloudless.core.volumes.image_volumes import find_image_volume_id
+
+
+def update_protections(
+    known: Iterable[ProtectedService], states: Iterable[ServiceState], target: Services, number: int
+) -> tuple[ProtectedService, ...]:
+    """Add the services whose version in release `number` may have changed their data. A protection never ends."""
+    protections = {protection.workload: protection for protection in known}
+    for state in states:
+        name = state.record.name
+        existing, restored = protections.get(name), target[name].spec if name in target else None
+        if (existing is None or existing.number != number) and (reason := _explain_protection(state, restored)):
+            protections[name] = ProtectedService(workload=name, number=number, reason=reason)
+    return tuple(protections[name] for name in sorted(protections))
+
+
+def explain_wait(state: ServiceState, now_ms: int) -> str:
+    """Return why a rollback must wait for a service, or "" if its tasks may be stopped."""
+    if state.record.spec.schedule:
+        return ""
+    if state.record.spec.pre_deploy and any(run.absent_s is None for run in state.inventory.runs):
+        return f"the rollback waits until the pre-deploy step of {state.service} has finished"
+    live = [o for o in state.new_occupants if o.absent_s is None and o.task.state is not TaskState.BACKOFF]
+    if state.is_job:
+        return f"the rollback waits until job {state.service} has finished" if live else ""
+    starting = [o.task for o in live if not o.available and not is_overdue(state, o.task.desired.created_at_ms, now_ms)]
+    if not (starting and has_writable_volume(state)):
+        return ""
+    deadline_s = state.record.spec.rollout.progress_deadline_s
+    limit = f" for up to {format_duration(deadline_s)}" if deadline_s else ""
+    return f"the rollback waits{limit}, because {state.service} may be migrating the data in its volume"
+
+
+def is_overdue(state: ServiceState, since_ms: int, now_ms: int) -> bool:
+    """Return whether the progress deadline has passed. It counts from `since_ms` if no rollout measures it."""
+    rollout = state.rollout
+    if state.record.rollout_generation and (rollout is None or rollout.phase is not RolloutPhase.COMPLETED):
+        return rollout is not None and rollout.phase is RolloutPhase.FAILED
+    return 0 < state.record.spec.rollout.progress_deadline_s * 1000 <= now_ms - since_ms
+
+
+def has_writable_volume(state: ServiceState) -> bool:
+    spec = state.record.spec
+    stored = (volume for volume in spec.volumes if volume.persistent or volume.host_path or volume.on_drive)
+    declared = (path for task in state.tasks if task.observed for path in task.observed.declared_paths)
+    return any(not volume.read_only for volume in stored) or any(not is_mounted(spec, path) for path in declared)
+
+
+def is_database(state: ServiceState) -> bool:
+    """Recognize a database server by its image or command, or by the files that an agent has found in its volumes."""
+    spec = state.record.spec
+    return starts_database_server(spec.image, (*spec.command, *spec.args)) or any(
+        _writes_to_database_files(state, task) for task in state.tasks
+    )
+
+
+def _writes_to_database_files(state: ServiceState, task: Task) -> bool:
+    desired, node = task.desired, state.view.nodes.get(task.desired.node_id)
+    ids = {desired.volume_ids.get(volume.name) for volume in desired.spec.volumes if not volume.read_only}
+    ids.add(find_image_volume_id(desired))
+    volumes = node.info.volumes if node is not None and node.info is not None else ()
+    return any(volume.id in ids and volume.database in SERVER_EXECUTABLES for volume in volumes)
+
+
+def _explain_protection(state: ServiceState, restored: WorkloadSpec | None) -> str:
+    spec = state.record.spec
+    if state.is_awaited or spec.schedule or not has_writable_volume(state):
+        return ""
+    if restored is not None and same_task_template(spec, restored):
+        return ""
+    image = _identify_image(spec)
+    started = (task.desired.spec for task in state.tasks if _has_started(task) and not task.desired.run)
+    has_new_image = restored is None or image != _identify_image(restored)
+    if has_new_image and image in map(_identify_image, started) and is_database(state):
+        return "it is a database that has started with a new image"
+    if not state.is_job and any(occupant.available for occupant in state.new_occupants):
+        return "it has become healthy on a writable volume"
+    return ""
+
+
+def _has_started(task: Task) -> bool:
+    observed = task.observed
+    return observed is not None and bool(observed.started_at_ms or observed.signal or observed.exit_code >= 0)
+
+
+def _identify_image(spec: WorkloadSpec | TaskSpec) -> tuple[str, ...]:
+    return spec.image, spec.image_digest

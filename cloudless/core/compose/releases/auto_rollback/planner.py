@@ -1,0 +1,150 @@
+"""Plan the next step for a release that the leader monitors. `AutoRollbackState` describes the states.
+
+Each step is derived from the stored state, so a new leader continues where the previous leader stopped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
+
+from cloudless.core import keys
+from cloudless.core.compose.releases.auto_rollback.data_safety import (
+    explain_wait,
+    has_writable_volume,
+    update_protections,
+)
+from cloudless.core.compose.releases.auto_rollback.failures import FailureAnalysis
+from cloudless.core.compose.releases.auto_rollback.selection import select_exceptions
+from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
+from cloudless.core.compose.releases.rollback_target import select_target
+from cloudless.core.compose.releases.service_state import Failure, ServiceState, observe_services
+from cloudless.core.compose.releases.services import as_started, map_released, stays_stopped
+from cloudless.core.compose.releases.status import evaluate_release
+from cloudless.core.model import AutoRollback, AutoRollbackState, ComposeProjectRecord, ReleaseStatus, ReleaseSummary
+from cloudless.core.plan import Precondition
+from cloudless.core.state.cluster_view import View
+from cloudless.core.text.control_characters import escape_controls
+from cloudless.errors import UserError
+
+ACTOR = "cluster"
+REASON_LENGTH_MAX = 600
+_State = AutoRollbackState
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """The new summary of the release. If `plan` is set, it includes that summary and requires `preconditions`."""
+
+    summary: ReleaseSummary
+    plan: RollbackPlan | None = None
+    preconditions: tuple[Precondition, ...] = ()
+
+
+def plan_auto_rollback(view: View, project: ComposeProjectRecord, now_ms: int, new_uid: Callable[[], str]) -> Decision:
+    stored = project.releases[-1]
+    summary, rollback = evaluate_release(view, project.namespace, stored, now_ms), _get_rollback(stored)
+    if summary.status is ReleaseStatus.HEALTHY:
+        return Decision(enter_state(summary, _State.UNNEEDED))
+    if view.cluster is not None and view.cluster.recovering:  # The volumes may be older or newer than the release.
+        return Decision(enter_state(summary, _State.SKIPPED, ["the cluster was restored during the release"]))
+    states = observe_services(view, project.namespace, summary.number, now_ms)
+    if intervention := _find_intervention(states, rollback):
+        return Decision(enter_state(summary, _State.SKIPPED, [intervention]))
+    changed = [states[name] for name in rollback.workloads]
+    target = map_released(view, project.namespace, rollback.target_number)
+    protections = update_protections(rollback.protections, changed, target, summary.number)
+    summary = replace(summary, auto_rollback=replace(rollback, protections=protections))
+    analysis = FailureAnalysis(states, rollback.workloads, now_ms)
+    paused = [name for name in analysis.failures if not _rolls_back(states[name])]
+    triggers = [name for name in analysis.failures if name not in paused]
+    if not triggers and not analysis.is_settled():
+        return Decision(enter_state(summary, _State.MONITORING))
+    if not analysis.failures:
+        return Decision(enter_state(summary, _State.UNNEEDED))
+    failed = [*triggers, *paused][0]
+    summary = _mark_failed(summary, states[failed], analysis.failures[failed])
+    if not triggers:
+        note = f"the `failure_action` of {states[failed].service} is not `rollback`"
+        return Decision(enter_state(summary, _State.SKIPPED, [note]))
+    if waits := [
+        wait for state in changed if state.record.name not in paused and (wait := explain_wait(state, now_ms))
+    ]:
+        return Decision(enter_state(summary, _State.WAITING, waits))
+    jobs = [name for name, state in states.items() if state.is_job]
+    try:
+        decision = _plan_restoration(view, project, summary, paused, jobs, now_ms, new_uid)
+    except UserError as error:
+        return Decision(enter_state(summary, _State.BLOCKED, [error.message]))
+    return replace(decision, preconditions=_require_same_reports(changed))
+
+
+def enter_state(summary: ReleaseSummary, state: AutoRollbackState, notes: Iterable[str] = ()) -> ReleaseSummary:
+    rollback = replace(_get_rollback(summary), state=state, notes=tuple(map(escape_controls, notes)))
+    return replace(summary, auto_rollback=rollback)
+
+
+def _get_rollback(summary: ReleaseSummary) -> AutoRollback:
+    assert summary.auto_rollback is not None, "only a monitored release can be rolled back automatically"
+    return summary.auto_rollback
+
+
+def _rolls_back(state: ServiceState) -> bool:
+    return state.record.spec.rollout.auto_rollback
+
+
+def _find_intervention(states: Mapping[str, ServiceState], rollback: AutoRollback) -> str:
+    """Describe a change with which a user has taken over. A later rollback would undo that change."""
+    for name in rollback.workloads:
+        if (state := states.get(name)) is None:
+            return "services were removed during the release"
+        if stays_stopped(state.record) or (state.released.spec.replicas and not as_started(state.record).spec.replicas):
+            return f"{state.service} was stopped during the release"
+        if state.is_undone:
+            return f"{state.service} was rolled back separately"
+    return ""
+
+
+def _mark_failed(summary: ReleaseSummary, state: ServiceState, failure: Failure) -> ReleaseSummary:
+    reason = ": ".join(filter(None, (f"{state.service} {failure.summary}", failure.detail)))
+    rollback = replace(
+        _get_rollback(summary), failed_workload=state.record.name, failed_generation=state.record.task_generation
+    )
+    reason = escape_controls(reason[:REASON_LENGTH_MAX])
+    return replace(summary, status=ReleaseStatus.FAILED, reason=reason, auto_rollback=rollback)
+
+
+def _plan_restoration(
+    view: View,
+    project: ComposeProjectRecord,
+    summary: ReleaseSummary,
+    paused: list[str],
+    jobs: list[str],
+    now_ms: int,
+    new_uid: Callable[[], str],
+) -> Decision:
+    """Raises NotFound or Conflict if the target cannot be restored at the moment."""
+    rollback = _get_rollback(summary)
+    target = select_target(view, project, rollback.target_number)[0]
+    exceptions = select_exceptions(view, project.namespace, rollback, target, paused)
+    options = RollbackOptions(
+        number=target.number, jobs=jobs, substitutes={name: record for name, (record, _) in exceptions.items()}
+    )
+    plan = plan_rollback(view, project, options, ACTOR, now_ms, new_uid)
+    notes = [note for _, note in exceptions.values()]
+    notes += [f"volume {folder.name} keeps the files of the new version" for folder in plan.folder_changes]
+    summary = replace(summary, auto_rollback=replace(rollback, is_partial=bool(notes)))
+    if plan.history is None or not plan.changes:
+        notes = notes or [f"the services already match release {target.number}"]
+        return Decision(enter_state(summary, _State.SKIPPED, notes))
+    summary = enter_state(summary, _State.DONE, [*notes, *plan.notes])
+    *earlier, _, added = plan.history.project.releases
+    releases = (*earlier, summary, replace(added, auto_rollback=summary.auto_rollback))
+    history = replace(plan.history, project=replace(plan.history.project, releases=releases))
+    return Decision(summary, replace(plan, history=history))
+
+
+def _require_same_reports(changed: Iterable[ServiceState]) -> tuple[Precondition, ...]:
+    """Reject the rollback if a task that can change data has started, or has made way for its replacement, since."""
+    tasks = (task for state in changed if state.is_job or has_writable_volume(state) for task in state.tasks)
+    return tuple(Precondition(keys.task_observed(task.id), task.observed_revision) for task in tasks if not task.ended)

@@ -1,0 +1,100 @@
+"""`up` selects a project's defaults, and reports what the cluster has decided about its release."""
+
+import pytest
+import yaml
+
+from cloudless.client.compose.releases import release_wait
+from cloudless.client.compose.releases.history import list_reverted_images
+from cloudless.client.transport import rpc_catalog
+from cloudless.errors import RolloutFailed
+from cloudless.rpc.v1.release_pb2 import ListReleasesResponse
+from tests.unit.cli.compose.projects import asked
+from tests.unit.cli.compose.test_releases import answer_apply, answer_rollback, list_committed
+from tests.unit.cli.test_commands import run
+
+FILE = "services: {web: {image: app}}\n"
+
+
+@pytest.fixture(autouse=True)
+def _project(coordinator, cluster, folder, monkeypatch):
+    (folder / "compose.yaml").write_text(FILE)
+    coordinator.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level="0.12"))
+    monkeypatch.setattr(release_wait, "run_services", lambda *_, **__: None)
+    answer_apply(coordinator)
+
+
+def answer_decision(coordinator, state, status="FAILED", **fields):
+    rollback = {"target_number": 1, "state": f"AUTO_ROLLBACK_STATE_{state}", "failed_workload": "web", **fields}
+    release = {"number": 2, "status": f"RELEASE_STATUS_{status}", "reason": "web keeps crashing"}
+    response = ListReleasesResponse(project="shop", releases=[{**release, "auto_rollback": rollback}])
+    coordinator.answer(rpc_catalog.LIST_RELEASES, response)
+
+
+@pytest.mark.parametrize(
+    ("default", "line", "is_safe", "suggests"),
+    [
+        (True, "", True, False),
+        (False, "", False, True),
+        (False, "x-cloudless: {safeReleases: true}", True, False),
+        (True, "x-cloudless: {safeReleases: false}", False, False),
+        (True, "x-cloudless: &shared {priority: 1}", True, False),
+    ],
+)
+def test_the_file_overrides_the_default(coordinator, compose, folder, default, line, is_safe, suggests):
+    (folder / "compose.yaml").write_text(FILE + line)
+    coordinator.answer(rpc_catalog.LIST_RELEASES, ListReleasesResponse(safe_releases=default))
+    assert ("`x-cloudless: {safeReleases: true}`" in compose("up", "-d").stderr) is suggests
+    manifest = yaml.safe_load(asked(coordinator, rpc_catalog.APPLY_WORKLOAD)[-1].manifest)
+    assert manifest["spec"]["rollout"].get("rollbackRelease", False) is is_safe
+
+
+@pytest.mark.parametrize(
+    ("state", "fields", "expected"),
+    [
+        ("DONE", {}, "release 2 was rolled back, and release 1 is running again"),
+        ("DONE", {"is_partial": True, "notes": ["db stays on the new version"]}, "db stays on the new version"),
+        ("SKIPPED", {}, "was not rolled back; deploy a corrected version, or run `cloudless compose rollback -p shop"),
+        ("BLOCKED", {}, "cannot be rolled back yet"),
+        ("WAITING", {"notes": ["the rollback waits"]}, "the cluster rolls back release 2 unless it becomes ready"),
+    ],
+)
+def test_a_failed_release_exits_with_10_although_the_old_tasks_are_running(coordinator, state, fields, expected):
+    answer_decision(coordinator, state, **fields)
+    done = run(coordinator, "compose", "up", "-d", "--wait-timeout", "1")
+    assert done.exit_code == 10
+    assert "release 2 failed: web keeps crashing" in done.stderr
+    assert expected in " ".join(done.stderr.split())
+
+
+def test_up_does_not_succeed_while_the_cluster_may_still_roll_back(coordinator):
+    answer_decision(coordinator, "MONITORING", "DEPLOYING")
+    assert run(coordinator, "compose", "up", "-d", "--wait-timeout", "1").exit_code == 3
+
+
+def test_up_succeeds_if_a_crashing_service_recovers(coordinator, compose, monkeypatch):
+    failures = [RolloutFailed("web keeps crashing")]
+
+    def run_services(*_, **__):
+        if failures:
+            raise failures.pop()
+
+    monkeypatch.setattr(release_wait, "run_services", run_services)
+    answer_decision(coordinator, "UNNEEDED", "HEALTHY")
+    assert "finished in" in compose("up", "-d").stderr
+
+
+@pytest.mark.parametrize(
+    ("state", "protections", "rollbacks"), [("DONE", [], 0), ("SKIPPED", [{"workload": "db"}], 0), ("SKIPPED", [], 1)]
+)
+def test_the_rollback_flag_never_downgrades_a_protected_service(coordinator, state, protections, rollbacks):
+    answer_decision(coordinator, state, protections=protections)
+    answer_rollback(coordinator)
+    assert run(coordinator, "compose", "up", "-d", "--rollback-on-failure").exit_code == 10
+    assert len(list_committed(coordinator)) == rollbacks
+
+
+def test_a_reverted_image_is_built_again_until_it_has_been_deployed():
+    image, variable = ({"changes": [{"service": "web", "fields": [field]}]} for field in ("image (pushed)", "env"))
+    history = [variable, {**image, "restored_number": 1, "auto_rollback": {"target_number": 1}}, image]
+    assert list_reverted_images(ListReleasesResponse(releases=history)) == {"web"}
+    assert list_reverted_images(ListReleasesResponse(releases=[image, *history])) == set()
