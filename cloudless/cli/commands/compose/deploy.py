@@ -78,7 +78,10 @@ def _deployment_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.option("--renew-anon-volumes", "-V", is_flag=True, help="Recreate the services with empty anonymous volumes.")
 @click.option("--remove-orphans", is_flag=True, help="Remove services that are no longer in the Compose files.")
 @click.option(
-    "--rollback-on-failure", is_flag=True, help="If a service fails, roll back the release that this command created."
+    "--rollback-on-failure",
+    is_flag=True,
+    help="If a service fails, roll back the release that this command created. With safe releases, the cluster "
+    "does this by default.",
 )
 @click.option(
     "--take-over/--no-take-over",

@@ -116,3 +116,21 @@ def test_an_old_task_that_stops_slowly_does_not_fail_the_command(coordinator):
     done = run(coordinator, "compose", "-p", "shop", "start", "--wait-timeout", "0.01")
     assert done.exit_code == 0
     assert "warning: workload shop/db is ready, but 1 old task is still stopping" in done.stderr
+
+
+@pytest.mark.parametrize("failure", [{"prefetch_error": "manifest unknown"}, {"readiness_failure": "only on 8000"}])
+def test_the_wait_ends_when_the_remaining_services_depend_on_a_failed_service(coordinator, failure):
+    redis, web = service("redis", replicas=1), service("web", replicas=1)
+    web.record.spec.after.add(workload="redis", condition=objects_pb2.START_CONDITION_STARTED)
+    redis.summary.desired = web.summary.desired = 1
+    waiting = ["new tasks are waiting until workload redis has started: no task has started"]
+    answers = {
+        "redis": workload_pb2.GetRolloutResponse(workload=redis, **failure),
+        "web": workload_pb2.GetRolloutResponse(workload=web, hindrances=waiting),
+    }
+    hold(coordinator, redis, web)
+    coordinator.answer(rpc_catalog.GET_ROLLOUT, lambda request: answers[request.name])
+    done = run(coordinator, "compose", "-p", "shop", "start", "--wait-timeout", "30")
+    assert (done.exit_code, "timed out" in done.stderr) == (10, False)
+    assert "shop/web cannot start because these dependencies failed: redis" in done.stderr
+    assert all(cause in done.stderr for cause in failure.values())
