@@ -15,7 +15,7 @@ from cloudless.core.external_access.change_warnings import diff_defaults, list_i
 from cloudless.core.manifest import WorkloadManifest, diff_fields, diff_values
 from cloudless.core.model import TaskDesired, WorkloadRecord
 from cloudless.core.orchestration import SpecChange, preview_workloads
-from cloudless.core.orchestration.interruptions import predict_interruption
+from cloudless.core.orchestration.start_first.interruptions import predict_interruption
 from cloudless.core.scheduling import Diagnosis, FreeCapacity
 from cloudless.core.state import View, Workload
 from cloudless.core.volumes.multi_writer_warnings import find_writer_warnings

@@ -68,6 +68,14 @@ from cloudless.core.orchestration.restart_backoff import describe_exit
 from cloudless.core.orchestration.rollout_limits import is_exclusive, may_overlap, without_surge
 from cloudless.core.orchestration.sidecars.owner_binding import choose_owner, find_lost_owner, pin_to_owner
 from cloudless.core.orchestration.slot_selection import are_reconciled, choose_slots, format_slot_numbers, vacant_slots
+from cloudless.core.orchestration.start_first.update_order import (
+    NO_CAPACITY,
+    chooses_order,
+    find_sidecar_conflict,
+    find_stop_first_reason,
+    fits_in_place,
+    list_stop_first_notices,
+)
 from cloudless.core.orchestration.stop_planner import StopPlanner
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, tasks_of
 from cloudless.core.orchestration.task_start_requests import (
@@ -83,14 +91,6 @@ from cloudless.core.orchestration.task_transactions import (
     create_task,
     newest_by_slot,
     stop_task,
-)
-from cloudless.core.orchestration.update_order import (
-    NO_CAPACITY,
-    chooses_order,
-    find_sidecar_conflict,
-    find_stop_first_reason,
-    fits_in_place,
-    list_stop_first_notices,
 )
 from cloudless.core.orchestration.volumes.claim_placement import NodeChoice, choose_first_node
 from cloudless.core.orchestration.volumes.failover_capacity import list_contested_standby_nodes

@@ -32,7 +32,6 @@ from cloudless.core.compose.convert.mounts import MountConverter, convert_volume
 from cloudless.core.compose.convert.network import convert_network, convert_networks
 from cloudless.core.compose.convert.placement import convert_placement
 from cloudless.core.compose.convert.resources import convert_resources
-from cloudless.core.compose.convert.routed_defaults import add_routed_defaults
 from cloudless.core.compose.convert.safe_releases import apply_safe_releases
 from cloudless.core.compose.convert.secrets_and_configs import convert_secrets_and_configs, mark_unused_declarations
 from cloudless.core.compose.convert.sidecars import (
@@ -41,10 +40,11 @@ from cloudless.core.compose.convert.sidecars import (
     convert_sidecar,
     has_own_network,
 )
+from cloudless.core.compose.convert.start_first.routed_defaults import add_routed_defaults
+from cloudless.core.compose.convert.start_first.update_order import convert_update_order
 from cloudless.core.compose.convert.traefik.own_traefik import pass_labels
 from cloudless.core.compose.convert.traefik.routes import RouterConverter
 from cloudless.core.compose.convert.unsupported_keys import report_unsupported_keys
-from cloudless.core.compose.convert.update_order import convert_update_order
 from cloudless.core.compose.convert.warnings import list_warnings
 from cloudless.core.compose.names import to_object_name
 from cloudless.core.compose.project import Project

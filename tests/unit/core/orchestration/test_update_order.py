@@ -21,9 +21,9 @@ from cloudless.core.model import (
 )
 from cloudless.core.network.map.service_map_builder import build_map
 from cloudless.core.orchestration import explain_workload
-from cloudless.core.orchestration.interruptions import predict_interruption
 from cloudless.core.orchestration.rollout_operations import restart, undo
-from cloudless.core.orchestration.update_order import NO_CAPACITY
+from cloudless.core.orchestration.start_first.interruptions import predict_interruption
+from cloudless.core.orchestration.start_first.update_order import NO_CAPACITY
 from cloudless.core.scheduling import FreeCapacity
 from tests.harness.builders import build_workload
 from tests.unit.core.orchestration.rollouts import CAPACITY, REF, Stage

@@ -7,15 +7,15 @@ from dataclasses import replace
 from cloudless.core.model import RolloutStrategy, WorkloadMode, WorkloadRecord
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.orchestration.rollout_limits import effective_rollout, without_surge
-from cloudless.core.orchestration.task_inventory import tasks_of
-from cloudless.core.orchestration.task_transactions import Template
-from cloudless.core.orchestration.update_order import (
+from cloudless.core.orchestration.start_first.update_order import (
     NO_CAPACITY,
     chooses_order,
     find_sidecar_conflict,
     find_stop_first_reason,
     fits_in_place,
 )
+from cloudless.core.orchestration.task_inventory import tasks_of
+from cloudless.core.orchestration.task_transactions import Template
 from cloudless.core.orchestration.volumes.image_volumes import find_slot_binding, has_database
 from cloudless.core.scheduling import FreeCapacity, Placed, place
 from cloudless.core.state.cluster_view import Task, View

@@ -65,7 +65,7 @@ def list_stop_first_notices(view: View, record: WorkloadRecord) -> list[str]:
         return []
     tasks = (task.desired for task in tasks_of(view, record.namespace, record.name))
     reasons = {task.reason for task in tasks if task.stopped_at_ms >= stored.record.started_at_ms}
-    return sorted(filter(ReasonCode.STOPS_FIRST.matches, reasons))
+    return [reason for reason in sorted(reasons) if ReasonCode.STOPS_FIRST.matches(reason)]
 
 
 def _list_conflicts(record: WorkloadRecord, old: Task, template: Template) -> Iterator[str]:

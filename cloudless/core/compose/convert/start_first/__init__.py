@@ -1,0 +1,1 @@
+"""Convert the settings that keep a service available during an update."""
