@@ -4,6 +4,7 @@ import asyncio
 import email.policy
 import json
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from aiosmtpd.smtp import SMTP
@@ -22,17 +23,20 @@ class _Receiver:
 
 
 class Webhook(_Receiver):
-    """Responds with `status`. `heartbeats` counts the GET requests."""
+    """Responds with `status`. `heartbeats` counts the GET requests. `arrivals` adds each message's monotonic time."""
 
     status = 200
     heartbeats = 0
 
     def __enter__(self):
         webhook = self
+        self.arrivals = []
 
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self):
-                webhook.messages.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+                message = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+                webhook.arrivals.append((time.monotonic(), message))
+                webhook.messages.append(message)
                 self.respond()
 
             def do_GET(self):

@@ -10,7 +10,7 @@ from tests.faults.rig.results import read_results
 
 
 def test_the_page_is_what_the_results_give() -> None:
-    page = docs.render(find_proofs(), read_results(ROOT / docs.RESULTS))
+    page = docs.render(find_proofs())
     assert (ROOT / docs.PAGE).read_text() == page, "scripts/faults --write-docs"
 
 

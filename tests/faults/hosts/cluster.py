@@ -28,6 +28,7 @@ SSH_OPTIONS = tuple(
     f"--ssh-option={option}"
     for option in ("-F /dev/null", f"-i {SSH_KEY}", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null")
 )
+_CLI = (sys.executable, "-m", "cloudless.cli.main")
 
 
 class HostCluster:
@@ -37,6 +38,13 @@ class HostCluster:
         self._trial = trial
         self._directory = trial.root / "cluster"
         self.hosts = {host.name: host for host in (Host(number, self._directory) for number in (1, 2, 3))}
+        self._environment = {
+            "PATH": os.environ["PATH"],
+            "HOME": str(self._directory / "admin"),
+            "LANG": "C.UTF-8",
+            "CLOUDLESS_ETCD_BIN": str(trial.etcd_binary),
+            "DOCKER_HOST": f"unix://{self._directory}/absent.sock",  # The CLI must not use this machine's engine.
+        }
 
     def start(self) -> None:
         self._trial.closing(self._close)
@@ -53,15 +61,21 @@ class HostCluster:
 
     def run(self, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         """Run the CLI."""
-        environment = {"PATH": os.environ["PATH"], "HOME": str(self._directory / "admin"), "LANG": "C.UTF-8"}
         return subprocess.run(
-            [sys.executable, "-m", "cloudless.cli.main", *arguments],
+            [*_CLI, *arguments],
             input=stdin,
-            env=environment | {"CLOUDLESS_ETCD_BIN": str(self._trial.etcd_binary)},
+            env=self._environment,
             capture_output=True,
             text=True,
             timeout=CLI_TIMEOUT_S,
         )
+
+    def spawn(self, *arguments: str, log: Path) -> subprocess.Popen[bytes]:
+        """Start the CLI in the background, and write its output to `log`."""
+        with log.open("wb") as output:
+            return subprocess.Popen(
+                [*_CLI, *arguments], env=self._environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output
+            )
 
     def cli(self, *arguments: str, stdin: str = "") -> str:
         """Run the CLI, require that it succeeds, and return its output."""

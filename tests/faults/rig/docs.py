@@ -9,9 +9,11 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterable
 
+from tests.architecture.tree import ROOT
 from tests.faults.catalogue import FAULTS, Fault
 from tests.faults.rig.collection import Proof
-from tests.faults.rig.results import Result
+from tests.faults.rig.results import Result, read_results
+from tests.faults.scorecard import report
 
 PAGE = "docs/reference/faults.md"
 RESULTS = "docs/results/faults.json"
@@ -20,6 +22,7 @@ _HEAD = """\
 # Fault tolerance
 
 This page lists the faults that a cloudless cluster is tested against, and what you can expect when each fault occurs.
+The [site scorecard](#site-scorecard) shows what the visitors of a web application experience.
 
 To reproduce a fault, check out the repository and pass the fault's number to `scripts/faults`. For example, the
 following command tests fault 11, in which the host of the leading coordinator is isolated from the network:
@@ -49,9 +52,9 @@ measured.
 _TABLE_HEAD = "| # | Fault | What happens | Longest write pause |\n|--:|---|---|---|\n"
 
 
-def render(proofs: Iterable[Proof], results: Iterable[Result]) -> str:
+def render(proofs: Iterable[Proof]) -> str:
     """Return the page as Markdown."""
-    by_test = {result["test"]: result for result in results}
+    by_test = {result["test"]: result for result in read_results(ROOT / RESULTS)}
     tests = list(proofs)
     parts = [_HEAD]
     for group, faults in itertools.groupby(FAULTS, key=lambda fault: fault.group):
@@ -59,6 +62,7 @@ def render(proofs: Iterable[Proof], results: Iterable[Result]) -> str:
         for fault in faults:
             names = [proof.test for proof in tests if fault.number in proof.scenario.numbers]
             parts.append(_row(fault, [by_test.get(name) for name in names]))
+    parts.append(report.render_section(report.read_scores(ROOT / report.RESULTS)))
     return "".join(parts)
 
 

@@ -34,7 +34,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
     proofs = find_proofs()
     if asked.write_docs:
-        (ROOT / docs.PAGE).write_text(docs.render(proofs, read_results(ROOT / docs.RESULTS)))
+        (ROOT / docs.PAGE).write_text(docs.render(proofs))
         return 0
     chosen = [proof for word in asked.only or [""] for proof in select(proofs, word)]
     if not chosen:
@@ -57,7 +57,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
-        prog="scripts/faults", description="Inject faults into a real cluster and verify the documented guarantees."
+        prog="scripts/faults",
+        description="Inject faults into a real cluster and verify the documented guarantees.",
+        epilog="`scripts/faults site` runs the site scorecard.",
     )
     parser.add_argument(
         "--only",
@@ -73,7 +75,7 @@ def _parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument(
         "--write-docs",
         action="store_true",
-        help=f"generate {docs.PAGE} from {docs.RESULTS} without running any scenario",
+        help=f"generate {docs.PAGE} from the stored results without running any scenario",
     )
     return parser.parse_args(arguments)
 

@@ -76,17 +76,21 @@ class Site:
             )
 
     def connect(self, node, host=HOST, timeout_s=5.0):
-        """Return a connection that has checked the certificate, and is never opened anew by itself."""
-        connection = HTTPConnection(host)
-        connection.auto_open = 0
-        plain = socket.create_connection((self.net.host_of(node), 443), timeout_s)
-        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        connection.sock = self.trust.wrap_socket(plain, server_hostname=host)
-        return connection
+        return connect_https(self.net.host_of(node), host, self.trust, timeout_s)
 
     def post(self, node, host=HOST, path="/order"):
         with closing(self.connect(node, host)) as connection:
             return post(connection, path)
+
+
+def connect_https(address, host, trust, timeout_s):
+    """Return a connection that has verified the certificate and never reconnects."""
+    connection = HTTPConnection(host)
+    connection.auto_open = 0
+    plain = socket.create_connection((address, 443), timeout_s)
+    plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    connection.sock = trust.wrap_socket(plain, server_hostname=host)
+    return connection
 
 
 def post(connection, path="/order", body="x"):
@@ -113,17 +117,24 @@ def give_caddy(cluster: LocalCluster, caddy: Path) -> None:
 
 
 @contextmanager
-def hosting(cluster: LocalCluster, net: Net, caddy: Path) -> Iterator[Site]:
-    """Start the authority and tell the cluster of it."""
+def run_authority(caddy: Path, address: str) -> Iterator[tuple[AcmeAuthority, DnsServer]]:
+    """Run an ACME authority and the DNS server that it queries."""
     dns = DnsServer()
     dns.start()
     try:
         with (
             TemporaryDirectory() as folder,
-            AcmeAuthority(caddy, Path(folder), net.host_of(CLIENT), resolver=dns.address) as authority,
+            AcmeAuthority(caddy, Path(folder), address, resolver=dns.address) as authority,
         ):
-            options = ("--acme-directory", authority.directory, "--acme-roots", authority.root_file)
-            must(run_cli(cluster, "network", "set", *options))
-            yield Site(cluster, net, authority, dns)
+            yield authority, dns
     finally:
         dns.stop()
+
+
+@contextmanager
+def hosting(cluster: LocalCluster, net: Net, caddy: Path) -> Iterator[Site]:
+    """Start the authority and configure the cluster to use it."""
+    with run_authority(caddy, net.host_of(CLIENT)) as (authority, dns):
+        options = ("--acme-directory", authority.directory, "--acme-roots", authority.root_file)
+        must(run_cli(cluster, "network", "set", *options))
+        yield Site(cluster, net, authority, dns)

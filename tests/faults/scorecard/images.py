@@ -1,0 +1,75 @@
+"""Build the shop's images in a private Docker engine and push them to a registry, as a team's pipeline does."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import json
+import platform
+import tarfile
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+from tests import postgresql
+from tests.docker_engine import DockerDaemon, find_busybox
+
+FOREIGN_ARCHITECTURE, _FOREIGN_ELF_MACHINE = ("amd64", 62) if platform.machine() == "aarch64" else ("arm64", 183)
+_ELF_MACHINE_OFFSET = 18
+_BASE_IMAGE = "shop-base"
+
+
+class ImagePublisher:
+    def __init__(self, engine: DockerDaemon, registry: str) -> None:
+        self.registry = registry
+        self._client = engine.client()
+        postgresql.load_image(engine, "1")
+        self._push(f"{postgresql.IMAGE}:1", "postgres", "1")
+        context = str(Path(__file__).with_name("app"))
+        _require_success(self._client.build(context, tag=_BASE_IMAGE, rm=True, decode=True))
+
+    def publish(self, project: str, service: str, tag: str, version: str, behavior: str = "") -> None:
+        """Push a version of a service. The script `app/web` defines the behaviors."""
+        container = self._client.create_container(
+            _BASE_IMAGE,
+            [service],
+            environment={"VERSION": version, "BEHAVIOR": behavior},
+            labels={"shop": project, "version": version},
+        )
+        self._push(self._client.commit(container)["Id"], f"{project}/{service}", tag)
+
+    def publish_foreign(self, project: str, service: str, tag: str) -> None:
+        """Push an image whose configuration and program both declare another architecture."""
+        program = bytearray(Path(str(find_busybox())).read_bytes())
+        program[_ELF_MACHINE_OFFSET] = _FOREIGN_ELF_MACHINE
+        layer = _build_tar({service: bytes(program)})
+        config = {
+            "os": "linux",
+            "architecture": FOREIGN_ARCHITECTURE,
+            "config": {"Cmd": [f"/{service}"]},
+            "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]},
+        }
+        manifest = [{"Config": "config", "Layers": ["layer"], "RepoTags": ["foreign:1"]}]
+        files = {"layer": layer, "config": json.dumps(config).encode(), "manifest.json": json.dumps(manifest).encode()}
+        _require_success(self._client.load_image(_build_tar(files)))
+        self._push("foreign:1", f"{project}/{service}", tag)
+
+    def _push(self, image: str, name: str, tag: str) -> None:
+        repository = f"{self.registry}/{name}"
+        self._client.tag(image, repository, tag)
+        _require_success(self._client.push(repository, tag, stream=True, decode=True))
+
+
+def _require_success(progress: Iterable[dict[str, Any]]) -> None:
+    for message in progress:
+        assert "error" not in message, message["error"]
+
+
+def _build_tar(files: dict[str, bytes]) -> bytes:
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
+        for name, content in files.items():
+            entry = tarfile.TarInfo(name)
+            entry.size, entry.mode = len(content), 0o755
+            archive.addfile(entry, io.BytesIO(content))
+    return buffer.getvalue()

@@ -1,0 +1,107 @@
+"""Store the scores, and format them for the terminal and for the fault reference.
+
+The results file maps the name of a row to its `score` (see `row.Score`), `date`, `machine` and `versions`.
+"""
+
+from __future__ import annotations
+
+import datetime
+import json
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+from tests.faults.scorecard.measurement import NOTIFICATION_WAIT_S
+from tests.faults.scorecard.row import Row, Score
+from tests.faults.scorecard.rows import ROWS
+from tests.faults.scorecard.visitor import READ_PAUSE_S, TIMEOUT_S, WRITE_PAUSE_S
+
+RESULTS = "docs/results/site.json"
+_LINE = "{:22} {:>8} {:>12} {:>12} {:>9}  {}"
+HEADER = _LINE.format("ROW", "FAILING", "LONGEST GAP", "WRITES LOST", "NOTIFIED", "GOALS")
+
+_INTRODUCTION = """
+## Site scorecard
+
+The scorecard shows how an incident affects the visitors of a site. To reproduce a row, run
+`sudo scripts/faults site ROW`.
+
+| Row | Incident | Outage goal | Failing | Longest gap | Writes lost | Notified | Goals |
+|---|---|---|--:|--:|--:|--:|---|
+"""
+_METHOD = f"""
+### Method
+
+The site consists of one web server, one worker and PostgreSQL on three Debian hosts, which are Linux namespaces on one
+machine. It is deployed from a registry with `cloudless compose up -d`, and its Compose file has no `deploy` or
+`x-cloudless` keys. A release changes the web server and the worker, but only the web server has the defect. If a row
+kills the client or the leader's coordinator process, it sends SIGKILL when the new web container appears.
+
+A visitor outside the cluster sends HTTPS requests to the three hosts in turn, each on a new connection and without
+retries. The visitor pauses for {READ_PAUSE_S:g} s between reads and for {WRITE_PAUSE_S:g} s between writes. \
+A request fails if its status is
+not 200, if its connection fails, or after {TIMEOUT_S:g} s without a response.
+
+| Column | Meaning |
+|---|---|
+| Failing | The number of seconds in which a failing request was in progress. |
+| Longest gap | The longest time without a successful read, or without a successful write. |
+| Writes lost | The acknowledged writes whose database row or uploaded file is missing afterward. |
+| Notified | The time from the start of the incident until a webhook receives the notification. "none" means that none \
+had arrived {NOTIFICATION_WAIT_S} s after the incident ended. |
+
+Besides meeting its outage goal, a row must lose no write. After a bad release, both services must run the previous
+version, and `up` must name the cause and exit with an error unless it was killed. `compose history` must show the
+failed release and a healthy rollback, and the webhook must be notified, unless `up` refused the image without
+creating a release.
+
+Each row is a single measurement. The [stored results](../results/README.md) have the details.
+"""
+
+
+def read_scores(path: Path) -> dict[str, Any]:
+    return json.loads(path.read_text()) if path.exists() else {}
+
+
+def save_score(path: Path, name: str, score: Score, environment: dict[str, Any]) -> None:
+    """Replace the result of one row, and delete the results of rows that no longer exist."""
+    date = datetime.datetime.now(datetime.UTC).date().isoformat()
+    results = read_scores(path) | {name: {"score": asdict(score), "date": date, **environment}}
+    path.write_text(json.dumps({row.name: results[row.name] for row in ROWS if row.name in results}, indent=1) + "\n")
+
+
+def format_line(row: Row, score: Score) -> str:
+    line = _LINE.format(row.name, *_format_figures(score), "MISSED" if score.missed_goals else "met")
+    return "\n    ".join([line, *score.missed_goals])
+
+
+def render_section(results: dict[str, Any]) -> str:
+    table = "".join(_render_row(row, results.get(row.name)) for row in sorted(ROWS, key=lambda row: row.name))
+    return _INTRODUCTION + table + _METHOD + "".join(sorted(set(map(_describe_run, results.values()))))
+
+
+def _render_row(row: Row, result: dict[str, Any] | None) -> str:
+    goal = f"less than {row.outage_limit_s} s" if row.outage_limit_s else "no failed request"
+    cells = ["", "", "", "", "**not measured**"]
+    if result:
+        score = Score(**result["score"])
+        cells = [*_format_figures(score), f"**{' '.join(score.missed_goals)}**" if score.missed_goals else "met"]
+    return f"| `{row.name}` | {row.description} | {goal} | {' | '.join(cells)} |\n"
+
+
+def _format_figures(score: Score) -> tuple[str, ...]:
+    no_notification = "unknown" if score.incident_s is None else "none"
+    return (
+        "unknown" if score.failed_s is None else f"{score.failed_s} s",
+        "unknown" if score.longest_gap_s is None else f"{score.longest_gap_s:.1f} s",
+        "unknown" if score.lost_writes is None else f"{score.lost_writes} of {score.acknowledged_writes}",
+        no_notification if score.notified_s is None else f"{score.notified_s:.0f} s",
+    )
+
+
+def _describe_run(result: dict[str, Any]) -> str:
+    machine = result["machine"]
+    return (
+        f"The run of {result['date']} used cloudless {result['versions']['cloudless']} on {machine['cpus']} CPUs "
+        f"({machine['cpu_model']}).\n"
+    )

@@ -1,0 +1,61 @@
+"""Define a row of the scorecard, and compare its measurements with its goals."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from tests.faults.scorecard.shop import ComposeFile, Shop
+
+
+class SiteIncident(Protocol):
+    def prepare(self, shop: Shop) -> None:
+        """Do the work that is not measured, such as building images."""
+
+    def run(self, shop: Shop) -> Iterator[str]:
+        """Cause the incident, wait until it is over, and yield each missed goal. Leave all hosts working."""
+
+    def find_expected_notification(self, shop: Shop) -> str | None:
+        """Return a regular expression for the notification that is due after `run`, or None if none is due."""
+
+
+@dataclass(frozen=True)
+class Row:
+    name: str
+    description: str
+    incident: SiteIncident
+    customize: Callable[[ComposeFile], None] | None = None
+    """Changes the Compose file before the first deployment."""
+    outage_limit_s: int = 0
+    """The outage must be shorter than this. With 0, no request may fail."""
+    affects_cluster: bool = False
+    """Whether the incident could disturb other rows, and must therefore wait until they have finished."""
+
+
+@dataclass
+class Score:
+    """The result of a row. None means that a value could not be measured, or that no notification arrived."""
+
+    requests: int = 0
+    failed_requests: int = 0
+    failed_s: int | None = None
+    longest_gap_s: float | None = None
+    acknowledged_writes: int = 0
+    lost_writes: int | None = None
+    incident_s: float | None = None
+    notified_s: float | None = None
+    missed_goals: list[str] = field(default_factory=list)
+
+
+def check_visitor_goals(score: Score, outage_limit_s: int) -> Iterator[str]:
+    """Yield each missed goal."""
+    outage_s = max(score.failed_s or 0, score.longest_gap_s or 0)
+    if outage_limit_s and outage_s >= outage_limit_s:
+        yield f"The site was interrupted for {outage_s:g} s."
+    if not outage_limit_s and score.failed_requests:
+        yield f"{score.failed_requests} of {score.requests} requests failed."
+    if score.lost_writes is None:
+        yield "The writes could not be read back."
+    elif score.lost_writes:
+        yield f"{score.lost_writes} of {score.acknowledged_writes} acknowledged writes were lost."

@@ -1,0 +1,68 @@
+"""The rows of the site scorecard, in the order in which they run."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from tests.faults.scorecard.images import FOREIGN_ARCHITECTURE
+from tests.faults.scorecard.release import Release
+from tests.faults.scorecard.row import Row
+from tests.faults.scorecard.shop import OLD_VERSION, add_health_check, add_uploads_volume, remove_restart_policies
+
+_CRASH = Release("crash", cause="PAYMENT_KEY is not set")
+_UPLOADS = {"customize": add_uploads_volume, "outage_limit_s": 30}
+
+ROWS = (
+    Row(
+        "slow-start-kill-both",
+        "A good release needs 20 seconds to start, and the client and the leader are killed",
+        Release("slow-start", kills_client=True, kills_leader=True),
+        affects_cluster=True,
+    ),
+    Row("slow-start", "A good release needs 20 seconds to start", Release("slow-start")),
+    Row("crash", "A release crashes", _CRASH),
+    Row("crash-no-restart", "A release without a `restart` key crashes", _CRASH, remove_restart_policies),
+    Row(
+        "late-crash", "A release crashes two seconds after it starts to listen", replace(_CRASH, behavior="late-crash")
+    ),
+    Row(
+        "unhealthy",
+        "A release fails its health check",
+        Release("unhealthy", cause=r"(health check|readiness probe).*fail|fail.*(health check|readiness probe)"),
+        add_health_check,
+    ),
+    Row("wrong-port", "A release listens on the wrong port", Release("wrong-port", cause=r"listen.*\b9000\b")),
+    Row("wrong-route", "The route label has the wrong port", Release(routed_port=9000, cause=r"listen.*\b8000\b")),
+    Row(
+        "wrong-architecture",
+        "The image is for another architecture",
+        Release(image="foreign", cause=FOREIGN_ARCHITECTURE),
+    ),
+    Row(
+        "missing-image",
+        "The image is not in the registry",
+        Release(image="missing", cause=r"web:2.*(not found|not exist|manifest unknown)"),
+    ),
+    Row("same-tag", "A crashing image is pulled under the same tag", replace(_CRASH, tag=OLD_VERSION)),
+    Row("crash-kill-client", "A release crashes, and the client is killed", replace(_CRASH, kills_client=True)),
+    Row(
+        "crash-kill-leader",
+        "A release crashes, and the leader is killed",
+        replace(_CRASH, kills_leader=True),
+        affects_cluster=True,
+    ),
+    Row("uploads", "A release with an uploads volume crashes", _CRASH, **_UPLOADS),
+    Row(
+        "uploads-kill-client",
+        "A release with an uploads volume crashes, and the client is killed",
+        replace(_CRASH, kills_client=True),
+        **_UPLOADS,
+    ),
+    Row(
+        "uploads-kill-leader",
+        "A release with an uploads volume crashes, and the leader is killed",
+        replace(_CRASH, kills_leader=True),
+        affects_cluster=True,
+        **_UPLOADS,
+    ),
+)

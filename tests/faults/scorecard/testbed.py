@@ -1,0 +1,65 @@
+"""The cluster that all rows share, and the services outside it: a registry, an ACME authority, DNS and a webhook."""
+
+from __future__ import annotations
+
+import json
+import ssl
+import subprocess
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+
+from cloudless.adapters.caddy.binary_lookup import find_caddy
+from tests.docker_engine import DockerDaemon
+from tests.faults.hosts.cluster import HostCluster
+from tests.faults.hosts.host import GATEWAY
+from tests.faults.rig.trial import Trial
+from tests.faults.scorecard.images import ImagePublisher
+from tests.faults.site.hosting import run_authority
+from tests.notification_receivers import Webhook
+from tests.waiting import wait_until
+
+POLL_S = 1.0
+
+
+class Testbed:
+    """Everything stops when the trial is closed."""
+
+    def __init__(self, trial: Trial) -> None:
+        self.directory = trial.root
+        self.cluster = HostCluster(trial)
+        self.cluster.start()
+        self.addresses = [host.address for host in self.cluster.hosts.values()]
+        self._stack = ExitStack()
+        trial.closing(self._stack.close)
+        self.images = self._start_publisher(self._start_registry())
+        authority, self.dns = self._stack.enter_context(run_authority(find_caddy(), GATEWAY))
+        self.trust = ssl.create_default_context(cafile=authority.root_file)
+        self.cluster.cli(
+            "network", "set", "--acme-directory", authority.directory, "--acme-roots", str(authority.root_file)
+        )
+        self.webhook = self._stack.enter_context(Webhook(GATEWAY))
+        self.cluster.cli("notify", "add", "team", self.webhook.url)
+
+    def wait_for_nodes(self) -> None:
+        wait_until(lambda: (self.cluster.find_status() or {}).get("nodesReady") == len(self.addresses), POLL_S)
+
+    def _start_registry(self) -> str:
+        address = f"{GATEWAY}:5000"
+        config = self.directory / "registry.yaml"
+        storage = {"filesystem": {"rootdirectory": str(self.directory / "registry")}}
+        config.write_text(json.dumps({"version": "0.1", "storage": storage, "http": {"addr": address}}))
+        with (self.directory / "registry.log").open("wb") as log:
+            self._stack.callback(subprocess.Popen(["docker-registry", "serve", config], stdout=log, stderr=log).kill)
+        for host in self.cluster.hosts.values():
+            settings = json.loads(host.run("cat /etc/docker/daemon.json", check=False) or "{}")
+            settings["insecure-registries"] = [address]
+            host.run(f"echo '{json.dumps(settings)}' >/etc/docker/daemon.json; systemctl reload docker")
+        return address
+
+    def _start_publisher(self, registry: str) -> ImagePublisher:
+        engine = DockerDaemon(Path(tempfile.mkdtemp(prefix="cldocker-")))
+        engine.more_flags = (f"--insecure-registry={registry}",)
+        self._stack.callback(engine.discard)
+        engine.start()
+        return ImagePublisher(engine, registry)

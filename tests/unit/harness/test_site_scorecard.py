@@ -1,0 +1,53 @@
+"""The site scorecard must not report a better result than the visitor observed."""
+
+import pytest
+
+from tests.faults.scorecard import report
+from tests.faults.scorecard.release import Release
+from tests.faults.scorecard.row import Score, check_visitor_goals
+from tests.faults.scorecard.visitor import Request, count_failed_seconds, measure_longest_gap_s
+
+
+def test_a_timeout_counts_with_its_duration_and_concurrent_failures_count_once():
+    requests = [Request(0.1, 0.2, "h1"), Request(1.5, 6.5, "h2", "timeout"), Request(2.1, 2.2, "h3", "503")]
+    assert count_failed_seconds(requests) == 6
+
+
+def test_the_longest_gap_includes_delayed_responses_and_an_outage_that_never_ends():
+    requests = [Request(0, 1, "h1"), Request(1, 5, "h2")]
+    assert measure_longest_gap_s(requests) == 4
+    assert measure_longest_gap_s([*requests, Request(5, 10, "h3", "timeout"), Request(10, 11, "h1", "503")]) == 6
+
+
+@pytest.mark.parametrize(
+    ("score", "outage_limit_s", "is_missed"),
+    [
+        (Score(lost_writes=0, longest_gap_s=1), 0, False),
+        (Score(lost_writes=0, failed_requests=1), 0, True),
+        (Score(lost_writes=0, failed_requests=9, failed_s=29), 30, False),
+        (Score(lost_writes=0, failed_s=30), 30, True),
+        (Score(lost_writes=0, failed_s=25, longest_gap_s=30), 30, True),
+        (Score(lost_writes=1), 30, True),
+        (Score(lost_writes=None), 30, True),
+    ],
+)
+def test_an_outage_or_a_lost_write_misses_the_goal(score, outage_limit_s, is_missed):
+    assert any(check_visitor_goals(score, outage_limit_s)) == is_missed
+
+
+def test_up_must_fail_and_name_the_cause_only_for_a_bad_release():
+    bad = Release(cause="port 9000")
+    assert list(bad.check_client(10, "web listens on port 9000")) == []
+    assert list(bad.check_client(0, "web is running")) == ["`up` exited with 0.", "`up` did not name the cause."]
+    assert list(Release().check_client(0, "")) == []
+    assert list(Release().check_client(10, "")) == ["`up` exited with 10."]
+
+
+def test_rerunning_a_row_replaces_only_its_result_and_the_page_shows_missed_goals(tmp_path):
+    path = tmp_path / "site.json"
+    environment = {"machine": {"cpus": 2, "cpu_model": "test"}, "versions": {"cloudless": "1.0"}}
+    for name, missed_goals in (("crash", []), ("uploads", []), ("crash", ["It failed."])):
+        report.save_score(path, name, Score(missed_goals=missed_goals), environment)
+    lines = report.render_section(report.read_scores(path)).splitlines()
+    goals = {line.split("`")[1]: line.split("|")[-2].strip() for line in lines if line.startswith("| `")}
+    assert (goals["crash"], goals["uploads"], goals["same-tag"]) == ("**It failed.**", "met", "**not measured**")
