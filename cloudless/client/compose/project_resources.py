@@ -52,6 +52,7 @@ def read_inventory(client: Client, namespace: str, deployed: DeployedProject | N
     specs = [
         service.record.spec for service in (deployed or read_deployed_project(client, namespace)).services.values()
     ]
+    used_images = [spec.image for spec in specs] + [step.image for spec in specs for step in spec.pre_deploy]
     mounts = [mount for spec in specs for mount in spec.volumes if mount.folder_digest]
     pushed = list_pushed(client, namespace)
     folders = [artifact for artifact in pushed if artifact.kind is ArtifactKind.FOLDER]
@@ -62,9 +63,7 @@ def read_inventory(client: Client, namespace: str, deployed: DeployedProject | N
         unavailable_images=frozenset(image.name for image in images if not image.node_ids),
         image_ids={image.name: image.image_id for image in images if image.image_id},
         image_digests={image.name: image.digest for image in images},
-        deployed_images=frozenset(
-            normalize_image(user.image) for spec in specs for user in (spec, *spec.pre_deploy) if user.image
-        ),
+        deployed_images=frozenset(map(normalize_image, filter(None, used_images))),
         folders=frozenset(folder.name for folder in folders),
         folder_digests={
             folder.name: (*(mount.folder_digest for mount in mounts if mount.folder == folder.name), folder.digest)

@@ -77,7 +77,7 @@ def build(services: tuple[str, ...], arguments: tuple[str, ...], push: bool, **p
 def pull(services: tuple[str, ...], ignore_pull_failures: bool, wait_timeout: float) -> None:
     """Pull the service images on every node that can run the services.
 
-    Run `restart` afterwards to start tasks with the new images.
+    Run `up` afterwards to deploy the new images.
     """
     from cloudless.cli.compose.terminal_hooks import TerminalHooks
     from cloudless.client.compose.identity.project_name_conflicts import open_project
@@ -95,5 +95,5 @@ def pull(services: tuple[str, ...], ignore_pull_failures: bool, wait_timeout: fl
             return click.echo(f"warning: {error.message}", err=True)
     if pulled:
         click.echo(
-            "running tasks keep their current image; run `cloudless compose restart` to use the new image", err=True
+            "running tasks keep their current image; run `cloudless compose up -d` to deploy the new image", err=True
         )
