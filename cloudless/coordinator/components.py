@@ -79,6 +79,7 @@ from cloudless.coordinator.controllers.controller import Controller, supervise_c
 from cloudless.coordinator.controllers.event_recorder import EventRecorder
 from cloudless.coordinator.controllers.failure_backoff import FailureBackoff
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
+from cloudless.coordinator.controllers.image_digests import Adopter, ImageDigestController
 from cloudless.coordinator.controllers.node_liveness import LivenessController
 from cloudless.coordinator.controllers.node_reliability import ReliabilityController
 from cloudless.coordinator.controllers.run_schedules import RunScheduleController
@@ -140,6 +141,8 @@ from cloudless.rpc.v1 import maintenance_pb2 as pb
 from cloudless.settings import CoordinatorSettings
 
 if TYPE_CHECKING:
+    from cloudless.coordinator.api.registry_images.node_images import NodeImages
+    from cloudless.coordinator.api.registry_images.resolver import ImageResolver
     from cloudless.coordinator.api.sign_in.browser import BrowserSignIn
     from cloudless.coordinator.api.storage.node_storage import NodeStorage
     from cloudless.coordinator.disaster_recovery.state_backups import StateBackups
@@ -372,10 +375,26 @@ class Components:
             self.standbys,
             FenceUpdater(replica, clock),
             ComposeProjectController(replica, clock, ids),
+            ImageDigestController(replica, clock, self._build_digest_adopter),
             ProtectionController(replica, clock, recorder.record),
             VolumeMover(replica, self.transfers, clock),
             ArtifactKeeper(replica, self.artifact_transfers, clock),
         )
+
+    def _build_node_images(self) -> NodeImages:
+        from cloudless.coordinator.api.registry_images.node_images import NodeImages
+
+        return NodeImages(self.credentials.dialler, partial(decrypt_value, self.issuer))
+
+    def _build_digest_adopter(self, committer: Committer) -> Adopter:
+        from cloudless.coordinator.api.registry_images.adopter import DigestAdopter
+
+        return DigestAdopter(self.replica, committer, self._build_node_images(), self.clock)
+
+    def _build_image_resolver(self, access: StateAccess) -> ImageResolver:
+        from cloudless.coordinator.api.registry_images.resolver import ImageResolver
+
+        return ImageResolver(access, self._build_node_images())
 
     @cached_property
     def standby_storage(self) -> StandbyStorage:
@@ -587,6 +606,7 @@ class Components:
         )
         planner = RequestPlanner()
         make_plan = planner.make
+        get_resolver = partial(self._build_image_resolver, access)
         self._lazy_handlers = LazyHandlers(
             HandlerContext(
                 access=access,
@@ -598,6 +618,7 @@ class Components:
                 planner=planner,
                 artifact_transfers=self.artifact_transfers,
                 get_backup_repositories=lambda: self.backup_repositories,
+                get_image_resolver=get_resolver,
                 get_handler=self.get_handler,
             )
         )
@@ -618,8 +639,10 @@ class Components:
             ),
             "nodes": (NodeHandlers(access, self.heartbeats.find_heartbeat_age_s, self.problems),),
             "workloads": (
-                WorkloadHandlers(access, self._read_manifests, make_plan, self.settings.dns_domain, self.problems),
-                RolloutHandlers(access, make_plan),
+                WorkloadHandlers(
+                    access, self._read_manifests, make_plan, self.settings.dns_domain, self.problems, get_resolver
+                ),
+                RolloutHandlers(access, make_plan, get_resolver),
                 LogHandlers(access, dialler),
             ),
             "tasks": (TaskHandlers(access), ExecHandlers(access, dialler)),

@@ -1,6 +1,7 @@
 """Complete a submitted manifest with the values that depend on the cluster state.
 
-These values are defaults, redacted values of the stored workload, and the versions of secrets, configs and artifacts.
+These values are defaults, redacted values of the stored workload, and the versions of secrets, configs, images and
+folders.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from cloudless.core.manifest import (
 )
 from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.manifest.redaction.spec_redaction import redact_spec, redact_values
+from cloudless.core.registry_images.selection import pin_manifest
 from cloudless.core.secrets import resolve_secret_versions
 from cloudless.core.state.cluster_view import View, Workload, feature_level_of
 from cloudless.core.validation_errors import ValidationErrors
@@ -37,7 +39,13 @@ class CompletedManifest(NamedTuple):
 
 
 def complete_manifest(
-    view: View, manifest: WorkloadManifest, errors: ValidationErrors, *, new_defaults: bool, redacts: bool = False
+    view: View,
+    manifest: WorkloadManifest,
+    errors: ValidationErrors,
+    *,
+    new_defaults: bool,
+    redacts: bool = False,
+    is_up: bool = False,
 ) -> CompletedManifest:
     """Fill in the fields that a manifest omits, using defaults or the values of the existing workload.
 
@@ -73,6 +81,7 @@ def complete_manifest(
     spec = completed.spec
     with errors.collect(workload, "spec"):
         spec = pin_newest(view, manifest.namespace, spec)
+        spec = pin_manifest(view, replace(manifest, spec=spec), is_up=is_up)
     with errors.collect(workload, "spec"):
         spec = resolve_secret_versions(view, manifest.namespace, spec, before)
     return CompletedManifest(existing, replace(manifest, spec=spec, annotations=annotations), completed.defaults_level)

@@ -16,16 +16,18 @@ from cloudless.core.manifest import env_order, parse_manifests, to_manifest
 from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.model import WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration import SpecChange, change_spec
+from cloudless.core.registry_images.selection import pin_tags
 from cloudless.core.state.cluster_view import View, feature_level_of
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkloadEdit:
-    """The settings to change. None keeps the current value."""
+    """The settings to change. None keeps the current value. `registry_digest` is the resolved digest of `image`."""
 
     set_env: Mapping[str, str] = field(default_factory=dict)
     remove_env: frozenset[str] = frozenset()
     image: str | None = None
+    registry_digest: str = ""
     replicas: int | None = None
 
 
@@ -49,6 +51,8 @@ def _build_spec(view: View, existing: WorkloadRecord, edit: WorkloadEdit) -> Wor
     complete_spec(spec, (), existing, feature_level_of(view))  # Reject values that need a higher feature level.
     if edit.image is not None:
         spec = replace(spec, image_digest=pin_newest(view, existing.namespace, spec).image_digest)
+        edited = replace(existing, spec=replace(spec, registry_digest=edit.registry_digest))
+        spec = pin_tags(view, edited, uses_pulls=spec.image != existing.spec.image)
     return spec
 
 

@@ -60,7 +60,10 @@ class Hosts(Net):
 
     def start_engine(self, name: str) -> None:
         engine = self.engines[name]
-        engine.network_flags, engine.more_flags = (), ("--host=unix:///run/docker.sock",)
+        engine.network_flags, engine.more_flags = (
+            (),
+            ("--host=unix:///run/docker.sock", "--insecure-registry=10.77.0.0/24"),
+        )
         self.call_at(name, engine.start)
         load_probe_image(engine)
 

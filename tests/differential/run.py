@@ -33,7 +33,9 @@ _TEST_TOOLS = "/opt/cloudless-test-tools/bin"
 
 def find_lack() -> str:
     """Return the reason why this machine cannot run the differential test, or "" if it can."""
-    missing = [program for program in ("docker-compose", "dnsmasq", "nft") if shutil.which(program) is None]
+    missing = [
+        program for program in ("docker-compose", "docker-registry", "dnsmasq", "nft") if shutil.which(program) is None
+    ]
     hint = f"needs {', '.join(missing)}; run scripts/install-test-packages" if missing else ""
     return docker_engine.find_lack() or hint or sandbox.lack()
 

@@ -57,8 +57,8 @@
 - reason: The test hosts have a single CPU architecture.
   keys: [platform, build.platforms]
 
-- reason: The test hosts have no registry.
-  keys: [pull_policy, build.pull, build.cache_from]
+- reason: The key is passed to `docker build`, and no case builds from a registry.
+  keys: [build.pull, build.cache_from]
 
 - reason: The test hosts have no volume plugin, and the driver `local` is the default.
   keys: [/volumes.driver]

@@ -393,8 +393,17 @@ def test_news_come_from_a_registry_by_pull_and_restart(shell):
             registry.manifest = newest.manifest
         shell.compose("up", "-d", "--pull", "always")
         assert shell.compose("exec", "web", "cat", "/etc/mark").stdout == "newest"
+        shell.compose("rollback", "--yes")  # The registry no longer has that digest.
+        assert shell.compose("exec", "web", "cat", "/etc/mark").stdout == "new"
+        with ImageRegistry(bytes(1024)) as empty:
+            registry.blobs |= empty.blobs
+            registry.manifest = empty.manifest
+        shell.compose("pull")
+        assert "was rolled back" in shell.compose("restart", code=10).stderr
+        assert shell.compose("exec", "web", "cat", "/etc/mark").stdout == "new"
         shell.write("compose.yaml", f"services: {{web: {{image: '{registry.address}/none:1'}}}}")
-        assert "web on agent-1" in shell.compose("pull", code=7).stderr
+        assert "web: cannot pull image" in shell.compose("pull", code=7).stderr
+        assert "no service was changed" in shell.compose("up", "-d", code=10).stderr
 
 
 def test_prefetch_keeps_the_old_task_until_the_new_image_is_on_its_node(shell):
@@ -421,11 +430,16 @@ def test_prefetch_keeps_the_old_task_until_the_new_image_is_on_its_node(shell):
         shell.write("compose.yaml", pulled.replace("sleep 999", "sleep 998"))
         failure = shell.compose("up", "-d", code=10).stderr
         assert "requires authentication" in failure
-        assert "the old task keeps running" in failure
+        registry.login = ""
+        with ImageRegistry(image_layer("forbidden")) as newer:  # The tag resolves, but the download fails.
+            registry.blobs |= newer.blobs
+            registry.manifest = newer.manifest
+        registry.forbidden[f"/v2/web/blobs/{next(iter(newer.blobs))}"] = b""
+        shell.compose("up", "-d", code=10)
         reason = "web cannot fetch its new image"
         shell.cluster.until(lambda: reason in shell.compose("history", "-o", "json").stdout, "the release has failed")
         assert shell.tasks() == tasks
-        registry.login = ""
+        registry.forbidden.clear()
         shell.compose("up", "-d")
         assert shell.tasks() != tasks
 

@@ -25,7 +25,8 @@ class ImageRegistry:
 
     Once `login` is set to `user:password`, whoever logs in otherwise is refused. With a `realm`, such as its own
     `/token`, the login gets a token there, and only the token is taken. `forbidden` maps a path prefix to the body of a
-    403 response. With `architectures`, the tag `multi` is a multi-platform image.
+    403 response. With `architectures`, the tag `multi` is a multi-platform image. With `stalls`, a layer download
+    stops halfway and its connection stays open.
     """
 
     def __init__(self, layer: bytes, architectures: tuple[str, ...] = ()) -> None:
@@ -35,6 +36,7 @@ class ImageRegistry:
         self.forbidden: dict[str, bytes] = {}
         self.open = threading.Event()
         self.open.set()
+        self.stalls = False
         self.layers_asked = 0
         self.login = ""
         self.realm = ""
@@ -151,7 +153,7 @@ def _handler(registry: ImageRegistry) -> type[BaseHTTPRequestHandler]:
             self.send_header("Docker-Distribution-Api-Version", "registry/2.0")
             self.end_headers()
             if with_body:
-                self.wfile.write(data)
+                self.wfile.write(data[: len(data) // 2] if registry.stalls and data[:2] == b"\x1f\x8b" else data)
 
         def _refuse(self) -> None:
             self.send_response(401)

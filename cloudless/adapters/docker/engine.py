@@ -42,7 +42,7 @@ class EngineLimits:
     Names that end in `_s` are in seconds.
 
     - `list_period_s`: the interval for listing all containers, in case an event was missed.
-    - `pull_silence_s`: a pull is aborted if it reports nothing for this long.
+    - `pull_silence_s`: a pull is aborted if it makes no progress for this long.
     - `retry_s`: the delay before a retry.
     - `follow_margin_s`: how far in the past an event subscription starts.
     - `slow_call_s`: a container call that takes longer counts toward `slow_calls_max` instead of `calls_max`.

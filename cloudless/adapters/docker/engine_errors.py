@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.tasks.docker_snap import SNAP_FIX, SNAP_PROBLEM
 from cloudless.core.tasks.image_name import registry_of
 from cloudless.errors import ExecutorError, ExecutorUnavailable, ImageMissing, PermanentError, PortTaken, TemporaryError
@@ -73,6 +74,7 @@ _PULL_ERRORS: tuple[tuple[tuple[str, ...], type[ExecutorError]], ...] = (
     (
         (
             "manifest unknown",
+            "unknown blob",  # The engine has cached the manifest of a deleted image.
             ": not found",
             "not found: ",
             "does not exist",
@@ -121,6 +123,11 @@ def classify_pull_error(image: str, message: str, login: ImageLogin | None = Non
     is_denied = status in _ACCESS_DENIED_STATUSES or _contains_any(_ACCESS_DENIED, message)
     error_type = _find_error_type(_PULL_ERRORS, message) or (ImageMissing if is_denied else TemporaryError)
     if error_type is ImageMissing:
+        if not is_denied and "@" in image and not _contains_any(("no match", "invalid"), message):
+            return ImageMissing(
+                f"{ReasonCode.DIGEST_MISSING.value} of image {image}: {message}",
+                hint="push that version again, or deploy another one, for example with `compose up --pull always`",
+            )
         if not is_denied:
             return ImageMissing(f"cannot pull image {image}: {message}", hint="check the image name")
         # Put the fix first, because listings truncate long messages.

@@ -53,6 +53,7 @@ from cloudless.adapters.docker.engine_features import EngineFeatures
 from cloudless.adapters.docker.engine_info import EngineInfo
 from cloudless.adapters.docker.healthcheck import read_healthcheck, require_healthcheck
 from cloudless.adapters.docker.host_paths import HostPaths
+from cloudless.adapters.docker.images.image_digests import retain_image
 from cloudless.adapters.docker.images.image_puller import Images, ProgressCallback, inspect_image
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
 from cloudless.adapters.docker.images.pushed_images import PushedImages, pushed_image_tag
@@ -69,7 +70,8 @@ from cloudless.adapters.docker.storage.volume_initializer import create_volumes
 from cloudless.adapters.docker.storage.writable_layer import inherit_files
 from cloudless.adapters.docker.task_logs import read_batches, request_logs
 from cloudless.adapters.docker.volume_drivers import check_named_volumes
-from cloudless.core.model import Instance, Probe, TaskSpec
+from cloudless.core.model import ImagePullPolicy, Instance, Probe, TaskSpec
+from cloudless.core.tasks.registry_digests import build_reference, get_pull_policy
 from cloudless.core.tasks.resource_usage import Usage
 from cloudless.errors import ImageMissing, NotFound, TemporaryError
 from cloudless.observability import tracing
@@ -115,7 +117,7 @@ class DockerExecutor:
         self._engine = engine
         self._agent_id = agent_id
         self._report_status = report_status
-        self._images = Images(engine, pulled_images)
+        self.images = Images(engine, pulled_images)
         self._pushed = PushedImages(engine, agent_id, artifacts) if artifacts is not None else None
         self.anonymous_volumes = AnonymousVolumes(engine, agent_id, self._with_local_image)
         self._features = EngineFeatures(engine)
@@ -157,7 +159,7 @@ class DockerExecutor:
                 await fetch_image(self._ensure_image(request, report), stopped)
                 security = request.spec.security_context
                 if security.run_as_non_root and not security.names_user:
-                    await self._images.require_non_root(request.spec.image, self._with_local_image(request).spec.image)
+                    await self.images.require_non_root(request.spec.image, self._with_local_image(request).spec.image)
 
     async def start(self, request: StartRequest) -> Instance:
         """Start the container for one run (attempt) of a task. A repeated call returns the existing attempt. Raises
@@ -310,7 +312,7 @@ class DockerExecutor:
 
         Raises ExecutorError.
         """
-        image = pushed_image_tag(self._agent_id, spec.image_digest) if spec.image_digest else spec.image
+        image = self._get_local_image(spec)
         config = (await inspect_image(self._engine, image) or {}).get("Config") or {}
         return (*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ()))
 
@@ -369,7 +371,10 @@ class DockerExecutor:
     async def _ensure_image(self, request: StartRequest, report: ProgressCallback) -> None:
         spec = request.spec
         if not spec.image_digest:
-            await self._images.ensure(spec.image, spec.image_pull_policy, report, request.login)
+            await self.images.ensure(build_reference(spec), get_pull_policy(spec), report, request.login)
+            if spec.registry_digest:
+                moves_tag = spec.image_pull_policy is ImagePullPolicy.ALWAYS
+                await retain_image(self._engine, self.images.ledger, build_reference(spec), moves_tag=moves_tag)
         elif self._pushed is None:
             raise ImageMissing(
                 f"cannot use image {spec.image}: this node does not support images that are stored in the cluster"
@@ -378,13 +383,12 @@ class DockerExecutor:
             await self._pushed.ensure(request.labels["namespace"], spec.image, spec.image_digest, report)
 
     def _with_local_image(self, request: StartRequest) -> StartRequest:
-        """Rewrite a start request to use the local Docker tag of a pushed image."""
-        digest = request.spec.image_digest
-        return (
-            replace(request, spec=replace(request.spec, image=pushed_image_tag(self._agent_id, digest)))
-            if digest
-            else request
-        )
+        """Rewrite a start request to use the local tag of a pushed image, or the digest of a registry image."""
+        spec = replace(request.spec, image=self._get_local_image(request.spec), registry_digest="")
+        return replace(request, spec=spec)
+
+    def _get_local_image(self, spec: TaskSpec) -> str:
+        return pushed_image_tag(self._agent_id, spec.image_digest) if spec.image_digest else build_reference(spec)
 
     async def _start(self, request: StartRequest, name: str) -> Instance:
         existing = await self._find_owned(name)

@@ -86,6 +86,12 @@ class AgentExec:
         async with translate_engine_errors():
             return await describe_image(self._runner, request.task_id)
 
+    async def FindImage(self, request: agent_pb2.FindImageRequest, context: Any) -> agent_pb2.FindImageResponse:
+        from cloudless.agent.api.images import find_image
+
+        async with translate_engine_errors():
+            return await find_image(self._runner, request)
+
     async def SignalTask(self, request: exec_pb2.SignalTaskRequest, context: Any) -> exec_pb2.SignalTaskResponse:
         from cloudless.agent.api.containers import send_signal
 

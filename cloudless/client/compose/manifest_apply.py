@@ -27,6 +27,7 @@ from cloudless.rpc.v1.workload_pb2 import (
     ComposeStartup,
     PlannedWorkload,
     PlanWorkloadRequest,
+    ResolvedImages,
 )
 
 PORT_HINT = "use `--port FROM=TO` to publish on a different port"
@@ -44,7 +45,12 @@ class _Rejection(NamedTuple):
 
 
 def apply_manifests(
-    client: Client, conversion: Conversion, manifests: Manifests, *, dry_run: bool = False
+    client: Client,
+    conversion: Conversion,
+    manifests: Manifests,
+    *,
+    dry_run: bool = False,
+    images: ResolvedImages | None = None,
 ) -> Sequence[ApplyResult]:
     """Apply all manifests atomically.
 
@@ -52,16 +58,20 @@ def apply_manifests(
     """
     if not manifests:
         return ()
-    request = ApplyWorkloadRequest(manifest=dump_manifests(manifests.values()), dry_run=dry_run)
+    request = ApplyWorkloadRequest(manifest=dump_manifests(manifests.values()), dry_run=dry_run, images=images)
     with _map_errors_to_lines(client, conversion, manifests):
         return client.call(APPLY_WORKLOAD, request).results
 
 
 def apply_project(
-    client: Client, conversion: Conversion, manifests: Manifests, startup: ComposeStartup | None
+    client: Client,
+    conversion: Conversion,
+    manifests: Manifests,
+    startup: ComposeStartup | None,
+    images: ResolvedImages | None,
 ) -> ApplyWorkloadResponse:
     """Apply all manifests atomically, with restarts and starts. Raises the same errors as `apply_manifests`."""
-    request = ApplyWorkloadRequest(manifest=dump_manifests(manifests.values()), compose=startup)
+    request = ApplyWorkloadRequest(manifest=dump_manifests(manifests.values()), compose=startup, images=images)
     with _map_errors_to_lines(client, conversion, manifests):
         return client.call(APPLY_WORKLOAD, request)
 

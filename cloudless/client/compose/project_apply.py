@@ -27,13 +27,17 @@ from cloudless.core.compose.plan.up import (
 )
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.rpc.compose_startup import build_startup
-from cloudless.rpc.v1.workload_pb2 import ApplyResult, ApplyWorkloadResponse
+from cloudless.rpc.v1.workload_pb2 import ApplyResult, ApplyWorkloadResponse, ResolvedImages
 
 _VERSION_FIELDS = ("secrets[].version", "files[].version")
 
 
 def apply_with_startup(
-    deployment: Deployment, desired: DesiredProject, values: Values, dry_run: Mapping[str, ApplyResult]
+    deployment: Deployment,
+    desired: DesiredProject,
+    values: Values,
+    dry_run: Mapping[str, ApplyResult],
+    images: ResolvedImages | None,
 ) -> tuple[dict[str, ApplyResult], StartupPlan]:
     """Send the manifests, the restarts and the starts in one request. The cluster then needs no further requests."""
     client, namespace, conversion = deployment.client, deployment.namespace, desired.conversion
@@ -49,7 +53,7 @@ def apply_with_startup(
     plan = plan_startup(desired, applies, before, before, created=created, updated=updated, outdated=outdated)
     applies, plan = merge_into_apply(applies, plan)
     manifests = build_manifests(desired, applies)
-    response = apply_project(client, conversion, manifests, build_startup(before, plan))
+    response = apply_project(client, conversion, manifests, build_startup(before, plan), images)
     results = dict(zip(manifests, response.results, strict=True))
     _report_results(results, plan, dry_run, outdated)
     reruns = (step.service for step in plan.restarts if step.reason is RestartReason.EXITED)
@@ -67,13 +71,17 @@ def _record_release(deployment: Deployment, response: ApplyWorkloadResponse) -> 
 
 
 def apply_then_restart(
-    deployment: Deployment, desired: DesiredProject, values: Values, dry_run: Mapping[str, ApplyResult]
+    deployment: Deployment,
+    desired: DesiredProject,
+    values: Values,
+    dry_run: Mapping[str, ApplyResult],
+    images: ResolvedImages | None,
 ) -> tuple[dict[str, ApplyResult], ObservedProject, StartupPlan]:
     """Send the manifests and then each restart. The caller does the starts."""
     client, namespace = deployment.client, deployment.namespace
     before = read_observed_project(client, namespace)  # A job may have exited while the images were being built.
     applies = plan_apply(desired, before, list_outdated(client, namespace, values))
-    results = _apply(deployment, desired, applies)
+    results = _apply(deployment, desired, applies, images)
     current = read_observed_project(client, namespace)
     outdated = list_outdated(client, namespace, values)
     created = current.services.keys() - deployment.observed.services.keys()
@@ -86,12 +94,14 @@ def apply_then_restart(
     return results, current, plan
 
 
-def _apply(deployment: Deployment, desired: DesiredProject, applies: Sequence[ApplyStep]) -> dict[str, ApplyResult]:
+def _apply(
+    deployment: Deployment, desired: DesiredProject, applies: Sequence[ApplyStep], images: ResolvedImages | None
+) -> dict[str, ApplyResult]:
     """Apply all manifests in a single request. Stopping a deferred service is not reported as a change."""
     client, conversion, deferred = deployment.client, desired.conversion, list_deferred(applies)
     dry_run = apply_manifests(client, conversion, conversion.manifests, dry_run=True) if deferred else ()
     manifests = build_manifests(desired, applies)
-    response = apply_project(client, conversion, manifests, None) if manifests else ApplyWorkloadResponse()
+    response = apply_project(client, conversion, manifests, None, images) if manifests else ApplyWorkloadResponse()
     _record_release(deployment, response)
     results = dict(zip(manifests, response.results, strict=True))
     for service, planned in zip(conversion.manifests, dry_run, strict=False):

@@ -1,32 +1,43 @@
 """Implement `compose pull`, which pulls each service's image on every node that can run the service.
 
 A node pulls an image only when it starts a task. Each node therefore gets a task that runs `true` instead of the
-service's own command.
+service's own command. The cluster records the digests for the next `up`, `restart` or `start`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 
 from cloudless.client.compose.deployed_project import list_tasks
+from cloudless.client.compose.feature_level import has_feature_level
 from cloudless.client.compose.hooks import Hooks
 from cloudless.client.compose.manifest_apply import apply_manifests
+from cloudless.client.compose.manifest_text import dump_manifests
 from cloudless.client.compose.project_resources import list_local_images, read_inventory
 from cloudless.client.compose.service_tasks.temporary_workloads import remove_on_exit, with_unique_name
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
-from cloudless.client.progress import report
-from cloudless.client.transport.rpc_catalog import GET_ROLLOUT
+from cloudless.client.progress import report, warn
+from cloudless.client.transport.rpc_catalog import GET_ROLLOUT, RESOLVE_IMAGES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.inventory import Inventory
 from cloudless.core.compose.plan.manifests import Manifest
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
+from cloudless.core.tasks.registry_digests import LEVEL
 from cloudless.errors import ImageMissing
-from cloudless.rpc.v1.workload_pb2 import GetRolloutRequest, Task
+from cloudless.rpc.v1.workload_pb2 import (
+    GetRolloutRequest,
+    ResolvedImages,
+    ResolveImagesRequest,
+    ResolveImagesResponse,
+    Task,
+)
 
+RESOLVE_TIMEOUT_S = 90.0
 _NOOP_COMMAND = "true"
+_IMAGE_FIELDS = ("image", "imagePullPolicy", "replicas")
 _SERVICE_ONLY_PLACEMENT = ("antiAffinity", "spreadTopology", "group")
 
 
@@ -35,15 +46,20 @@ def pull_images(client: Client, conversion: Conversion, timeout_s: float, hooks:
 
     Raises ImageMissing if a node cannot pull an image.
     """
+    inventory = read_inventory(client, conversion.namespace)
+    services, resolved = dict(_list_services_to_pull(conversion, inventory)), ResolveImagesResponse()
+    if has_feature_level(client, LEVEL):  # The lookup fails at once during an outage, whereas a task would retry.
+        resolved = resolve_images(client, conversion, inventory, services, "always")
     pulls = {
         service: with_unique_name(_build_pull(manifest), "pull")
-        for service, manifest in _list_services_to_pull(conversion, read_inventory(client, conversion.namespace))
+        for service, manifest in services.items()
+        if manifest["metadata"]["name"] not in resolved.failed_workloads
     }
-    errors = []
+    errors = list(resolved.errors)
     with ExitStack() as stack:
         for manifest in pulls.values():
             stack.enter_context(remove_on_exit(client, manifest, hooks))
-        apply_manifests(client, conversion, pulls)
+        apply_manifests(client, conversion, pulls, images=ResolvedImages())
         for service, manifest in pulls.items():
             tasks = _wait_for_pulls(client, manifest, timeout_s)
             errors += [
@@ -59,8 +75,42 @@ def pull_images(client: Client, conversion: Conversion, timeout_s: float, hooks:
     return list(pulls)
 
 
+def resolve_images(
+    client: Client, conversion: Conversion, inventory: Inventory, services: Iterable[str], pull: str
+) -> ResolveImagesResponse:
+    """Let the cluster look up the digests of registry images, and report its warnings. `pull` is as in `up --pull`."""
+    selected = (conversion.manifests[service] for service in services)
+    manifests = [_select_image_fields(item) for item in selected if item["spec"].get("executor", "docker") == "docker"]
+    if not manifests:
+        return ResolveImagesResponse()
+    pushed = [
+        *(build.image for build in conversion.prerequisites.builds.values()),
+        *list_local_images(conversion, inventory),
+    ]
+    request = ResolveImagesRequest(manifest=dump_manifests(manifests), pull=pull, skipped_images=pushed)
+    response = client.call(RESOLVE_IMAGES, request, timeout_s=RESOLVE_TIMEOUT_S)
+    for warning in response.warnings:
+        warn(warning)
+    return response
+
+
+def _select_image_fields(service: Manifest) -> Manifest:
+    """Omit the fields that a lookup does not need, because `compose pull` does not validate them."""
+    spec = {key: value for key, value in service["spec"].items() if key in _IMAGE_FIELDS}
+    steps = [{"image": step["image"]} for step in service["spec"].get("preDeploy", ()) if step.get("image")]
+    return {**service, "spec": {**spec, "placement": _select_node_rules(service), "preDeploy": steps}}
+
+
+def _select_node_rules(service: Manifest) -> dict[str, object]:
+    placement = service["spec"].get("placement", {})
+    return {key: value for key, value in placement.items() if key not in _SERVICE_ONLY_PLACEMENT}
+
+
 def _list_services_to_pull(conversion: Conversion, inventory: Inventory) -> Iterator[tuple[str, Manifest]]:
-    built, local = {build.image for build in conversion.prerequisites.builds.values()}, list_local_images(conversion)
+    built, local = (
+        {build.image for build in conversion.prerequisites.builds.values()},
+        list_local_images(conversion, inventory),
+    )
     for service, manifest in conversion.manifests.items():
         image = manifest["spec"]["image"]
         if image in built:
@@ -80,7 +130,6 @@ def _list_services_to_pull(conversion: Conversion, inventory: Inventory) -> Iter
 
 
 def _build_pull(service: Manifest) -> Manifest:
-    placement = service["spec"].get("placement", {})
     spec = {
         "image": service["spec"]["image"],
         "imagePullPolicy": "ALWAYS",
@@ -88,7 +137,7 @@ def _build_pull(service: Manifest) -> Manifest:
         "mode": "PER_NODE",
         "restartPolicy": "NEVER",
         "resources": {"requests": {"cpu": "1m", "memory": "8Mi"}},
-        "placement": {key: value for key, value in placement.items() if key not in _SERVICE_ONLY_PLACEMENT},
+        "placement": _select_node_rules(service),
     }
     metadata = {
         **service["metadata"],

@@ -12,6 +12,7 @@ from cloudless.client.compose.service_tasks.stop_timeout import StopTimeout, sen
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.operations.volumes.volume_lifecycle import describe_deletion
+from cloudless.client.progress import warn
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import (
     APPLY_WORKLOAD,
@@ -25,6 +26,7 @@ from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.lifecycle import plan_stop
 from cloudless.core.compose.plan.manifests import Manifest, as_started, as_stopped
 from cloudless.core.compose.plan.project_workloads import AnyWorkload, has_pending_start, is_stopped
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.errors import Conflict, NotFound
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
@@ -89,7 +91,7 @@ def restart_workload(
         new_values=new_values,
         keep_files=not recreate,
     )
-    client.call(UPDATE_ROLLOUT, request)
+    _report_failed_pulls(record.name, client.call(UPDATE_ROLLOUT, request).warnings)
 
 
 def remove_workloads(
@@ -185,4 +187,11 @@ def _apply_change(client: Client, current: GetWorkloadResponse, change: Callable
     (manifest,) = load_documents(current.manifest)
     assert isinstance(manifest, dict)
     options = WriteOptions(if_revision=current.workload.revision)
-    client.call(APPLY_WORKLOAD, ApplyWorkloadRequest(options=options, manifest=dump_manifests([change(manifest)])))
+    request = ApplyWorkloadRequest(options=options, manifest=dump_manifests([change(manifest)]))
+    for result in client.call(APPLY_WORKLOAD, request).results:
+        _report_failed_pulls(result.name, result.warnings)
+
+
+def _report_failed_pulls(name: str, warnings: Sequence[str]) -> None:
+    for warning in filter(ReasonCode.IMAGE_NOT_UPDATED.matches, warnings):
+        warn(f"{name}: {warning}")

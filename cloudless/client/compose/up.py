@@ -29,6 +29,7 @@ from cloudless.client.compose.placement.mount_choice import offer_bind_mounts
 from cloudless.client.compose.project_apply import apply_then_restart, apply_with_startup
 from cloudless.client.compose.project_resources import Values, push_folders, read_values
 from cloudless.client.compose.releases.history import list_releases, suggest_rollback
+from cloudless.client.compose.releases.images import select_images
 from cloudless.client.compose.releases.release_wait import ReleaseWait
 from cloudless.client.compose.safeguards.anonymous_volumes import confirm_renewal, renew_volumes
 from cloudless.client.compose.safeguards.common_ports import check_deployment
@@ -36,7 +37,6 @@ from cloudless.client.compose.safeguards.deployment_confirmation import review_d
 from cloudless.client.compose.safeguards.docker_writers import require_no_docker_writer
 from cloudless.client.compose.service_lifecycle import remove_workloads
 from cloudless.client.compose.service_startup import run_services
-from cloudless.client.compose.service_tasks.image_refresh import refresh_images, warn_about_pull_policies
 from cloudless.client.compose.takeover_hook import NO_TAKEOVER, TakeoverHook
 from cloudless.client.operations.polling import wait_exposed
 from cloudless.client.progress import report, warn
@@ -54,7 +54,7 @@ from cloudless.core.compose.plan.write_conflicts import (
 from cloudless.core.model.release import SAFE_RELEASES_LEVEL
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.errors import RolloutFailed, StoreTimeout, TooLarge, Unavailable
-from cloudless.rpc.v1.workload_pb2 import ApplyResult
+from cloudless.rpc.v1.workload_pb2 import ApplyResult, ResolvedImages
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,7 +98,6 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
     report_conversion_notes(deployment.conversion)
     if deployment.safe_releases_note:
         report(f"note: {deployment.safe_releases_note}")
-    warn_about_pull_policies(deployment)
     values = read_values(deployment.conversion.prerequisites)
     desired = _build_desired(deployment, options)
     require_no_write_conflict(desired, deployment.observed)
@@ -110,8 +109,8 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
     takeover = takeover_hook.decide(deployment, assume_yes=options.assume_yes)
     if takeover is None or not takeover.is_accepted:
         require_no_docker_writer(deployment)
-    if deployment.selection.pull == "always":
-        options = replace(options, outdated_services=refresh_images(deployment, options.timeout_s))
+    images = select_images(deployment, options.timeout_s)
+    options = replace(options, outdated_services=images.outdated_services)
     claims = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
     deployment.upload_resources(values, later=claims)
     if orphans:
@@ -133,7 +132,7 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
             renew_volumes(deployment, _list_services_to_renew(deployment, options), options.timeout_s),
         ):
             results = apply_and_start(
-                deployment, _build_desired(deployment, options), values, options.timeout_s, dry_run
+                deployment, _build_desired(deployment, options), values, options.timeout_s, dry_run, images.resolved
             )
     deployment.save_switch_to_copies()
     with _report_interruption(deployment):
@@ -150,6 +149,7 @@ def apply_and_start(
     values: Values,
     timeout_s: float,
     dry_run: Mapping[str, ApplyResult],
+    images: ResolvedImages | None = None,
 ) -> dict[str, ApplyResult]:
     """Apply the manifests of the desired services and wait until the services are running.
 
@@ -158,15 +158,15 @@ def apply_and_start(
     """
     client, namespace = deployment.client, deployment.namespace
     if not any(result.HasField("starts_rollout") for result in dry_run.values()):  # The feature level is below 0.6.
-        results, current, plan = apply_then_restart(deployment, desired, values, dry_run)
+        results, current, plan = apply_then_restart(deployment, desired, values, dry_run, images)
         deployment.is_submitted = not plan.starts
         run_services(client, current, plan, timeout_s)
         return results
     try:
-        results, plan = apply_with_startup(deployment, desired, values, dry_run)
+        results, plan = apply_with_startup(deployment, desired, values, dry_run, images)
     except TooLarge:
         warn("the deployment does not fit in one transaction, so stay connected while the restarts are sent separately")
-        results, current, plan = apply_then_restart(deployment, desired, values, dry_run)
+        results, current, plan = apply_then_restart(deployment, desired, values, dry_run, images)
     else:
         current, plan = read_observed_project(client, namespace), replace(plan, starts=())
     deployment.is_submitted = not plan.starts

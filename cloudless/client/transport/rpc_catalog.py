@@ -185,6 +185,7 @@ REVERT_VOLUME: Method[volume_undo_pb2.RevertVolumeRequest, volume_undo_pb2.Rever
 PREDICT_LOSS: Method[what_if_pb2.PredictLossRequest, what_if_pb2.PredictLossResponse] = Method("WhatIfService/PredictLoss", "what_if", attempt_s=20.0)
 PREDICT_DRAIN: Method[what_if_pb2.PredictDrainRequest, what_if_pb2.PredictDrainResponse] = Method("WhatIfService/PredictDrain", "what_if", attempt_s=20.0)
 APPLY_WORKLOAD: Method[workload_pb2.ApplyWorkloadRequest, workload_pb2.ApplyWorkloadResponse] = Method("WorkloadService/ApplyWorkload", "workload")
+RESOLVE_IMAGES: Method[workload_pb2.ResolveImagesRequest, workload_pb2.ResolveImagesResponse] = Method("WorkloadService/ResolveImages", "workload", attempt_s=60.0)
 LIST_WORKLOADS: Method[workload_pb2.ListWorkloadsRequest, workload_pb2.ListWorkloadsResponse] = Method("WorkloadService/ListWorkloads", "workload")
 GET_WORKLOAD: Method[workload_pb2.GetWorkloadRequest, workload_pb2.GetWorkloadResponse] = Method("WorkloadService/GetWorkload", "workload")
 SCALE_WORKLOAD: Method[workload_pb2.ScaleWorkloadRequest, workload_pb2.ScaleWorkloadResponse] = Method("WorkloadService/ScaleWorkload", "workload")

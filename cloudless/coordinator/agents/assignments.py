@@ -10,6 +10,8 @@ from cloudless.core.keys import Kind
 from cloudless.core.model import Desired, TaskDesired
 from cloudless.core.state import Task, View
 from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.tasks.node_features import field_feature_of
+from cloudless.core.tasks.registry_digests import LEVEL, inline_digest
 from cloudless.core.volumes.image_volumes import keeps_image_volumes
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_pb2 as pb
@@ -67,11 +69,18 @@ def _to_assignment(view: View, task: Task) -> TaskDesired:
     A terminated task is always sent as stopped, so that an agent that has lost its journal does not run it again.
     """
     desired = replace(task.desired, desired=Desired.STOPPED) if task.ended else task.desired
+    if desired.spec.registry_digest and not _supports_digests(view, desired.node_id):
+        desired = replace(desired, spec=inline_digest(desired.spec))
     workload = view.workloads.get((desired.namespace, desired.workload))
     if workload is None or not keeps_image_volumes(workload.record):
         return desired
     resumes = desired.task_generation == workload.record.resumed_generation
     return replace(desired, keeps_image_volumes=True, resumes=resumes)
+
+
+def _supports_digests(view: View, node_id: str) -> bool:
+    node = view.nodes.get(node_id)
+    return node is not None and node.info is not None and field_feature_of(LEVEL) in node.info.capabilities
 
 
 def _list_unreadable_task_ids(view: View) -> list[str]:

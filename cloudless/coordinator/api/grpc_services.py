@@ -134,6 +134,7 @@ LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("volume-undo", "RevertVolume"): "storage.volume_undo.UndoHandlers",
     ("what_if", "PredictLoss"): "disaster_recovery.what_if.WhatIfHandler",
     ("what_if", "PredictDrain"): "disaster_recovery.what_if.WhatIfHandler",
+    ("workloads", "ResolveImages"): "releases.images.ImageHandlers",
     ("tasks", "ForwardPort"): "task_streams.port_forward.PortForwardHandlers",
     ("tasks", "CopyTaskFiles"): "task_streams.copy_files.CopyHandlers",
     ("tasks", "ListTaskProcesses"): "task_streams.agent_requests.AgentRequestHandlers",

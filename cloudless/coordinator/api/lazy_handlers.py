@@ -14,6 +14,7 @@ from cloudless.coordinator.api.grpc_services import LAZY_HANDLERS
 
 if TYPE_CHECKING:
     from cloudless.adapters.grpc.channel import Dialer
+    from cloudless.coordinator.api.registry_images.resolver import ImageResolver
     from cloudless.coordinator.api.state_access import StateAccess
     from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfers
     from cloudless.coordinator.identity.certificate_issuer import Issuer
@@ -40,6 +41,7 @@ class HandlerContext:
     planner: RequestPlanner
     artifact_transfers: ArtifactTransfers
     get_backup_repositories: Callable[[], Repositories]
+    get_image_resolver: Callable[[], ImageResolver]
     get_handler: Callable[[str, str], Callable[..., Any]]
 
 

@@ -14,6 +14,7 @@ from cloudless.adapters.yaml_documents import dump_yaml
 from cloudless.coordinator.api.network.reservation_lock import ExposureLock
 from cloudless.coordinator.api.network.workload_addresses import ExposureBuilder
 from cloudless.coordinator.api.plan_preview import ManifestChange, list_overwritten_edits, plan_manifests, to_diagnoses
+from cloudless.coordinator.api.registry_images.requests import GetResolver, resolve_for_apply
 from cloudless.coordinator.api.state_access import (
     StateAccess,
     WriteDecision,
@@ -95,7 +96,9 @@ class WorkloadHandlers:
         make_plan: MakePlan = plan_inline,
         domain: str = "cloudless",
         problems: ProblemMonitor | None = None,
+        get_resolver: GetResolver | None = None,
     ) -> None:
+        self._get_resolver = get_resolver
         self._problems = problems or ProblemMonitor(access.replica, access.clock)
         self._access = access
         self._read_manifests = read_manifests
@@ -190,6 +193,7 @@ class WorkloadHandlers:
                 [Problem("options.if_revision", "is allowed only when the manifest contains a single document")]
             )
 
+        manifests, image_warnings = await resolve_for_apply(self._get_resolver, manifests, request, context)
         changes: _Changes = {}
 
         def decide(view: View) -> WriteDecision:
@@ -211,6 +215,8 @@ class WorkloadHandlers:
             pb.ApplyResult(**{**result, "revision": result["revision"] or revision}) for result in answer["results"]
         ]
         self._add_warnings_and_exposure(results, manifests, changes, request.dry_run)
+        for result, warnings in zip(results, image_warnings, strict=False):
+            result.warnings.extend(warnings)
         return pb.ApplyWorkloadResponse(header=self._access.header(revision), **{**answer, "results": results})
 
     def _add_warnings_and_exposure(
@@ -246,10 +252,11 @@ class WorkloadHandlers:
         self, view: View, manifests: tuple[WorkloadManifest, ...], request: pb.ApplyWorkloadRequest
     ) -> tuple[WriteDecision, _Changes]:
         _check_planned_revisions(view, manifests, request)
-        validated, guard = self._validate(view, manifests, request.new_defaults, request.options)
+        is_up = request.HasField("compose")
+        validated, guard = self._validate(view, manifests, request.new_defaults, request.options, is_up=is_up)
         results = [item.result for item in validated]
         updates = [item.change for item in validated if item.change is not None]
-        if request.HasField("compose"):
+        if is_up:
             from cloudless.coordinator.api.releases.deployments import add_startup
 
             updates = add_startup(view, manifests, updates, request.compose, self._access.clock.wall_ms())
@@ -265,7 +272,7 @@ class WorkloadHandlers:
         if projects and stores_releases(view) and not request.dry_run:
             from cloudless.coordinator.api.releases.deployments import add_releases
 
-            is_up, applied = request.HasField("compose"), {manifest.name for manifest in manifests}
+            applied = {manifest.name for manifest in manifests}
             change, release = add_releases(self._access, view, change, projects, updates, is_up=is_up, applied=applied)
         by_name = {(after.namespace, after.name): (before, after) for before, after in pairs}
         return WriteDecision(change if change.keys() else None, {"results": results, **release}), by_name
@@ -282,6 +289,7 @@ class WorkloadHandlers:
         options: WriteOptions | None = None,
         *,
         redacts: bool = False,
+        is_up: bool = False,
     ) -> tuple[list[_ValidatedManifest], Change]:
         """Compute and authorize the change that each manifest makes to the cluster.
 
@@ -292,7 +300,9 @@ class WorkloadHandlers:
         for submitted in manifests:
             workload = f"{submitted.namespace}/{submitted.name}"
             with errors.collect(workload, "metadata.name"):
-                completed = complete_manifest(view, submitted, errors, new_defaults=new_defaults, redacts=redacts)
+                completed = complete_manifest(
+                    view, submitted, errors, new_defaults=new_defaults, redacts=redacts, is_up=is_up
+                )
                 existing = completed.existing
                 if options is not None:
                     with errors.collect(workload, "options.if_revision"):

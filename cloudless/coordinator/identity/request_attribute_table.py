@@ -80,6 +80,7 @@ ATTRIBUTE_SOURCES: dict[str, str] = {
     "cloudless.rpc.v1.VolumeUndoService/ListUndoSnapshots": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.VolumeUndoService/RevertVolume": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.WorkloadService/ApplyWorkload": "MANIFEST",
+    "cloudless.rpc.v1.WorkloadService/ResolveImages": "MANIFEST",
     "cloudless.rpc.v1.WorkloadService/ListWorkloads": "FIELD_OR_ALL",
     "cloudless.rpc.v1.WorkloadService/GetWorkload": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.WorkloadService/ScaleWorkload": "FIELD_OR_DEFAULT",

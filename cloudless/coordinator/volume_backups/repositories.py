@@ -21,6 +21,7 @@ from cloudless.coordinator.volume_backups.secrets import decrypt_credentials, de
 from cloudless.core.model import BackupRepository, BackupTargetRecord, VolumeSnapshot
 from cloudless.core.registry_logins import find_effective_login
 from cloudless.core.state import View
+from cloudless.core.tasks.registry_digests import inline_digest
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.volume_backups.catalog import find_storage_node, format_repository_path, get_target, resolve_policy
 from cloudless.core.volume_backups.commands import get_command_workload
@@ -99,7 +100,7 @@ class Repositories:
         if snapshot.method == DUMP_METHOD:
             source.restore_command.extend(policy.restore_command)
         if source.restore_command or for_check:
-            spec = build_task_spec(get_command_workload(self._view, policy).spec)
+            spec = inline_digest(build_task_spec(get_command_workload(self._view, policy).spec))
             codec.write_into(spec, source.spec)
             if spec.image and (login := self._find_login(record.namespace, spec.image)) is not None:
                 source.login.CopyFrom(login)

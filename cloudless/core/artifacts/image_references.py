@@ -16,6 +16,7 @@ from cloudless.core.artifacts.references import list_specs
 from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind, WorkloadSpec
 from cloudless.core.state.cluster_view import View
+from cloudless.core.tasks.registry_digests import ImageUser, build_reference
 from cloudless.errors import Conflict
 
 _KINDS_WITH_IMAGES = frozenset({Kind.WORKLOAD, Kind.REVISION, Kind.RELEASE, Kind.TASK_DESIRED})
@@ -24,7 +25,8 @@ _KINDS_WITH_IMAGES = frozenset({Kind.WORKLOAD, Kind.REVISION, Kind.RELEASE, Kind
 def list_registry_images(view: View) -> list[str]:
     """Return the sorted names of the referenced images that nodes pull from a registry. Raises Conflict."""
     _require_readable_references(view)
-    return sorted({image for _, image, digest in _list_images(view) if not digest})
+    users = [user for _, user in _list_images(view) if not user.image_digest]
+    return sorted({*(user.image for user in users), *map(build_reference, users)})
 
 
 def list_unreferenced_images(view: View, namespace: str, pushed_before_ms: int) -> list[StoredArtifact]:
@@ -34,7 +36,7 @@ def list_unreferenced_images(view: View, namespace: str, pushed_before_ms: int) 
     also counts as a reference, because the next apply pins it. Raises Conflict.
     """
     _require_readable_references(view)
-    referenced = {(owner, normalize_image(image)) for owner, image, _ in _list_images(view)}
+    referenced = {(owner, normalize_image(user.image)) for owner, user in _list_images(view)}
     return [
         stored
         for stored in list_artifacts(view, namespace)
@@ -44,13 +46,13 @@ def list_unreferenced_images(view: View, namespace: str, pushed_before_ms: int) 
     ]
 
 
-def _list_images(view: View) -> Iterator[tuple[str, str, str]]:
-    """Yield the namespace, the name and the pinned digest of each image reference."""
+def _list_images(view: View) -> Iterator[tuple[str, ImageUser]]:
+    """Yield each spec and pre-deploy step that names an image, with its namespace."""
     for namespace, _, spec, _ in list_specs(view):
         if spec.image:
-            yield namespace, spec.image, spec.image_digest
+            yield namespace, spec
         if isinstance(spec, WorkloadSpec):
-            yield from ((namespace, step.image, step.image_digest) for step in spec.pre_deploy if step.image)
+            yield from ((namespace, step) for step in spec.pre_deploy if step.image)
 
 
 def _require_readable_references(view: View) -> None:

@@ -5,21 +5,11 @@ from __future__ import annotations
 from cloudless.core import keys
 from cloudless.core.model import ArtifactKind
 from cloudless.core.tasks.image_name import find_image_name_error
+from cloudless.core.tasks.image_name import normalize_image as normalize_image
 from cloudless.errors import InvalidSpec, Problem
 
 IMAGE_NAME_LENGTH_MAX = 255
 SHORT_DIGEST_LENGTH = 12
-
-
-def normalize_image(image: str) -> str:
-    """Return the canonical form of a Docker image name.
-
-    For example, both `web` and `docker.io/library/web` become `web:latest`.
-    """
-    name = image.removeprefix("docker.io/")
-    if name.count("/") == 1:
-        name = name.removeprefix("library/")
-    return name if ":" in name.rpartition("/")[2] else f"{name}:latest"
 
 
 def parse_artifact_name(kind: ArtifactKind, namespace: str, name: str) -> str:

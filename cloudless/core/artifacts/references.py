@@ -18,6 +18,7 @@ from cloudless.core.orchestration.revisions import find_revision, is_rollout_com
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import list_released_services
+from cloudless.core.tasks.registry_digests import read_digests
 from cloudless.errors import Conflict, InvalidSpec, Problem
 
 
@@ -37,8 +38,10 @@ Uses = dict[tuple[str, ArtifactKind, str], list[Use]]
 
 
 def describe_pins(spec: WorkloadSpec) -> tuple[str, ...]:
-    """Describe the artifact versions that a spec is pinned to. These versions do not appear in the manifest."""
-    return tuple(dict.fromkeys(f"{pin.kind.value} {pin.name}: {shorten_digest(pin.digest)}" for pin in list_pins(spec)))
+    """Describe the artifact versions and digests that a spec is pinned to. They do not appear in the manifest."""
+    pushed = (f"{pin.kind.value} {pin.name}: {shorten_digest(pin.digest)}" for pin in list_pins(spec))
+    pulled = (f"image {image}@{digest}" for image, digest in read_digests(spec).items() if digest)
+    return tuple(dict.fromkeys((*pushed, *pulled)))
 
 
 def pin_newest(view: View, namespace: str, spec: WorkloadSpec) -> WorkloadSpec:

@@ -7,12 +7,11 @@ import re
 
 from cloudless.core.compose_labels import NAME_ANNOTATION as NAME_ANNOTATION
 from cloudless.core.compose_labels import SERVICE_ANNOTATION as SERVICE_ANNOTATION
+from cloudless.core.compose_labels import STOPPED_ANNOTATION as STOPPED_ANNOTATION
 
 NAME_LENGTH_MAX = 63
 PART_LENGTH_MAX = 32
 
-STOPPED_ANNOTATION = "cloudless.io/compose-stopped"
-"""The annotation that stores the replica count (or PER_NODE) to restore when a stopped service is started."""
 UNVERIFIED_CLAIMS_ANNOTATION = "cloudless.io/compose-unverified-claims"
 """The annotation that lists the claim names that `compose convert` chose without access to a cluster."""
 

@@ -70,7 +70,7 @@ def diff_fields(before: WorkloadSpec, after: WorkloadSpec) -> tuple[str, ...]:
     """
     if before == after:
         return ()
-    table = _select_changed(before, after) + _SERVICE_PORT_FIELDS + _NOT_WRITTEN
+    table = _select_changed(before, after) + _SERVICE_PORT_FIELDS + _select_not_written(before, after)
     return tuple(path for path, write in table if write(before) != write(after))
 
 
@@ -81,7 +81,9 @@ def diff_values(before: WorkloadSpec | None, after: WorkloadSpec, level: str = "
     If `before` is None, `after` is compared with the defaults of `level`.
     """
     baseline = before or _default_of(after, level)
-    table = _select_changed(baseline, after) + _SERVICE_PORT_FIELDS + (_NOT_WRITTEN if before else ())
+    table = (
+        _select_changed(baseline, after) + _SERVICE_PORT_FIELDS + (_select_not_written(before, after) if before else ())
+    )
     differing = ((path, write(baseline), write(after)) for path, write in table)
     return tuple((path, _as_text(old) if before else "", _as_text(new)) for path, old, new in differing if old != new)
 
@@ -89,6 +91,16 @@ def diff_values(before: WorkloadSpec | None, after: WorkloadSpec, level: str = "
 def _select_changed(before: WorkloadSpec, after: WorkloadSpec) -> _Table:
     """Select the fields whose attributes differ, so that the other fields do not have to be serialized."""
     return tuple((field.path, write) for field, write in _WRITTEN.items() if field.get(before) != field.get(after))
+
+
+def _select_not_written(before: WorkloadSpec, after: WorkloadSpec) -> _Table:
+    """A different digest is a change of its own only if the image name is the same."""
+    table = _NOT_WRITTEN
+    if before.image == after.image:
+        table += (("image (digest)", lambda spec: spec.registry_digest),)
+    if [step.image for step in before.pre_deploy] == [step.image for step in after.pre_deploy]:
+        table += (("preDeploy[].image (digest)", lambda spec: [step.registry_digest for step in spec.pre_deploy]),)
+    return table
 
 
 def _as_text(value: object) -> str:

@@ -1,7 +1,7 @@
 """Records that store the releases of a Compose project.
 
 The project record is small and changes with the status of a release. The services of each release are stored in a
-separate record, which never changes, so a transaction does not have to rewrite the whole history.
+separate record, so a transaction does not have to rewrite the whole history.
 """
 
 from __future__ import annotations
@@ -135,6 +135,19 @@ class ReleaseSummary(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class PulledTag(Evolving):
+    """The digest that a tag had at the project's last pull.
+
+    `rollback_number` is the first rollback release after the pull. Deployments use the digest only while it is 0.
+    """
+
+    image: str
+    digest: str
+    pulled_at_ms: int = 0
+    rollback_number: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ComposeProjectRecord(Evolving):
     """The Compose project in a namespace and its retained releases, oldest first. There is at least one release.
 
@@ -145,6 +158,7 @@ class ComposeProjectRecord(Evolving):
     name: str = ""
     releases: tuple[ReleaseSummary, ...] = ()
     safe_releases: bool = False
+    pulled_tags: tuple[PulledTag, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -46,6 +46,7 @@ class PreDeployStep(Evolving):
     run_as_group: int | None = None
     run_as_group_name: str = ""
     timeout_s: float = 300.0
+    registry_digest: str = ""
 
 
 class RunTrigger(Enum):

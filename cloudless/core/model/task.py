@@ -89,6 +89,7 @@ class TaskSpec(Evolving):
     container: ContainerSettings = field(default_factory=ContainerSettings)
     gives_gpus: bool = False
     image_digest: str = ""
+    registry_digest: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -112,6 +112,7 @@ class WorkloadSpec(Evolving):
     - `gives_gpus` means that a task gets access to the GPUs that it requests. Otherwise, the GPUs are only counted for
       scheduling. It cannot be set in a manifest.
     - `image_digest` identifies the content of `image` if it was pushed to the cluster. It cannot be set in a manifest.
+    - `registry_digest` is the digest that the tag in `image` is pinned to. It cannot be set in a manifest.
     - `after` lists the dependencies that must be met before the first tasks start, or the new tasks of a rollout.
     - With a `schedule`, the workload has runs instead of replicas. `replicas` is then 1, or 0 while it is suspended.
     - `log_size_mb` limits the retained output of each attempt, and 0 means 20 MiB. For a process, the limit applies to
@@ -158,6 +159,7 @@ class WorkloadSpec(Evolving):
     image_digest: str = ""
     schedule: RunSchedule | None = None
     pre_deploy: tuple[PreDeployStep, ...] = ()
+    registry_digest: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,6 +14,7 @@ from cloudless.core.orchestration.workload_planner import WorkloadPlan, count_pl
 from cloudless.core.problems.backup_problems import find_backup_problems
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.problems.coordinator_problems import Observations, find_coordinator_problems
+from cloudless.core.problems.image_problems import find_mixed_versions
 from cloudless.core.problems.node_contents import ContentsIndex, NodeContents
 from cloudless.core.problems.node_problems import blocks_tasks, find_node_problems
 from cloudless.core.problems.notification_problems import find_notification_problems
@@ -37,6 +38,7 @@ class Suspects:
 
     blockers: Blockers
     due_ms: Mapping[Ref, int]
+    mixed_versions: tuple[ClusterProblem, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +60,7 @@ def find_suspects(view: View) -> Suspects:
         for node in view.nodes.values()
         if (problems := list(filter(blocks_tasks, find_node_problems(node, lambda _: NodeContents()))))
     }
-    return Suspects(blockers, scan_workloads(view, blockers))
+    return Suspects(blockers, scan_workloads(view, blockers), tuple(find_mixed_versions(view)))
 
 
 def find_workload_problems(view: View, suspects: Suspects, now_ms: int, *, plan: bool = True) -> WorkloadProblems:
@@ -69,6 +71,7 @@ def find_workload_problems(view: View, suspects: Suspects, now_ms: int, *, plan:
     plans = _plan_within_budget(view, refs, now_ms) if plan else {}
     analyses = (WorkloadAnalysis(view, view.workloads[ref], suspects.blockers, plans.get(ref), now_ms) for ref in refs)
     problems = [problem for analysis in analyses if (problem := analysis.find_problem())]
+    problems += suspects.mixed_versions
     if view.entries_of(Kind.RUNS):
         from cloudless.core.problems.run_problems import find_run_problems
 

@@ -23,8 +23,11 @@ from cloudless.core.orchestration.volumes.database_conflicts import find_second_
 from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.orchestration.workload_planner import WorkloadPlan
 from cloudless.core.problems.catalog import OBJECTS_MAX, build_problem, join_names
+from cloudless.core.problems.image_problems import suggest_image_update
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import Task, View, Workload
 from cloudless.core.state.releases import is_compose_service
+from cloudless.core.tasks.registry_digests import build_reference
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups.restore_advice import suggest_restore
 from cloudless.core.volumes.image_volumes import IMAGE_MOUNT, build_image_volume_name
@@ -68,6 +71,7 @@ class WorkloadAnalysis:
             self._find_restore_wait()
             or self._find_volume_wait()
             or self._find_blocked_start()
+            or self._find_deleted_image()
             or self._find_crash_loop()
             or self._find_unplaced()
             or self._find_node_failure()
@@ -147,6 +151,22 @@ class WorkloadAnalysis:
             return None
         tasks = [task for slot in self._unready for task in _tasks_in(slot)]
         return self._report(kind, f"{self._name} cannot start a task: {reason}", fix, 0, tasks=tasks)
+
+    def _find_deleted_image(self) -> ClusterProblem | None:
+        tasks = [
+            task for slot in self._unready if not _is_started(slot) for task in (*_tasks_in(slot), *slot.ended[-1:])
+        ]
+        tasks = [task for task in tasks if task.observed and ReasonCode.DIGEST_MISSING.matches(task.observed.message)]
+        digest = self._record.spec.registry_digest
+        if not (tasks := [task for task in tasks if digest and task.desired.spec.registry_digest == digest]):
+            return None
+        return self._report(
+            "workload-image-deleted",
+            f"{self._name} cannot start a task, because the registry has deleted {build_reference(self._record.spec)}",
+            f"Push that version to the registry again, or replace it. {suggest_image_update(self._record)}",
+            min(map(_last_change_ms, tasks)),
+            tasks=tasks,
+        )
 
     def _find_crash_loop(self) -> ClusterProblem | None:
         """Report a task that its agent keeps restarting, or a slot whose tasks the leader keeps replacing."""

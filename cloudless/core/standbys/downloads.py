@@ -11,6 +11,7 @@ from cloudless.core.keys import Kind
 from cloudless.core.model import ExecutorKind, ImagePullPolicy, TaskSpec, VolumeRecord, WorkloadRecord, WorkloadSpec
 from cloudless.core.model.storage.standby_download import StandbyDownload
 from cloudless.core.state.cluster_view import View
+from cloudless.core.tasks.registry_digests import build_reference, get_pull_policy
 from cloudless.core.volumes.names import parse_name
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.volume_lookup import find_move, find_volume
@@ -60,10 +61,10 @@ def _list_downloads(namespace: str, spec: WorkloadSpec | TaskSpec, generation: i
     if spec.executor is ExecutorKind.DOCKER and spec.image and not spec.container.sidecar_of.exec:
         yield StandbyDownload(
             namespace=namespace,
-            image=spec.image,
+            image=build_reference(spec),
             digest=spec.image_digest,
-            image_pull_policy=spec.image_pull_policy,
-            generation=generation if spec.image_pull_policy is ImagePullPolicy.ALWAYS else 0,
+            image_pull_policy=get_pull_policy(spec),
+            generation=generation if get_pull_policy(spec) is ImagePullPolicy.ALWAYS else 0,
         )
     for volume in spec.volumes:
         if volume.folder_digest and not volume.persistent:  # The standby already contains a persistent volume's files.

@@ -54,6 +54,17 @@ def find_image_name_error(image: str) -> str:
     return "must be a name like web, team/web or registry.example.com/team/web, using only a-z, 0-9, '.', '_' and '-'"
 
 
+def normalize_image(image: str) -> str:
+    """Return the canonical form of a Docker image name.
+
+    For example, both `web` and `docker.io/library/web` become `web:latest`.
+    """
+    name = image.removeprefix("docker.io/")
+    if name.count("/") == 1:
+        name = name.removeprefix("library/")
+    return name if ":" in name.rpartition("/")[2] else f"{name}:latest"
+
+
 def _split_registry(name: str) -> tuple[str, str]:
     first, slash, rest = name.partition("/")
     is_registry = bool(slash) and (first == "localhost" or any(sign in first for sign in ".:["))

@@ -55,6 +55,7 @@ def build_task_spec(spec: WorkloadSpec) -> TaskSpec:
         container=spec.container,
         gives_gpus=spec.gives_gpus,
         image_digest=spec.image_digest,
+        registry_digest=spec.registry_digest,
     )
 
 

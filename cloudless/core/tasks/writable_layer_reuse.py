@@ -9,8 +9,10 @@ restart`).
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 
-from cloudless.core.model import TaskDesired
+from cloudless.core.model import TaskDesired, TaskSpec
+from cloudless.core.tasks.registry_digests import inline_digest
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.core.tasks.state_transitions import is_final
 
@@ -31,7 +33,7 @@ def list_predecessors(task: TaskDesired, tasks: Mapping[str, LocalTask]) -> tupl
         and may_have_run(other)
     )
     previous = max(earlier, key=lambda other: (other.desired.created_at_ms, other.id), default=None)
-    if previous is None or not is_final(previous.state) or previous.desired.spec != task.spec:
+    if previous is None or not is_final(previous.state) or not _is_same_spec(previous.desired.spec, task.spec):
         return (task.id,)
     if not set(task.protected_volume_ids) <= set(previous.desired.volume_ids.values()):
         # After a failover, move or revert, the files are outdated, and copying them would prolong the downtime.
@@ -43,3 +45,10 @@ def list_predecessors(task: TaskDesired, tasks: Mapping[str, LocalTask]) -> tupl
 def may_have_run(task: LocalTask) -> bool:
     """Return whether a container may have been created for a task. Its start time is reset with every attempt."""
     return task.attempt > 1 or task.started_at_ms > 0
+
+
+def _is_same_spec(first: TaskSpec, second: TaskSpec) -> bool:
+    """A workload can adopt its digest between two tasks, which does not change its image."""
+    if inline_digest(first) == inline_digest(second):
+        return True
+    return first == replace(second, registry_digest="") or second == replace(first, registry_digest="")

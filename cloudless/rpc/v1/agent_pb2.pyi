@@ -1416,3 +1416,82 @@ class RestoreVolumeResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RestoreVolumeResponse: _TypeAlias = RestoreVolumeResponse  # noqa: Y015
+
+@_typing.final
+class FindImageRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IMAGE_FIELD_NUMBER: _builtins.int
+    IN_REGISTRY_FIELD_NUMBER: _builtins.int
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    VERIFY_FIELD_NUMBER: _builtins.int
+    LOGIN_FIELD_NUMBER: _builtins.int
+    image: _builtins.str
+    in_registry: _builtins.bool
+    """Query the registry instead of the node's images."""
+    task_id: _builtins.str
+    """Describe the image of this task's container, which the name may no longer refer to."""
+    verify: _builtins.bool
+    """Allow a query to the registry for a local image. See `FindImageResponse.needs_verification`."""
+    @_builtins.property
+    def login(self) -> Global___RegistryCredentials.Login: ...
+    def __init__(
+        self,
+        *,
+        image: _builtins.str = ...,
+        in_registry: _builtins.bool = ...,
+        task_id: _builtins.str = ...,
+        verify: _builtins.bool = ...,
+        login: Global___RegistryCredentials.Login | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["login", b"login"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "in_registry", b"in_registry", "login", b"login", "task_id", b"task_id", "verify", b"verify"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FindImageRequest: _TypeAlias = FindImageRequest  # noqa: Y015
+
+@_typing.final
+class FindImageResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    EXISTS_FIELD_NUMBER: _builtins.int
+    DIGEST_FIELD_NUMBER: _builtins.int
+    PLATFORMS_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    NEEDS_VERIFICATION_FIELD_NUMBER: _builtins.int
+    IMAGE_ID_FIELD_NUMBER: _builtins.int
+    CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    exists: _builtins.bool
+    digest: _builtins.str
+    """The digest of the index or manifest, or "" if the image is not known to come from the registry."""
+    error: _builtins.str
+    """Why the registry has not returned the image."""
+    needs_verification: _builtins.bool
+    """Whether only the registry can show if the local image was pulled or built, as in the containerd image store."""
+    image_id: _builtins.str
+    """The following fields are set only for a local image."""
+    created_at_ms: _builtins.int
+    @_builtins.property
+    def platforms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Such as linux/amd64."""
+
+    def __init__(
+        self,
+        *,
+        exists: _builtins.bool = ...,
+        digest: _builtins.str = ...,
+        platforms: _abc.Iterable[_builtins.str] | None = ...,
+        error: _builtins.str = ...,
+        needs_verification: _builtins.bool = ...,
+        image_id: _builtins.str = ...,
+        created_at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "digest", b"digest", "error", b"error", "exists", b"exists", "image_id", b"image_id", "needs_verification", b"needs_verification", "platforms", b"platforms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FindImageResponse: _TypeAlias = FindImageResponse  # noqa: Y015

@@ -319,6 +319,11 @@ class AgentExecServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_exec__pb2.SetTaskStopTimeoutRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_exec__pb2.SetTaskStopTimeoutResponse.FromString,
                 _registered_method=True)
+        self.FindImage = channel.unary_unary(
+                '/cloudless.rpc.v1.AgentExecService/FindImage',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.FindImageRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.FindImageResponse.FromString,
+                _registered_method=True)
 
 
 class AgentExecServiceServicer:
@@ -376,6 +381,13 @@ class AgentExecServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def FindImage(self, request, context):
+        """Look up the registry digest of an image. A local image that has one is kept even if its tag moves. Since 0.12.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_AgentExecServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -418,6 +430,11 @@ def add_AgentExecServiceServicer_to_server(servicer, server):
                     servicer.SetTaskStopTimeout,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_exec__pb2.SetTaskStopTimeoutRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_exec__pb2.SetTaskStopTimeoutResponse.SerializeToString,
+            ),
+            'FindImage': grpc.unary_unary_rpc_method_handler(
+                    servicer.FindImage,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.FindImageRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_agent__pb2.FindImageResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -638,6 +655,33 @@ class AgentExecService:
             '/cloudless.rpc.v1.AgentExecService/SetTaskStopTimeout',
             cloudless_dot_rpc_dot_v1_dot_exec__pb2.SetTaskStopTimeoutRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_exec__pb2.SetTaskStopTimeoutResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FindImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.AgentExecService/FindImage',
+            cloudless_dot_rpc_dot_v1_dot_agent__pb2.FindImageRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_agent__pb2.FindImageResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -3713,6 +3713,7 @@ class WorkloadSpec(_message.Message):
     SCHEDULE_FIELD_NUMBER: _builtins.int
     PRE_DEPLOY_FIELD_NUMBER: _builtins.int
     IMAGE_DIGEST_FIELD_NUMBER: _builtins.int
+    REGISTRY_DIGEST_FIELD_NUMBER: _builtins.int
     executor: Global___ExecutorKind.ValueType
     image: _builtins.str
     replicas: _builtins.int
@@ -3735,6 +3736,8 @@ class WorkloadSpec(_message.Message):
     """Whether the requested GPUs are passed to the task. Otherwise they are only counted for scheduling."""
     image_digest: _builtins.str
     """The digest of `image` if the image was pushed to the cluster. It is set by the cluster, not in the manifest."""
+    registry_digest: _builtins.str
+    """The digest that the registry tag in `image` is pinned to. It is set by the cluster. Since 0.12."""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -3823,10 +3826,11 @@ class WorkloadSpec(_message.Message):
         schedule: Global___RunSchedule | None = ...,
         pre_deploy: _abc.Iterable[Global___PreDeployStep] | None = ...,
         image_digest: _builtins.str = ...,
+        registry_digest: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "limits", b"limits", "liveness_probe", b"liveness_probe", "placement", b"placement", "readiness_probe", b"readiness_probe", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "schedule", b"schedule", "security_context", b"security_context", "service", b"service"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "args", b"args", "command", b"command", "container", b"container", "env", b"env", "executor", b"executor", "files", b"files", "gives_gpus", b"gives_gpus", "image", b"image", "image_digest", b"image_digest", "image_pull_policy", b"image_pull_policy", "init", b"init", "kill_mode", b"kill_mode", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_size_mb", b"log_size_mb", "lost_after_s", b"lost_after_s", "mode", b"mode", "placement", b"placement", "ports", b"ports", "pre_deploy", b"pre_deploy", "priority", b"priority", "readiness_probe", b"readiness_probe", "reconcile", b"reconcile", "replicas", b"replicas", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "schedule", b"schedule", "secrets", b"secrets", "security_context", b"security_context", "service", b"service", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "volumes", b"volumes", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "args", b"args", "command", b"command", "container", b"container", "env", b"env", "executor", b"executor", "files", b"files", "gives_gpus", b"gives_gpus", "image", b"image", "image_digest", b"image_digest", "image_pull_policy", b"image_pull_policy", "init", b"init", "kill_mode", b"kill_mode", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_size_mb", b"log_size_mb", "lost_after_s", b"lost_after_s", "mode", b"mode", "placement", b"placement", "ports", b"ports", "pre_deploy", b"pre_deploy", "priority", b"priority", "readiness_probe", b"readiness_probe", "reconcile", b"reconcile", "registry_digest", b"registry_digest", "replicas", b"replicas", "requests", b"requests", "restart_policy", b"restart_policy", "rollout", b"rollout", "schedule", b"schedule", "secrets", b"secrets", "security_context", b"security_context", "service", b"service", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "volumes", b"volumes", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4357,12 +4361,17 @@ class ComposeProjectRecord(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     RELEASES_FIELD_NUMBER: _builtins.int
     SAFE_RELEASES_FIELD_NUMBER: _builtins.int
+    PULLED_TAGS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     safe_releases: _builtins.bool
     """The default for `safeReleases`. Since 0.12."""
     @_builtins.property
     def releases(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReleaseSummary]: ...
+    @_builtins.property
+    def pulled_tags(self) -> _containers.RepeatedCompositeFieldContainer[Global___PulledTag]:
+        """Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -4370,14 +4379,46 @@ class ComposeProjectRecord(_message.Message):
         name: _builtins.str = ...,
         releases: _abc.Iterable[Global___ReleaseSummary] | None = ...,
         safe_releases: _builtins.bool = ...,
+        pulled_tags: _abc.Iterable[Global___PulledTag] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "releases", b"releases", "safe_releases", b"safe_releases"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "pulled_tags", b"pulled_tags", "releases", b"releases", "safe_releases", b"safe_releases"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ComposeProjectRecord: _TypeAlias = ComposeProjectRecord  # noqa: Y015
+
+@_typing.final
+class PulledTag(_message.Message):
+    """The digest that a tag had when a Compose project last pulled it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IMAGE_FIELD_NUMBER: _builtins.int
+    DIGEST_FIELD_NUMBER: _builtins.int
+    PULLED_AT_MS_FIELD_NUMBER: _builtins.int
+    ROLLBACK_NUMBER_FIELD_NUMBER: _builtins.int
+    image: _builtins.str
+    digest: _builtins.str
+    pulled_at_ms: _builtins.int
+    rollback_number: _builtins.int
+    """The number of the first rollback release after the pull, or 0."""
+    def __init__(
+        self,
+        *,
+        image: _builtins.str = ...,
+        digest: _builtins.str = ...,
+        pulled_at_ms: _builtins.int = ...,
+        rollback_number: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "image", b"image", "pulled_at_ms", b"pulled_at_ms", "rollback_number", b"rollback_number"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PulledTag: _TypeAlias = PulledTag  # noqa: Y015
 
 @_typing.final
 class ReleaseRecord(_message.Message):
@@ -4536,6 +4577,7 @@ class TaskSpec(_message.Message):
     LOG_SIZE_MB_FIELD_NUMBER: _builtins.int
     GIVES_GPUS_FIELD_NUMBER: _builtins.int
     IMAGE_DIGEST_FIELD_NUMBER: _builtins.int
+    REGISTRY_DIGEST_FIELD_NUMBER: _builtins.int
     executor: Global___ExecutorKind.ValueType
     image: _builtins.str
     stop_grace_s: _builtins.float
@@ -4552,6 +4594,8 @@ class TaskSpec(_message.Message):
     """Whether the requested GPUs are passed to the task. Otherwise they are only counted for scheduling."""
     image_digest: _builtins.str
     """The digest of `image` if the image was pushed to the cluster. It is set by the cluster, not in the manifest."""
+    registry_digest: _builtins.str
+    """The digest that the registry tag in `image` is pinned to. It is set by the cluster. Since 0.12."""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -4609,10 +4653,11 @@ class TaskSpec(_message.Message):
         log_size_mb: _builtins.int = ...,
         gives_gpus: _builtins.bool = ...,
         image_digest: _builtins.str = ...,
+        registry_digest: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "limits", b"limits", "liveness_probe", b"liveness_probe", "readiness_probe", b"readiness_probe", "requests", b"requests", "restart_policy", b"restart_policy", "security_context", b"security_context"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "command", b"command", "container", b"container", "env", b"env", "executor", b"executor", "files", b"files", "gives_gpus", b"gives_gpus", "image", b"image", "image_digest", b"image_digest", "image_pull_policy", b"image_pull_policy", "init", b"init", "kill_mode", b"kill_mode", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_size_mb", b"log_size_mb", "ports", b"ports", "readiness_probe", b"readiness_probe", "requests", b"requests", "restart_policy", b"restart_policy", "secrets", b"secrets", "security_context", b"security_context", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "volumes", b"volumes", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "command", b"command", "container", b"container", "env", b"env", "executor", b"executor", "files", b"files", "gives_gpus", b"gives_gpus", "image", b"image", "image_digest", b"image_digest", "image_pull_policy", b"image_pull_policy", "init", b"init", "kill_mode", b"kill_mode", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_size_mb", b"log_size_mb", "ports", b"ports", "readiness_probe", b"readiness_probe", "registry_digest", b"registry_digest", "requests", b"requests", "restart_policy", b"restart_policy", "secrets", b"secrets", "security_context", b"security_context", "stop_after_s", b"stop_after_s", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "volumes", b"volumes", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6832,6 +6877,7 @@ class PreDeployStep(_message.Message):
     RUN_AS_GROUP_FIELD_NUMBER: _builtins.int
     RUN_AS_GROUP_NAME_FIELD_NUMBER: _builtins.int
     TIMEOUT_S_FIELD_NUMBER: _builtins.int
+    REGISTRY_DIGEST_FIELD_NUMBER: _builtins.int
     image: _builtins.str
     image_digest: _builtins.str
     working_dir: _builtins.str
@@ -6840,6 +6886,8 @@ class PreDeployStep(_message.Message):
     run_as_group: _builtins.int
     run_as_group_name: _builtins.str
     timeout_s: _builtins.float
+    registry_digest: _builtins.str
+    """The digest that the registry tag in `image` is pinned to. It is set by the cluster. Since 0.12."""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6860,10 +6908,11 @@ class PreDeployStep(_message.Message):
         run_as_group: _builtins.int | None = ...,
         run_as_group_name: _builtins.str = ...,
         timeout_s: _builtins.float | None = ...,
+        registry_digest: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group", "_run_as_user", b"_run_as_user", "_timeout_s", b"_timeout_s", "run_as_group", b"run_as_group", "run_as_user", b"run_as_user", "timeout_s", b"timeout_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group", "_run_as_user", b"_run_as_user", "_timeout_s", b"_timeout_s", "args", b"args", "command", b"command", "env", b"env", "image", b"image", "image_digest", b"image_digest", "run_as_group", b"run_as_group", "run_as_group_name", b"run_as_group_name", "run_as_user", b"run_as_user", "run_as_user_name", b"run_as_user_name", "timeout_s", b"timeout_s", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group", "_run_as_user", b"_run_as_user", "_timeout_s", b"_timeout_s", "args", b"args", "command", b"command", "env", b"env", "image", b"image", "image_digest", b"image_digest", "registry_digest", b"registry_digest", "run_as_group", b"run_as_group", "run_as_group_name", b"run_as_group_name", "run_as_user", b"run_as_user", "run_as_user_name", b"run_as_user_name", "timeout_s", b"timeout_s", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__run_as_group: _TypeAlias = _typing.Literal["run_as_group"]  # noqa: Y015
     _WhichOneofArgType__run_as_group: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group"]  # noqa: Y015

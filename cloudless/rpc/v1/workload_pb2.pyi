@@ -243,6 +243,7 @@ class ApplyWorkloadRequest(_message.Message):
     COMPOSE_FIELD_NUMBER: _builtins.int
     PLANNED_REVISIONS_FIELD_NUMBER: _builtins.int
     RECORD_EDITS_FIELD_NUMBER: _builtins.int
+    IMAGES_FIELD_NUMBER: _builtins.int
     manifest: _builtins.str
     """One or more YAML or JSON documents, up to 1 MiB in total."""
     dry_run: _builtins.bool
@@ -265,6 +266,10 @@ class ApplyWorkloadRequest(_message.Message):
         workloads was created, changed or deleted since the plan. Since 0.11.
         """
 
+    @_builtins.property
+    def images(self) -> Global___ResolvedImages:
+        """The result of ResolveImages. If it is absent, the coordinator tries to resolve the tags itself. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -275,14 +280,127 @@ class ApplyWorkloadRequest(_message.Message):
         compose: Global___ComposeStartup | None = ...,
         planned_revisions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         record_edits: _builtins.bool = ...,
+        images: Global___ResolvedImages | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose", "options", b"options"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose", "images", b"images", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose", "dry_run", b"dry_run", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options", "planned_revisions", b"planned_revisions", "record_edits", b"record_edits"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose", "dry_run", b"dry_run", "images", b"images", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options", "planned_revisions", b"planned_revisions", "record_edits", b"record_edits"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ApplyWorkloadRequest: _TypeAlias = ApplyWorkloadRequest  # noqa: Y015
+
+@_typing.final
+class ResolvedImages(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class DigestsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    DIGESTS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The digest of each tag that was looked up. A tag that the cluster has already pinned or pulled keeps its digest."""
+
+    def __init__(
+        self,
+        *,
+        digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digests", b"digests"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ResolvedImages: _TypeAlias = ResolvedImages  # noqa: Y015
+
+@_typing.final
+class ResolveImagesRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MANIFEST_FIELD_NUMBER: _builtins.int
+    PULL_FIELD_NUMBER: _builtins.int
+    SKIPPED_IMAGES_FIELD_NUMBER: _builtins.int
+    manifest: _builtins.str
+    """The workloads of one namespace. See ApplyWorkloadRequest.manifest."""
+    pull: _builtins.str
+    """"policy" (the default), "always", "missing" or "never", as in `compose up --pull`."""
+    @_builtins.property
+    def skipped_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The images that the caller will push to the cluster."""
+
+    def __init__(
+        self,
+        *,
+        manifest: _builtins.str = ...,
+        pull: _builtins.str = ...,
+        skipped_images: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["manifest", b"manifest", "pull", b"pull", "skipped_images", b"skipped_images"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ResolveImagesRequest: _TypeAlias = ResolveImagesRequest  # noqa: Y015
+
+@_typing.final
+class ResolveImagesResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    IMAGES_FIELD_NUMBER: _builtins.int
+    ERRORS_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
+    FAILED_WORKLOADS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    @_builtins.property
+    def images(self) -> Global___ResolvedImages: ...
+    @_builtins.property
+    def errors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """One message for each image that cannot be pulled or fits no eligible node."""
+
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def failed_workloads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the workloads whose images have an error."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        images: Global___ResolvedImages | None = ...,
+        errors: _abc.Iterable[_builtins.str] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
+        failed_workloads: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "images", b"images"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "failed_workloads", b"failed_workloads", "header", b"header", "images", b"images", "warnings", b"warnings"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ResolveImagesResponse: _TypeAlias = ResolveImagesResponse  # noqa: Y015
 
 @_typing.final
 class ComposeStartup(_message.Message):

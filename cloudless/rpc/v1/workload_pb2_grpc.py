@@ -40,6 +40,11 @@ class WorkloadServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.ApplyWorkloadRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.ApplyWorkloadResponse.FromString,
                 _registered_method=True)
+        self.ResolveImages = channel.unary_unary(
+                '/cloudless.rpc.v1.WorkloadService/ResolveImages',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.ResolveImagesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.ResolveImagesResponse.FromString,
+                _registered_method=True)
         self.ListWorkloads = channel.unary_unary(
                 '/cloudless.rpc.v1.WorkloadService/ListWorkloads',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.ListWorkloadsRequest.SerializeToString,
@@ -97,6 +102,14 @@ class WorkloadServiceServicer:
 
     def ApplyWorkload(self, request, context):
         """Create or update the workloads in a manifest atomically.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ResolveImages(self, request, context):
+        """Look up the digests of new or pulled registry tags, and record them for the Compose project's next deployment. No
+        workload is changed. Since 0.12.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -178,6 +191,11 @@ def add_WorkloadServiceServicer_to_server(servicer, server):
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.ApplyWorkloadRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.ApplyWorkloadResponse.SerializeToString,
             ),
+            'ResolveImages': grpc.unary_unary_rpc_method_handler(
+                    servicer.ResolveImages,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.ResolveImagesRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.ResolveImagesResponse.SerializeToString,
+            ),
             'ListWorkloads': grpc.unary_unary_rpc_method_handler(
                     servicer.ListWorkloads,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.ListWorkloadsRequest.FromString,
@@ -256,6 +274,33 @@ class WorkloadService:
             '/cloudless.rpc.v1.WorkloadService/ApplyWorkload',
             cloudless_dot_rpc_dot_v1_dot_workload__pb2.ApplyWorkloadRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_workload__pb2.ApplyWorkloadResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ResolveImages(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.WorkloadService/ResolveImages',
+            cloudless_dot_rpc_dot_v1_dot_workload__pb2.ResolveImagesRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_workload__pb2.ResolveImagesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -1,8 +1,8 @@
 """Pull container images according to each task's image pull policy.
 
 Only a few pulls run concurrently. Tasks that need the same image with the same login share one pull. A task whose image
-is already present does not wait for any pull. A pull that reports nothing for a long time is aborted. The engine keeps
-the layers that it has downloaded, so a retry resumes from there.
+is already present does not wait for any pull. A pull that makes no progress for a long time is aborted. The engine
+keeps the layers that it has downloaded, so a retry resumes from there.
 """
 
 from __future__ import annotations
@@ -23,6 +23,8 @@ from cloudless.errors import ExecutorError, ImageMissing, PermanentError, Tempor
 from cloudless.ports import ImageLogin
 
 ProgressCallback = Callable[[str], None]
+REGISTRY_TIMEOUT_S = 17.0
+"""Longer than the engine's own connection timeout, whose error is more precise."""
 ROOT_USERS = ("", "0", "root")
 PUSHED_TAG_PREFIX = "cloudless.invalid/"
 """The prefix of the tags that agents assign to pushed images. No real registry can have this name."""
@@ -32,7 +34,7 @@ class Images:
     """Pull and inspect the images of a Docker engine. Pulls are recorded in `ledger` for garbage collection."""
 
     def __init__(self, engine: Engine, ledger: PulledImageLedger | None = None) -> None:
-        self._ledger = ledger
+        self.ledger = ledger
         self._engine = engine
         self._slots = asyncio.Semaphore(engine.limits.pulls_max)
         self._logins = RegistryAuth(engine.limits.pulls_max)
@@ -48,8 +50,8 @@ class Images:
         """
         if problem := find_image_name_error(image):
             raise ImageMissing(f"cannot pull image {image}: the image name {problem}")
-        if self._ledger is not None:
-            await self._ledger.wait_for_removal()
+        if self.ledger is not None:
+            await self.ledger.wait_for_removal()
         if policy is not ImagePullPolicy.ALWAYS and await self._is_present(image):
             return
         if policy is ImagePullPolicy.NEVER:
@@ -70,6 +72,22 @@ class Images:
             if not pull.listeners and not pull.task.done():
                 pull.task.cancel()
                 self._pulls.pop((image, login), None)
+
+    async def inspect_in_registry(self, image: str, login: ImageLogin | None) -> dict[str, Any]:
+        """Return the descriptor and platforms of an image without pulling it. Raises the same errors as `ensure`."""
+        config = (await self._logins.build_config(login)).fields if login is not None else None
+
+        def inspect(client: Any) -> dict[str, Any]:
+            client.reload_config()
+            return dict(client.inspect_distribution(image, auth_config=config))
+
+        try:
+            async with asyncio.timeout(REGISTRY_TIMEOUT_S):
+                return await self._engine.call(inspect, about=image)
+        except TimeoutError as error:
+            raise classify_pull_error(image, "the registry does not respond") from error
+        except EngineApiError as refused:
+            raise classify_pull_error(image, refused.message, login, refused.status) from refused
 
     async def require_non_root(self, image: str, tag: str = "") -> None:
         """Check that an image does not run as root. Raises PermanentError if it does. `tag` is the local name of the
@@ -105,11 +123,14 @@ class Images:
             config = None
             if pull.login is not None:
                 config, pull.login_error = await self._logins.build_config(pull.login)
-            recording = self._ledger.record_pull(self._engine, pull.image) if self._ledger else nullcontext()
+            recording = self.ledger.record_pull(self._engine, pull.image) if self.ledger else nullcontext()
             async with self._slots, recording:
                 await self._pull(pull, config)
         except EngineApiError as refused:
             raise pull.classify_error(refused.message, refused.status) from refused
+        except TimeoutError as error:
+            stalled = f"the download has made no progress for {self._engine.limits.pull_silence_s:g} seconds"
+            raise pull.classify_error(stalled) from error
         finally:
             if self._pulls.get((pull.image, pull.login)) is pull:
                 del self._pulls[pull.image, pull.login]
@@ -117,13 +138,17 @@ class Images:
     async def _pull(self, pull: _Pull, config: dict[str, str] | None) -> None:
         limits, loop = self._engine.limits, asyncio.get_running_loop()
         reported_at_s = loop.time()
-        async with self._engine.stream(
-            lambda client: _request_pull(client, pull.image, limits.pull_silence_s, config), json_lines
-        ) as messages:
+        async with (
+            self._engine.stream(
+                lambda client: _request_pull(client, pull.image, 2 * limits.pull_silence_s, config), json_lines
+            ) as messages,
+            asyncio.timeout(limits.pull_silence_s) as stall,
+        ):
             async for message in messages:
                 if error := _find_error(message):
                     raise pull.classify_error(error)
-                pull.update_progress(message)
+                if pull.update_progress(message):
+                    stall.reschedule(loop.time() + limits.pull_silence_s)
                 if loop.time() - reported_at_s >= limits.progress_period_s:
                     reported_at_s = loop.time()
                     pull.notify_listeners()
@@ -156,6 +181,7 @@ class _Pull:
         self.listeners: list[ProgressCallback] = []
         self.task: asyncio.Task[None]
         self._layers: dict[str, tuple[int, int]] = {}
+        self._last_reports: dict[tuple[str, str], int] = {}
 
     @property
     def status(self) -> str:
@@ -163,13 +189,17 @@ class _Pull:
         amount = f": {done / 1e6:.0f} of {total / 1e6:.0f} MB" if total else ""
         return f"pulling image {self.image}{amount}"
 
-    def update_progress(self, message: dict[str, Any]) -> None:
+    def update_progress(self, message: dict[str, Any]) -> bool:
+        """Return whether a message shows progress. The containerd image store repeats the state of a stalled layer."""
         layer, detail = str(message.get("id", "")), message.get("progressDetail") or {}
         if message.get("status") == "Downloading" and detail.get("total"):
             self._layers[layer] = (int(detail.get("current", 0)), int(detail["total"]))
         elif message.get("status") in ("Download complete", "Pull complete") and layer in self._layers:
             total = self._layers[layer][1]
             self._layers[layer] = (total, total)
+        step, counter = (layer, str(message.get("status"))), int(detail.get("current", 0))
+        previous, self._last_reports[step] = self._last_reports.get(step), counter
+        return counter != previous
 
     def classify_error(self, message: str, status: int = 0) -> ExecutorError:
         """Return the cloudless exception for a failed image pull.

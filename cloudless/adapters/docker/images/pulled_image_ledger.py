@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -74,6 +74,11 @@ class PulledImageLedger:
     def mark_used(self, image_id: str) -> None:
         self.images[image_id] = self.images[image_id]._replace(used_at_ms=self._clock.wall_ms())
 
+    async def add_tags(self, image_id: str, tags: Iterable[str]) -> None:
+        """Record tags that the agent has created. The image can be removed once it has no other tags."""
+        self.images[image_id] = PulledImage(self.get_tags(image_id).union(tags), self._clock.wall_ms())
+        await self.save()
+
     @asynccontextmanager
     async def record_pull(self, engine: Engine, name: str) -> AsyncIterator[None]:
         """Record the image that the `with` block pulls. If the engine cannot list its images, nothing is recorded."""
@@ -94,11 +99,11 @@ class PulledImageLedger:
         image_id = document["Id"]
         if image_id in existing and image_id not in self.images:
             return
-        foreign_tags = {tag for other_id, tags in existing.items() for tag in tags - self._get_tags(other_id)}
-        tags = self._get_tags(image_id) | (read_tags(document) - foreign_tags)
+        foreign_tags = {tag for other_id, tags in existing.items() for tag in tags - self.get_tags(other_id)}
+        tags = self.get_tags(image_id) | (read_tags(document) - foreign_tags)
         self.images[image_id] = PulledImage(tags, self._clock.wall_ms())
 
-    def _get_tags(self, image_id: str) -> frozenset[str]:
+    def get_tags(self, image_id: str) -> frozenset[str]:
         return self.images[image_id].tags if image_id in self.images else frozenset()
 
 

@@ -33,12 +33,12 @@ async def describe_image(engine: Engine, container: str) -> ContainerImage:
         image_id=document["Image"],
         platform="/".join(filter(None, (image.get(key) for key in ("Os", "Architecture", "Variant")))),
         size_bytes=image.get("Size") or 0,
-        created_at_ms=_read_creation_time_ms(image),
+        created_at_ms=read_creation_time_ms(image),
         is_outdated=latest is not None and latest["Id"] != document["Image"],
     )
 
 
-def _read_creation_time_ms(image: dict[str, Any]) -> int:
+def read_creation_time_ms(image: dict[str, Any]) -> int:
     """Return 0 for an image without a creation time, such as the result of a reproducible build."""
     try:
         return max(0, int(datetime.fromisoformat(image.get("Created") or "").timestamp() * 1000))

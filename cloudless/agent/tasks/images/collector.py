@@ -12,6 +12,7 @@ from loguru import logger
 
 from cloudless.adapters.docker import Engine
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
+from cloudless.core.tasks.registry_digests import inline_digest
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import CloudlessError
 from cloudless.ports import Clock
@@ -74,5 +75,7 @@ class ImageCollector:
         await self._ledger.save()
 
     def _list_task_images(self) -> set[str]:
-        specs = (spec for task in self._tasks.values() for spec in (task.desired.spec, task.desired.prefetch))
+        specs = (
+            spec for task in self._tasks.values() for spec in (inline_digest(task.desired.spec), task.desired.prefetch)
+        )
         return {spec.image for spec in specs if spec is not None and spec.image and not spec.image_digest}

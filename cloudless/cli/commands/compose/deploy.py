@@ -69,8 +69,8 @@ def _deployment_options(command: Callable[..., Any]) -> Callable[..., Any]:
     "--pull",
     type=click.Choice(["always", "missing", "never", "policy"]),
     default="policy",
-    help="`always` pulls the images first and updates the services whose image has changed. With any other value, "
-    "each service's `pull_policy` applies. Default: policy.",
+    help="`always` pulls the images first and updates the services whose image has changed. `missing` pulls only "
+    "new images, `never` rejects them, and `policy` follows each service's `pull_policy`. Default: policy.",
 )
 @click.option("--timestamps", is_flag=True, help="Prefix each log line with its time (UTC).")
 @click.option("--no-log-prefix", is_flag=True, help="Do not prefix log lines with the service name.")

@@ -102,10 +102,13 @@ def stop(services: tuple[str, ...], stop_timeout: int | None, wait_timeout: floa
 @wait_option
 def start(services: tuple[str, ...], wait_timeout: float) -> None:
     """Start stopped or exited services and their dependencies. Changes to the Compose files are not applied."""
+    from cloudless.client.compose.releases.restart_release import follow_releases
     from cloudless.client.compose.service_startup import start_services
 
     with current().client() as client:
-        workloads = start_services(client, open_selected_project(client), services, wait_timeout)
+        deployed = open_selected_project(client)
+        with follow_releases(client, deployed, services, wait_timeout):
+            workloads = start_services(client, deployed, services, wait_timeout)
     _show_done(workloads, "started")
 
 
@@ -117,13 +120,17 @@ def start(services: tuple[str, ...], wait_timeout: float) -> None:
 def restart(services: tuple[str, ...], no_deps: bool, wait_timeout: float) -> None:
     """Restart the services by replacing their tasks.
 
-    Tasks are replaced in the same way as in an update. Changes to the Compose files are not applied.
+    Tasks are replaced in the same way as in an update. Changes to the Compose files are not applied, but an image
+    that was pulled or pushed since the last deployment is deployed as a release.
     """
+    from cloudless.client.compose.releases.restart_release import follow_releases
     from cloudless.client.compose.service_startup import restart_services
 
     project = None if no_deps or not services else get_project_selection().find_project()
     with current().client() as client:
-        workloads = restart_services(client, open_selected_project(client), services, project, wait_timeout)
+        deployed = open_selected_project(client)
+        with follow_releases(client, deployed, services, wait_timeout):
+            workloads = restart_services(client, deployed, services, project, wait_timeout)
     _show_done(workloads, "restarted")
 
 

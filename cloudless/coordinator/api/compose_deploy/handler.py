@@ -17,9 +17,10 @@ from cloudless.coordinator.api.compose_deploy.project_store import choose_projec
 from cloudless.coordinator.api.compose_plan.observation import observe_namespace
 from cloudless.coordinator.api.compose_plan.response import PROBLEMS_MAX, add_services, finish_response
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.registry_images.resolver import with_resolved
 from cloudless.coordinator.api.releases.handlers import parse_namespace
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_level
-from cloudless.coordinator.api.state_access import WriteDecision
+from cloudless.coordinator.api.state_access import WriteDecision, deadline_s
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.workers.fair_queue import FairQueue
 from cloudless.coordinator.workers.planner_thread import check_task_limit
@@ -36,6 +37,7 @@ from cloudless.core.compose.self_contained.safeguards import find_checkout
 from cloudless.core.compose.self_contained.stored_source import PLACEHOLDER
 from cloudless.core.keys import Kind
 from cloudless.core.orchestration import count_planned
+from cloudless.core.registry_images.selection import select_digests
 from cloudless.core.state import View
 from cloudless.core.state.pending_view import with_pending_writes
 from cloudless.core.state.releases import find_project
@@ -78,6 +80,8 @@ class ComposeDeployHandler:
     async def DeployCompose(self, request: pb.DeployComposeRequest, context: Any) -> pb.DeployComposeResponse:
         namespace = _validate(request)
         submission = await self._convert(request, namespace, context)
+        if isinstance(submission, Submission):
+            submission = await self._resolve_images(submission, context, dry_run=request.dry_run)
         if request.dry_run:
             response = pb.DeployComposeResponse(plan=pb.PlanComposeResponse(namespace=namespace))
             problems = await self._add_plan(response, submission) if isinstance(submission, Submission) else submission
@@ -118,6 +122,24 @@ class ComposeDeployHandler:
             contents=converted.contents,
             manifests=manifests,
             source_version=request.source_version if request.HasField("source_version") else None,
+        )
+
+    async def _resolve_images(
+        self, submission: Submission, context: Any, *, dry_run: bool
+    ) -> Submission | Sequence[SourceProblem]:
+        resolver, warnings = self._context.get_image_resolver(), list(submission.converted.warnings)
+        resolutions = await resolver.resolve(submission.manifests, "policy", deadline_s(context) / 2)
+        if problems := [SourceProblem(item.error) for item in resolutions if item.blocks_deployment]:
+            return problems
+        for item in resolutions:
+            known = select_digests(self._access.view, item.lookup.workloads[0]).get(item.lookup.image, item.digest)
+            if item.digest not in ("", known):
+                warnings.append(f"the registry has a new version of image {item.lookup.image}, which will be deployed")
+        if not dry_run:
+            await resolver.record(resolutions, context)
+        manifests = tuple(with_resolved(manifest, resolutions) for manifest in submission.manifests)
+        return replace(
+            submission, manifests=manifests, converted=replace(submission.converted, warnings=tuple(warnings))
         )
 
     def _decide(

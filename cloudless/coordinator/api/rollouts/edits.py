@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 from cloudless.adapters.yaml_documents import TEXT_BYTES_MAX
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
 from cloudless.coordinator.api.plan_preview import ManifestChange, plan_manifests
+from cloudless.coordinator.api.registry_images.resolver import with_resolved
 from cloudless.coordinator.api.releases.deployments import add_releases
+from cloudless.coordinator.api.rollouts.handlers import plan_image_update
 from cloudless.coordinator.api.state_access import WriteDecision, check_revision, serialize_request
 from cloudless.coordinator.api.storage.data_loss_warnings import find_replacement_warnings, find_scale_warnings
 from cloudless.coordinator.api.workload_admission import authorize_updates
@@ -23,12 +26,18 @@ from cloudless.core.orchestration.rollout_operations import restart, undo
 from cloudless.core.secrets import renew_secrets, require_versions_exist
 from cloudless.core.state import View, Workload
 from cloudless.core.state.releases import is_compose_service, stores_releases
+from cloudless.core.tasks.image_name import find_image_name_error
 from cloudless.core.workload_edits import WorkloadEdit, plan_edit
 from cloudless.core.workload_transactions import build_transaction, guard_updates
 from cloudless.errors import Conflict, InvalidSpec, Problem, TooLarge
 from cloudless.rpc.v1 import edit_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
-from cloudless.rpc.v1.workload_pb2 import ROLLOUT_ACTION_RESTART, ROLLOUT_ACTION_UNDO, PlannedWorkload
+from cloudless.rpc.v1.workload_pb2 import (
+    ROLLOUT_ACTION_RESTART,
+    ROLLOUT_ACTION_UNDO,
+    PlannedWorkload,
+    UpdateRolloutRequest,
+)
 
 VARIABLES_MAX = 5_000
 """The number of variables in one request. It limits the time that the validation blocks the event loop."""
@@ -38,9 +47,12 @@ class EditHandlers:
     def __init__(self, context: HandlerContext) -> None:
         self._access = context.access
         self._planner = context.planner
+        self._resolver = context.get_image_resolver()
 
     async def EditWorkload(self, request: pb.EditWorkloadRequest, context: Any) -> pb.EditWorkloadResponse:
         edit = _parse_edit(request)
+        if edit.image and not request.dry_run:
+            edit = replace(edit, registry_digest=await self._resolve_image(request, context))
 
         def plan(view: View) -> tuple[Workload, SpecChange | None]:
             existing = _get_changeable(view, request.namespace, request.name)
@@ -66,7 +78,8 @@ class EditHandlers:
         record, now_ms = existing.record, self._access.clock.wall_ms()
         update: SpecChange | None
         if request.action == ROLLOUT_ACTION_RESTART:
-            update = restart(view, record, now_ms, renew_secrets(view, record))
+            update = plan_image_update(view, record, UpdateRolloutRequest(action=request.action), {}, now_ms)
+            update = update or restart(view, record, now_ms, renew_secrets(view, record))
         elif (update := undo(view, record, request.to_generation, now_ms)) is not None:
             require_versions_exist(view, update.record)
             require_pushed(view, update.record)
@@ -77,6 +90,15 @@ class EditHandlers:
             revision=existing.mod_revision,
             task_generation=(update.record if update is not None else record).task_generation,
         )
+
+    async def _resolve_image(self, request: pb.EditWorkloadRequest, context: Any) -> str:
+        existing = self._access.view.workloads.get((request.namespace or "default", request.name))
+        if existing is None or existing.record.spec.image == request.image or find_image_name_error(request.image):
+            return ""
+        spec = replace(existing.record.spec, image=request.image, image_digest="", registry_digest="")
+        edited = replace(existing.record, spec=spec)
+        resolutions = await self._resolver.resolve_for_write([edited], "policy", context, retries=True)
+        return with_resolved(edited, resolutions).spec.registry_digest
 
     def _decide(self, view: View, existing: Workload, update: SpecChange | None) -> WriteDecision:
         if update is None:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
+from cloudless.coordinator.api.registry_images.requests import GetResolver, resolve_for_restart
 from cloudless.coordinator.api.rollouts.long_poll import find_available_in_s, wait_for_change
 from cloudless.coordinator.api.state_access import (
     StateAccess,
@@ -26,13 +27,16 @@ from cloudless.core.identity.privileges import authorize_workload_change
 from cloudless.core.manifest import diff_fields
 from cloudless.core.model import WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration import SpecChange, count_planned, explain_workload, find_revision, find_rollout
+from cloudless.core.orchestration.revisions import renew_template
 from cloudless.core.orchestration.rollout_operations import pause, promote, restart, resume, undo
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.registry_images.selection import renew_images
 from cloudless.core.secrets import list_versions, renew_secrets, require_versions_exist, with_secret_preconditions
 from cloudless.core.state import View, Workload
 from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.state.releases import find_project, find_rolled_back
+from cloudless.core.state.releases import find_project, find_rolled_back, is_compose_service
+from cloudless.core.tasks.registry_digests import Digests, read_digests, with_digests
 from cloudless.core.tasks.task_template import with_template
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.versions import has_reached
@@ -56,7 +60,10 @@ _TASK_CREATING_ACTIONS = (pb.ROLLOUT_ACTION_UNDO, pb.ROLLOUT_ACTION_RESTART)
 class RolloutHandlers:
     """Handle the GetRollout, UpdateRollout and ListRevisions RPCs."""
 
-    def __init__(self, access: StateAccess, make_plan: MakePlan = plan_inline) -> None:
+    def __init__(
+        self, access: StateAccess, make_plan: MakePlan = plan_inline, get_resolver: GetResolver | None = None
+    ) -> None:
+        self._get_resolver = get_resolver
         self._access = access
         self._make_plan = make_plan
 
@@ -87,13 +94,16 @@ class RolloutHandlers:
     async def UpdateRollout(self, request: pb.UpdateRolloutRequest, context: Any) -> pb.UpdateRolloutResponse:
         _validate_update_request(request)
         warnings: list[str] = []
+        restarting = request.action == pb.ROLLOUT_ACTION_RESTART
+        local_digests, image_warnings = await self._resolve_images(request, context) if restarting else ({}, [])
 
         def decide(view: View) -> WriteDecision:
             existing = find_workload(view, request.namespace, request.name)
             check_revision(existing.mod_revision, request.options, f"workload {request.name}")
             if existing.record.deleted_at_ms:
                 raise Conflict(f"workload {request.name} is being deleted")
-            changed = self._get_action(request)(view, existing.record)
+            deployed = plan_image_update(view, existing.record, request, local_digests, self._access.clock.wall_ms())
+            changed = deployed or self._get_action(request)(view, existing.record)
             if changed is None:
                 return WriteDecision(None, {})
             require_allowed(lambda caller: authorize_workload_change(view, caller, existing.record, changed.record))
@@ -103,10 +113,9 @@ class RolloutHandlers:
             record = replace(changed.record, updated_at_ms=self._access.clock.wall_ms())
             if request.action in _TASK_CREATING_ACTIONS:
                 warnings[:] = find_replacement_warnings(view, existing.record, record.spec)
-            if request.keep_files and has_reached(feature_level_of(view), image_volumes.LEVEL):
+            if request.keep_files and not deployed and has_reached(feature_level_of(view), image_volumes.LEVEL):
                 record = replace(record, resumed_generation=record.task_generation)
             key = keys.workload(record.namespace, record.name)
-            restarting = request.action == pb.ROLLOUT_ACTION_RESTART
             message = "restarted" if restarting else f"rollout {_ACTION_PAST_TENSE[request.action]}"
             change = Change(
                 puts=(PutRecord(key, record), *changed.puts),
@@ -117,6 +126,10 @@ class RolloutHandlers:
             change = guard_claims(view, change, [(existing.record, record)], may_see)
             change = with_secret_preconditions(view, change, [(existing.record, record)])
             change = with_artifact_preconditions(view, change, [(existing.record, record)])
+            if deployed and is_compose_service(record):
+                from cloudless.coordinator.api.releases.deployments import add_releases
+
+                change, _ = add_releases(self._access, view, change, [record.namespace], [deployed], is_up=False)
             subject = f"workload/{record.namespace}/{record.name}"
             return WriteDecision(with_puts(change, self._access.event("RolloutUpdated", subject, message)), {})
 
@@ -131,8 +144,12 @@ class RolloutHandlers:
         return pb.UpdateRolloutResponse(
             header=self._access.header(written.revision),
             workload=to_workload(self._access.view, workload),
-            warnings=warnings,
+            warnings=[*warnings, *image_warnings],
         )
+
+    async def _resolve_images(self, request: pb.UpdateRolloutRequest, context: Any) -> tuple[Digests, list[str]]:
+        existing = self._access.view.workloads.get((request.namespace or "default", request.name))
+        return await resolve_for_restart(self._get_resolver, existing.record, context) if existing else ({}, [])
 
     def _get_action(self, request: pb.UpdateRolloutRequest) -> Callable[[View, WorkloadRecord], SpecChange | None]:
         match request.action:
@@ -165,6 +182,21 @@ class RolloutHandlers:
             if revision is not None
         ]
         return pb.ListRevisionsResponse(header=self._access.header(), revisions=revisions)
+
+
+def plan_image_update(
+    view: View, record: WorkloadRecord, request: pb.UpdateRolloutRequest, local_digests: Digests, now_ms: int
+) -> SpecChange | None:
+    """Return the update for a restart that deploys another image, or None for any other request."""
+    if request.action != pb.ROLLOUT_ACTION_RESTART:
+        return None
+    if is_compose_service(record):  # Only the Compose commands set `keep_files`.
+        spec = renew_images(view, record, with_pushed=request.keep_files)
+    else:
+        spec = with_digests(record.spec, {**read_digests(record.spec), **local_digests})
+    if spec == record.spec:
+        return None
+    return renew_template(view, record, now_ms, "", renew_secrets(view, replace(record, spec=spec), request.new_values))
 
 
 def _describe_rollout(view: View, workload: Workload, now_ms: int) -> pb.GetRolloutResponse:
@@ -217,7 +249,7 @@ def _describe_revision(record: WorkloadRecord, generation: int, specs: Mapping[i
     return {
         "generation": generation,
         "manifest": render_manifest(replace(record, spec=spec)),
-        "changes": [*(field for field in fields if not field.endswith(("[].version", "(pushed)"))), *newer],
+        "changes": [*(field for field in fields if not field.endswith(("[].version", "(pushed)", "(digest)"))), *newer],
         "versions": versions,
     }
 

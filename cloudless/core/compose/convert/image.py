@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from posixpath import join
 
@@ -17,6 +18,9 @@ _PULL_POLICIES = {
     "if_not_present": "IF_NOT_PRESENT",
     "build": "IF_NOT_PRESENT",
 }
+_NAMED_INTERVALS = {"daily": "every_1d", "weekly": "every_1w"}
+_UNIT_SECONDS = {"w": 604_800, "d": 86_400, "h": 3_600, "m": 60, "s": 1}
+_INTERVAL_PART = r"([0-9]{1,9})([wdhms])"
 _SCALAR_OPTIONS = {"target": "--target", "network": "--network", "shm_size": "--shm-size"}
 _LIST_OPTIONS = {
     "cache_from": "--cache-from",
@@ -37,24 +41,25 @@ def convert_image(draft: ManifestDraft, prerequisites: Prerequisites) -> None:
         prerequisites.builds[draft.service.key] = _plan_build(draft, image)
     elif not image_setting:
         draft.service.reject("the service must set either `image` or `build`")
-    if str(policy.value).startswith(("daily", "weekly", "every_")):
-        policy.mark_different(
-            "this pull policy is ignored: nodes pull an image only if it is missing; use `always` to pull on every "
-            "start"
-        )
+    if find_pull_interval_s(policy.value) is not None:
+        policy.accept("`up` pulls the image if the last pull is older than this")
+    elif str(policy.value).startswith("every_"):
+        policy.mark_different("this pull policy is ignored, because its duration is invalid; write it like every_12h")
     elif policy.value not in _PULL_POLICIES:
-        policy.reject(f"must be one of {', '.join(_PULL_POLICIES)}")
+        policy.reject(f"must be one of {', '.join(_PULL_POLICIES)}, daily, weekly, every_DURATION")
     elif build:
         policy.accept("the image is built locally")
     else:
         draft.put("imagePullPolicy", _PULL_POLICIES[policy.value], policy)
-        if policy.value == "always":
-            policy.mark_different(
-                "the image is pulled whenever a task starts, but `up` replaces running tasks with a newer image only "
-                "if you pass `--pull always`",
-                "imagePullPolicy",
-            )
     _convert_platform(draft, draft["platform"])
+
+
+def find_pull_interval_s(policy: object) -> int | None:
+    """Return the interval of a pull policy such as `daily` or `every_1d12h`, or None for any other policy."""
+    text = _NAMED_INTERVALS.get(str(policy), str(policy))
+    if not re.fullmatch(f"every_(?:{_INTERVAL_PART})+", text):
+        return None
+    return sum(int(count) * _UNIT_SECONDS[unit] for count, unit in re.findall(_INTERVAL_PART, text))
 
 
 def _convert_platform(draft: ManifestDraft, platform: ComposeSetting) -> None:

@@ -134,6 +134,9 @@ def add_release(
     if summary.kind is ReleaseKind.DEPLOYMENT:
         rollback = build_auto_rollback(view, namespace, services, earlier, summary.created_at_ms)
         summary = replace(summary, auto_rollback=rollback)
+    if summary.kind is ReleaseKind.ROLLBACK:  # Otherwise the next restart would deploy the pulled images again.
+        tags = (replace(tag, rollback_number=tag.rollback_number or number) for tag in project.pulled_tags)
+        project = replace(project, pulled_tags=tuple(tags))
     retained = _select_retained([*earlier, replace(summary, number=number)])
     numbers = {release.number for release in retained}
     return HistoryUpdate(

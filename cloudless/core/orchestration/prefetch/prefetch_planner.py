@@ -40,6 +40,7 @@ from cloudless.core.registry_logins import find_effective_login
 from cloudless.core.scheduling import find_static_obstacle
 from cloudless.core.state.cluster_view import Node, Task, View, feature_level_of
 from cloudless.core.tasks.node_features import START, field_feature_of
+from cloudless.core.tasks.registry_digests import build_reference, get_pull_policy
 from cloudless.core.versions import has_reached
 
 LEVEL = "0.8"
@@ -105,7 +106,7 @@ class PrefetchPlanner:
         spec = template.spec
         if spec.executor is not ExecutorKind.DOCKER:
             return False
-        if spec.image_pull_policy is not ImagePullPolicy.ALWAYS and _has_same_image(occupant.task, spec):
+        if get_pull_policy(spec) is not ImagePullPolicy.ALWAYS and _has_same_image(occupant.task, spec):
             return False
         if node.info is None or field_feature_of(LEVEL) not in node.info.capabilities:
             return False
@@ -125,9 +126,9 @@ class PrefetchPlanner:
         return PrefetchRequest(
             revision=self.view.revision,
             generation=occupant.target,
-            image=spec.image,
+            image=build_reference(spec),
             image_digest=spec.image_digest,
-            image_pull_policy=spec.image_pull_policy,
+            image_pull_policy=get_pull_policy(spec),
         )
 
 
@@ -144,7 +145,9 @@ def _make_schedulable(node: Node) -> Node:
 
 def _has_same_image(task: Task, spec: TaskSpec) -> bool:
     old = task.desired.spec
-    return (old.executor, old.image, old.image_digest) == (spec.executor, spec.image, spec.image_digest)
+    return (old.executor, old.image_digest) == (spec.executor, spec.image_digest) and build_reference(
+        old
+    ) == build_reference(spec)
 
 
 def _has_preferences(placement: Placement) -> bool:

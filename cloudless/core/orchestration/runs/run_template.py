@@ -30,7 +30,9 @@ def get_timeout_s(workload: WorkloadSpec, run: Run) -> float:
 
 def _apply_step(spec: TaskSpec, step: PreDeployStep) -> TaskSpec:
     if step.image not in ("", spec.image):
-        spec = replace(spec, image=step.image, image_digest=step.image_digest, command=())
+        spec = replace(
+            spec, image=step.image, image_digest=step.image_digest, registry_digest=step.registry_digest, command=()
+        )
     return replace(
         spec,
         command=step.command or spec.command,

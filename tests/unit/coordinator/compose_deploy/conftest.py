@@ -10,6 +10,7 @@ from cloudless.adapters.yaml_documents import dump_yaml
 from cloudless.coordinator.api.compose_deploy import handler
 from cloudless.coordinator.api.compose_deploy.project_store import get_record
 from cloudless.coordinator.api.compose_deploy.removal import ComposeRemovalHandler
+from cloudless.coordinator.api.registry_images.resolver import ImageResolver
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.api.workloads import WorkloadHandlers
@@ -28,17 +29,20 @@ from cloudless.rpc.v1.secret_pb2 import SetConfigRequest, SetSecretRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, ScaleWorkloadRequest
 from tests.harness.builders import build_node
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context, serving
+from tests.unit.coordinator.releases.fake_nodes import FakeNodeImages
 
 
 class Shop:
     def __init__(self, service):
         self.service, self.view = service, service.view
         self.workloads, self.configs = WorkloadHandlers(service.access), ConfigHandlers(service.access)
+        self.images = FakeNodeImages()
         parts = SimpleNamespace(
             access=service.access,
             issuer=service.issuer,
             read_manifests=parse_inline,
             planner=RequestPlanner(),
+            get_image_resolver=lambda: ImageResolver(service.access, self.images),
             get_handler=lambda _, method: getattr(self.workloads, method),
         )
         self._handler, self._removal = handler.ComposeDeployHandler(parts), ComposeRemovalHandler(parts)

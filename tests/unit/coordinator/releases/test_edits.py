@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from cloudless.coordinator.api.registry_images.resolver import ImageResolver
 from cloudless.coordinator.api.rollouts.edits import EditHandlers
 from cloudless.coordinator.workers.planner_thread import RequestPlanner
 from cloudless.core.compose.names import STOPPED_ANNOTATION
@@ -20,6 +21,7 @@ from cloudless.rpc.v1 import edit_pb2, secret_pb2, workload_pb2
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.api.test_privileges import be
 from tests.unit.coordinator.identity.serving import context
+from tests.unit.coordinator.releases.fake_nodes import FakeNodeImages
 from tests.unit.coordinator.releases.shop import build_manifest, run_shop
 
 ENV = {"Z": "1", "A": "2"}
@@ -29,7 +31,10 @@ WEB = build_manifest("web", env=ENV)
 @asynccontextmanager
 async def deploy(directory, manifest=WEB, level="0.11"):
     async with run_shop(directory, level) as shop:
-        shop.edits = EditHandlers(SimpleNamespace(access=shop.access, planner=RequestPlanner()))
+        resolver = ImageResolver(shop.access, FakeNodeImages())
+        shop.edits = EditHandlers(
+            SimpleNamespace(access=shop.access, planner=RequestPlanner(), get_image_resolver=lambda: resolver)
+        )
         await shop.set_secret(b"first value", from_compose=True)
         await shop.up(manifest)
         be(Caller("ann", Role.OPERATOR))

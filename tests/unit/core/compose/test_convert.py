@@ -158,7 +158,7 @@ def test_a_line_sets_no_field_that_it_does_not_mean(convert, lines, field):
         ("mem_limit: 1g\n    memswap_limit: -1", "memswap_limit"),
         ("oom_score_adj: -500", "oom_score_adj"),
         ("dns_search: .", "dns_search[0]"),
-        ("pull_policy: daily", "pull_policy"),
+        ("pull_policy: every_day", "pull_policy"),
         ("ports: ['[::]:81:80']", "ports[0]"),
         ("deploy: {endpoint_mode: dnsrr}", "deploy.endpoint_mode"),
         ("deploy: {update_config: {failure_action: continue}}", "deploy.update_config.failure_action"),

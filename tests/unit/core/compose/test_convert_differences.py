@@ -6,6 +6,7 @@ import pytest
 
 from cloudless.client.compose.conversion_inputs import collect_file_facts
 from cloudless.client.compose.project_options import ProjectOptions
+from cloudless.core.compose.convert.image import find_pull_interval_s
 from cloudless.core.compose.convert.project_converter import convert_project
 from cloudless.core.compose.plan.conversion import list_conversion_notes
 from tests.unit.core.compose.converting import Converted
@@ -54,10 +55,10 @@ def test_an_invalid_value_is_rejected_at_a_setting_with_a_minor_difference(conve
     assert list(convert(web("shm_size: 999999999999999")).said("refused")) == ["services.web.shm_size"]
 
 
-def test_pull_policy_always_refers_to_the_option_that_updates_running_tasks(convert):
-    converted = convert(web("pull_policy: always"))
-    assert converted["web"]["imagePullPolicy"] == "ALWAYS"
-    assert "--pull always" in converted.said("differs")["services.web.pull_policy"]
+@pytest.mark.parametrize(("policy", "seconds"), [("daily", 86400), ("weekly", 604800), ("every_1h30m", 5400)])
+def test_a_periodic_pull_policy_has_an_interval_and_no_difference(convert, policy, seconds):
+    assert find_pull_interval_s(policy) == seconds
+    assert "services.web.pull_policy" not in convert(web(f"pull_policy: {policy}")).said("differs")
 
 
 def test_an_optional_dependency_is_reported_as_different(convert):

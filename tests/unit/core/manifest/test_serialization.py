@@ -29,6 +29,7 @@ OTHER = replace(
     gives_gpus=True,
     schedule=SCHEDULED.schedule,
     image_digest="ab",
+    registry_digest="sha256:cd",
     security_context=replace(FULL.security_context, run_as_user_name="web", run_as_group_name="www"),
     container=replace(
         FULL.container, sidecar_of=replace(SIDECAR.container.sidecar_of, exec=True), host_network=True, no_network=True

@@ -90,7 +90,7 @@ def _explain_protection(state: ServiceState, restored: WorkloadSpec | None) -> s
     image = _identify_image(spec)
     started = (task.desired.spec for task in state.tasks if _has_started(task) and not task.desired.run)
     has_new_image = restored is None or image != _identify_image(restored)
-    if has_new_image and image in map(_identify_image, started) and is_database(state):
+    if has_new_image and any(_may_run_image(task, spec) for task in started) and is_database(state):
         return "it is a database that has started with a new image"
     if not state.is_job and any(occupant.available for occupant in state.new_occupants):
         return "it has become healthy on a writable volume"
@@ -102,5 +102,11 @@ def _has_started(task: Task) -> bool:
     return observed is not None and bool(observed.started_at_ms or observed.signal or observed.exit_code >= 0)
 
 
+def _may_run_image(task: TaskSpec, spec: WorkloadSpec) -> bool:
+    """A task can adopt its registry digest before its workload does."""
+    is_same_name = (task.image, task.image_digest) == (spec.image, spec.image_digest)
+    return is_same_name and spec.registry_digest in ("", task.registry_digest)
+
+
 def _identify_image(spec: WorkloadSpec | TaskSpec) -> tuple[str, ...]:
-    return spec.image, spec.image_digest
+    return spec.image, spec.image_digest, spec.registry_digest

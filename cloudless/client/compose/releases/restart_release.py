@@ -1,0 +1,46 @@
+"""Check and follow the releases that `compose start` and `restart` create when they deploy a new image."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+from cloudless.client.compose.deployed_project import DeployedProject
+from cloudless.client.compose.feature_level import has_feature_level
+from cloudless.client.compose.image_platforms import require_runnable_pushes
+from cloudless.client.compose.observation import to_observed_project
+from cloudless.client.compose.releases.history import list_releases
+from cloudless.client.compose.releases.release_wait import ReleaseWait
+from cloudless.client.progress import report
+from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.plan.steps import StartupPlan
+from cloudless.core.tasks.registry_digests import LEVEL
+from cloudless.errors import RolloutFailed
+
+
+@contextmanager
+def follow_releases(
+    client: Client, deployed: DeployedProject, services: Sequence[str], timeout_s: float
+) -> Iterator[None]:
+    """Raise RolloutFailed if a pushed image fits no node, or if a release from the `with` block is rolled back."""
+    if not has_feature_level(client, LEVEL):
+        yield
+        return
+    require_runnable_pushes(client, deployed.namespace, services or deployed.services)
+    previous = max((release.number for release in list_releases(client, deployed.namespace)), default=0)
+    try:
+        yield
+    except RolloutFailed:
+        _wait_for_release(client, deployed, previous, timeout_s)
+        raise
+    _wait_for_release(client, deployed, previous, timeout_s)
+
+
+def _wait_for_release(client: Client, deployed: DeployedProject, previous: int, timeout_s: float) -> None:
+    """Each service gets its own release. The newest release also monitors the unfinished services of the others."""
+    releases = list_releases(client, deployed.namespace)
+    if numbers := [release.number for release in releases if release.number > previous and not release.restored_number]:
+        report(f"created release {numbers[0]}")
+        wait = ReleaseWait(client, deployed.namespace, numbers[0], timeout_s)
+        if wait.is_monitored():
+            wait.run(to_observed_project(deployed), StartupPlan())

@@ -1,0 +1,72 @@
+"""Resolve the images of an apply or a restart. The resolver is loaded only for workloads with registry images."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from cloudless.coordinator.workers.manifest_cache import Manifests
+from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, STOPPED_ANNOTATION
+from cloudless.core.model import ImagePullPolicy, WorkloadRecord
+from cloudless.core.registry_images.lookups import ON_START
+from cloudless.core.state.releases import is_compose_service
+from cloudless.core.tasks.registry_digests import Digests, read_digests, with_digests
+from cloudless.errors import InvalidSpec, Problem
+from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.api.registry_images.resolver import ImageResolver
+
+GetResolver = Callable[[], "ImageResolver"]
+_DIGEST = re.compile(r"sha(256|384|512):[0-9a-f]{64,128}")
+
+
+async def resolve_for_apply(
+    get_resolver: GetResolver | None, manifests: Manifests, request: ApplyWorkloadRequest, context: Any
+) -> tuple[Manifests, list[list[str]]]:
+    """Return the manifests with the digests of their new tags, and any warnings in the order of the manifests.
+
+    An older CLI does not call ResolveImages. Its `compose pull` applies one-off workloads with the policy ALWAYS, so
+    that pull is recorded here.
+    """
+    if request.HasField("images"):
+        digests = dict(request.images.digests)
+        if not all(map(_DIGEST.fullmatch, digests.values())):
+            raise InvalidSpec([Problem("images.digests", "must contain only digests such as sha256:…")])
+        return tuple(replace(manifest, spec=with_digests(manifest.spec, digests)) for manifest in manifests), []
+    if request.dry_run or get_resolver is None or not any(read_digests(manifest.spec) for manifest in manifests):
+        return manifests, []
+    from cloudless.coordinator.api.registry_images.resolver import list_failed_pulls, with_resolved
+
+    is_up = request.HasField("compose")
+    is_stop = not is_up and all(STOPPED_ANNOTATION in manifest.annotations for manifest in manifests)
+    resolutions = await get_resolver().resolve_for_write(
+        manifests,
+        "policy" if is_up else "missing" if is_stop or request.record_edits else ON_START,
+        context,
+        retries=is_up or all(ONE_OFF_ANNOTATION in manifest.annotations for manifest in manifests),
+    )
+    warnings = [list_failed_pulls(manifest, resolutions) for manifest in manifests]
+    return tuple(with_resolved(manifest, resolutions) for manifest in manifests), warnings
+
+
+async def resolve_for_restart(
+    get_resolver: GetResolver | None, record: WorkloadRecord, context: Any
+) -> tuple[Digests, list[str]]:
+    """Pull for a Compose service with the policy ALWAYS, or return the newer local image of another workload.
+
+    The second result contains warnings.
+    """
+    if get_resolver is None or not record.spec.registry_digest:
+        return {}, []
+    if not is_compose_service(record):
+        return await get_resolver().find_newer_local(record, context), []
+    if record.spec.image_pull_policy is not ImagePullPolicy.ALWAYS:
+        return {}, []
+    from cloudless.coordinator.api.registry_images.resolver import list_failed_pulls
+
+    return {}, list_failed_pulls(
+        record, await get_resolver().resolve_for_write([record], ON_START, context, retries=False)
+    )

@@ -1,0 +1,282 @@
+"""Only a deployment changes the digest that a registry tag is pinned to."""
+
+import json
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import pytest
+
+from cloudless.coordinator.agents.assignments import _to_assignment
+from cloudless.coordinator.api.registry_images.adopter import DigestAdopter
+from cloudless.coordinator.api.registry_images.resolver import ImageResolver
+from cloudless.coordinator.api.releases.images import ImageHandlers
+from cloudless.coordinator.api.rollouts.edits import EditHandlers
+from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
+from cloudless.coordinator.api.workloads import WorkloadHandlers
+from cloudless.coordinator.controllers.image_digests import ImageDigestController
+from cloudless.coordinator.workers.manifest_cache import parse_inline
+from cloudless.core import keys
+from cloudless.core.artifacts.image_references import list_registry_images
+from cloudless.core.compose.plan.manifests import as_stopped
+from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PULL_INTERVAL_ANNOTATION
+from cloudless.core.model import ImagePullPolicy
+from cloudless.core.model.node import ARCH_LABEL
+from cloudless.core.problems.image_problems import find_mixed_versions
+from cloudless.core.tasks.node_features import FIELD_FEATURES, field_feature_of
+from cloudless.errors import InvalidSpec
+from cloudless.rpc.v1 import workload_pb2 as pb
+from cloudless.rpc.v1.edit_pb2 import EditWorkloadRequest
+from tests.harness.builders import build_node
+from tests.harness.virtual_time import running, virtually
+from tests.unit.coordinator.identity.serving import context
+from tests.unit.coordinator.leading import CLOCK
+from tests.unit.coordinator.releases.fake_nodes import FakeNodeImages
+from tests.unit.coordinator.releases.shop import JOB, SETTLE_S, build_manifest, run_shop
+
+TAG = "example.com/web:stable"
+OLD, NEW, NEWEST = (f"sha256:{digit * 64}" for digit in "123")
+
+
+def service(name="web", annotations=(), **spec):
+    manifest = build_manifest(name, **{"image": TAG, **spec})
+    manifest["metadata"]["annotations"].update(annotations)
+    return manifest
+
+
+def plain(**spec):
+    return {**service(**spec), "metadata": {"name": "web", "namespace": "shop"}}
+
+
+async def set_features(shop, features):
+    node = build_node("n1", agent_id="a1", labels={ARCH_LABEL: "x86_64"}, capabilities=tuple(features))
+    await shop.put(keys.node_info("n1"), node)
+
+
+@asynccontextmanager
+async def run_cluster(directory, level="0.12"):
+    async with run_shop(directory, level) as shop:
+        # The simulated node does not prefetch images, which agents do since 0.8.
+        await set_features(shop, sorted(set(FIELD_FEATURES) - {field_feature_of("0.8")}))
+        shop.images = FakeNodeImages({TAG: OLD})
+        resolver = ImageResolver(shop.access, shop.images)
+        shop.parts = SimpleNamespace(
+            access=shop.access, read_manifests=parse_inline, planner=None, get_image_resolver=lambda: resolver
+        )
+        shop.workloads = WorkloadHandlers(shop.access, get_resolver=lambda: resolver)
+        shop.rollouts = RolloutHandlers(shop.access, get_resolver=lambda: resolver)
+        adopter = DigestAdopter(shop.cluster.replica, shop.cluster.committer, shop.images, CLOCK)
+        controller = ImageDigestController(shop.cluster.replica, CLOCK, lambda _: adopter)
+        async with running(controller.run(1, shop.cluster.committer)):
+            yield shop
+
+
+async def resolve(shop, *manifests, pull="policy"):
+    request = pb.ResolveImagesRequest(manifest="\n---\n".join(map(json.dumps, manifests)), pull=pull)
+    return await ImageHandlers(shop.parts).ResolveImages(request, context())
+
+
+async def up(shop, *manifests, pull="policy"):
+    resolved = await resolve(shop, *manifests, pull=pull)
+    assert not resolved.errors
+    response = await shop.apply(*manifests, compose=pb.ComposeStartup(), images=resolved.images)
+    await CLOCK.sleep(SETTLE_S)
+    return response
+
+
+async def restart(shop):
+    request = pb.UpdateRolloutRequest(namespace="shop", name="web", action=pb.ROLLOUT_ACTION_RESTART, keep_files=True)
+    response = await shop.rollouts.UpdateRollout(request, context())
+    await CLOCK.sleep(SETTLE_S)
+    return response
+
+
+def list_running(shop):
+    return sorted(task.desired.spec.registry_digest for task in shop.view.tasks.values() if task.active)
+
+
+@virtually
+async def test_a_tag_is_resolved_once_and_survives_scaling_restarts_edits_and_down(tmp_path):
+    async with run_cluster(tmp_path) as shop:
+        await up(shop, service(), service("worker"))
+        shop.images.registry[TAG] = NEW
+        await shop.scale("web", 2)
+        await restart(shop)
+        await EditHandlers(shop.parts).EditWorkload(
+            EditWorkloadRequest(namespace="shop", name="web", set_env={"A": "1"}), context()
+        )
+        await shop.up(service("run", {ONE_OFF_ANNOTATION: "true"}))
+        assert list_running(shop) == [OLD] * 4
+        await shop.remove("web", "worker", "run")
+        await up(shop, service())
+        assert (list_running(shop), shop.images.registry_queries) == ([OLD], [TAG])
+
+
+@pytest.mark.parametrize("command", ["up", "restart", "start"])
+@virtually
+async def test_a_pulled_image_is_deployed_as_a_release_and_rolled_back_without_the_registry(tmp_path, command):
+    async with run_cluster(tmp_path) as shop:
+        await up(shop, service())
+        shop.images.registry[TAG] = NEW
+        await resolve(shop, service(), pull="always")
+        shop.images.registry.clear()
+        if command == "start":
+            await shop.apply(as_stopped(service()))
+        assert shop.get_record("web").spec.registry_digest == OLD
+        await (
+            restart(shop) if command == "restart" else up(shop, service()) if command == "up" else shop.apply(service())
+        )
+        await CLOCK.sleep(SETTLE_S)
+        assert (list_running(shop), shop.list_statuses()) == ([NEW], {1: "HEALTHY", 2: "HEALTHY"})
+        assert f"{TAG}@{OLD}" in list_registry_images(shop.view)
+        await shop.roll_back()
+        await restart(shop)
+        await up(shop, service())
+        assert list_running(shop) == [OLD]
+        assert "--pull always" in (await resolve(shop, service())).warnings[0]
+
+
+@virtually
+async def test_the_pull_of_an_older_cli_is_recorded(tmp_path):
+    async with run_cluster(tmp_path) as shop:
+        await shop.up(service())
+        assert list_running(shop) == [OLD]
+        shop.images.registry[TAG] = NEW
+        await shop.apply(service("pull", {ONE_OFF_ANNOTATION: "true"}, imagePullPolicy="ALWAYS", **JOB))
+        await restart(shop)
+        assert list_running(shop) == [NEW]
+
+
+@virtually
+async def test_a_restart_with_the_policy_always_skips_a_rolled_back_image_and_tolerates_an_outage(tmp_path):
+    async with run_cluster(tmp_path) as shop:
+        await up(shop, service(imagePullPolicy="ALWAYS"))
+        shop.images.registry[TAG] = NEW
+        assert (await up(shop, service(imagePullPolicy="ALWAYS"))).results[0].changed_fields == ["image (digest)"]
+        await shop.roll_back()
+        await restart(shop)
+        assert list_running(shop) == [OLD]
+        shop.images.registry[TAG] = NEWEST
+        await restart(shop)
+        shop.images.registry = None
+        assert "not updated" in (await restart(shop)).warnings[-1]
+        assert list_running(shop) == [NEWEST]
+        assert (await resolve(shop, service(imagePullPolicy="ALWAYS"))).errors
+
+
+@virtually
+async def test_a_pull_interval_delays_the_next_pull(tmp_path):
+    async with run_cluster(tmp_path) as shop:
+        for interval_s, pushed, expected in ((900, OLD, OLD), (900, NEW, OLD), (0, NEW, NEW), (900, NEWEST, NEW)):
+            shop.images.registry[TAG] = pushed
+            await up(shop, service(annotations={PULL_INTERVAL_ANNOTATION: str(interval_s)}))
+            assert list_running(shop) == [expected]
+
+
+@virtually
+async def test_a_missing_or_foreign_image_is_rejected_and_not_recorded(tmp_path):
+    async with run_cluster(tmp_path) as shop:
+        await up(shop, service())
+        assert (await resolve(shop, service(image="none:1"))).errors == ["web: cannot pull image none:1"]
+        assert not (await resolve(shop, service(image="none:1", replicas=0))).errors
+        assert "--pull never" in (await resolve(shop, service(image="none:1"), pull="never")).errors[0]
+        shop.images.registry[TAG], shop.images.platforms = NEW, ["linux/arm64", "windows/amd64"]
+        assert "linux/amd64" in (await resolve(shop, service(), pull="always")).errors[0]
+        assert not (await up(shop, service())).release
+
+
+@virtually
+async def test_malformed_requests_are_rejected(tmp_path):
+    async with run_cluster(tmp_path) as shop:
+        with pytest.raises(InvalidSpec):
+            await resolve(shop, service(), pull="often")
+        with pytest.raises(InvalidSpec):
+            await shop.apply(service(), images=pb.ResolvedImages(digests={TAG: "latest"}))
+
+
+@virtually
+async def test_a_new_image_in_a_step_or_an_edit_is_pinned(tmp_path):
+    async with run_cluster(tmp_path) as shop:
+        shop.images.registry |= {"tools:1": NEW, "web:2": NEWEST}
+        await up(shop, service(preDeploy=[{"image": "tools:1"}]))
+        await EditHandlers(shop.parts).EditWorkload(
+            EditWorkloadRequest(namespace="shop", name="web", image="web:2"), context()
+        )
+        spec = shop.get_record("web").spec
+        assert (spec.registry_digest, spec.pre_deploy[0].registry_digest) == (NEWEST, NEW)
+
+
+@pytest.mark.parametrize(("policy", "local"), [("ALWAYS", OLD), ("NEVER", OLD), ("IF_NOT_PRESENT", "")])
+@virtually
+async def test_some_manifests_keep_using_the_tag(tmp_path, policy, local):
+    async with run_cluster(tmp_path) as shop:
+        shop.images.local[TAG] = local
+        await shop.apply(plain(imagePullPolicy=policy))
+        await CLOCK.sleep(SETTLE_S)
+        assert (list_running(shop), shop.images.registry_queries) == ([""], [])
+
+
+@virtually
+async def test_a_manifest_gets_an_image_that_was_pulled_on_a_node_only_with_a_restart(tmp_path):
+    async with run_cluster(tmp_path) as shop:
+        await shop.apply(plain())
+        shop.images.local[TAG] = NEW
+        await shop.apply(plain(replicas=2))
+        await CLOCK.sleep(SETTLE_S)
+        assert list_running(shop) == [OLD, OLD]
+        await restart(shop)
+        assert list_running(shop) == [NEW, NEW]
+
+
+@virtually
+async def test_an_older_agent_receives_the_digest_in_the_image_name(tmp_path):
+    async with run_cluster(tmp_path) as shop:
+        await set_features(shop, FIELD_FEATURES[: FIELD_FEATURES.index(field_feature_of("0.12"))])
+        await up(shop, service(imagePullPolicy="ALWAYS"))
+        (spec,) = (_to_assignment(shop.view, task).spec for task in shop.view.tasks.values())
+        assert (spec.image, spec.image_pull_policy) == (f"{TAG}@{OLD}", ImagePullPolicy.IF_NOT_PRESENT)
+
+
+@virtually
+async def test_an_upgrade_adopts_the_running_digests_without_a_restart(tmp_path):
+    async with run_cluster(tmp_path, "0.11") as shop:
+        shop.images.local[TAG], shop.images.registry[TAG] = OLD, NEW
+        await shop.up(service(env={"A": "1"}))
+        await shop.up(service(), service("job", **JOB))
+        assert list_running(shop) == [""]
+        shop.started.clear()
+        await shop.set_level("0.12")
+        await CLOCK.sleep(1)
+        assert not (await up(shop, service(), service("job", **JOB))).release
+        assert (list_running(shop), shop.get_record("job").spec.registry_digest, shop.started) == ([OLD], OLD, [])
+        await up(shop, service(), pull="always")
+        shop.images.local.clear()
+        assert list_running(shop) == [NEW]
+        await shop.roll_back()
+        assert list_running(shop) == [OLD]
+
+
+@virtually
+async def test_mixed_versions_are_reported_until_a_pull(tmp_path):
+    async with run_cluster(tmp_path, "0.11") as shop:
+        await shop.up(service(replicas=2))
+        shop.images.local = dict(zip(shop.view.tasks, (OLD, NEW), strict=True))
+        await shop.set_level("0.12")
+        await up(shop, service(replicas=2))
+        assert list_running(shop) == [OLD, NEW]
+        (problem,) = find_mixed_versions(shop.view)
+        assert "runs 2 versions" in problem.message
+        await up(shop, service(replicas=2), pull="always")
+        assert (list_running(shop), list(find_mixed_versions(shop.view))) == ([OLD, OLD], [])
+
+
+@virtually
+async def test_only_up_retries_an_image_that_the_cluster_has_rolled_back(tmp_path):
+    async with run_cluster(tmp_path) as shop:
+        rollout = {"autoRollback": True, "rollbackRelease": True}
+        await up(shop, service(rollout=rollout))
+        shop.images.registry[TAG] = NEW
+        await up(shop, service(rollout=rollout, env={"MODE": "crash"}), pull="always")
+        await restart(shop)
+        assert list_running(shop) == [OLD]
+        await up(shop, service(rollout=rollout))
+        assert list_running(shop) == [NEW]
