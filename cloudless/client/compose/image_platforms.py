@@ -1,4 +1,4 @@
-"""Compare the architectures of a project's local and pushed images with those of the nodes that may run them."""
+"""Check that a project's local and pushed images match the architecture of the nodes that may run them."""
 
 from __future__ import annotations
 
