@@ -1,0 +1,32 @@
+"""A plan says whether an update interrupts a Compose service, and why."""
+
+from dataclasses import replace
+
+import pytest
+
+from cloudless.coordinator.api.plan_preview import ManifestChange, plan_manifests
+from cloudless.core.compose_labels import PROJECT_LABEL
+from cloudless.core.manifest import WorkloadManifest
+from cloudless.core.orchestration.revisions import change_spec
+from cloudless.core.orchestration.start_first.update_order import NO_CAPACITY
+from tests.unit.core.orchestration.rollouts import REF
+from tests.unit.core.orchestration.test_update_order import MOST_OF_A_NODE, Site
+
+
+@pytest.mark.parametrize(
+    ("spec", "version", "expected"),
+    [
+        ({}, "v2", (False, "")),
+        ({"requests": MOST_OF_A_NODE}, "v2", (True, NO_CAPACITY)),
+        ({"requests": MOST_OF_A_NODE}, "v1", (False, NO_CAPACITY)),
+    ],
+)
+def test_only_a_service_whose_task_stops_first_is_interrupted(monkeypatch, spec, version, expected):
+    monkeypatch.setattr("cloudless.coordinator.api.plan_preview.may_see", lambda namespace: True)
+    site = Site(**spec)
+    site.put(labels={PROJECT_LABEL: "default"})
+    view, updated = site.cluster.machine, replace(site.record.spec, command=("run", version))
+    manifest = WorkloadManifest(namespace="default", name="web", spec=updated)
+    change = ManifestChange(manifest, view.workloads[REF], change_spec(view, site.record, updated, 0), "changed")
+    (planned,) = plan_manifests(view, [change], site.now_ms)
+    assert (planned.interrupted, planned.interruption_reason) == expected
