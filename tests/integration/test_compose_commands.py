@@ -14,8 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.client.transport.rpc_catalog import LIST_NODES
+from cloudless.client.transport.rpc_catalog import APPLY_WORKLOAD, GET_WORKLOAD, LIST_NODES
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
+from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, GetWorkloadRequest, ResolvedImages
 from tests import preloaded
 from tests.architecture.tree import ROOT
 from tests.docker_engine import IMAGE, find_lack, image_layer
@@ -404,6 +405,29 @@ def test_news_come_from_a_registry_by_pull_and_restart(shell):
         shell.write("compose.yaml", f"services: {{web: {{image: '{registry.address}/none:1'}}}}")
         assert "web: cannot pull image" in shell.compose("pull", code=7).stderr
         assert "no service was changed" in shell.compose("up", "-d", code=10).stderr
+
+
+def test_adoption_pins_the_running_image_and_a_crash_keeps_it(shell):
+    def read_digest():
+        response = shell.cluster.call(GET_WORKLOAD, GetWorkloadRequest(namespace="adoption", name="web"))
+        return response.workload.record.spec.registry_digest
+
+    def list_containers():
+        return shell.docker("ps", "--quiet", "--filter", "label=cloudless.namespace=adoption")
+
+    with ImageRegistry(image_layer("adopted")) as registry, ImageRegistry(image_layer("later")) as newer:
+        service = f"image: '{registry.image}', command: sleep 999, restart: always, {QUICK}"
+        shell.write("compose.yaml", f"services: {{web: {{{service}}}}}")
+        unresolved = ApplyWorkloadRequest(manifest=shell.compose("convert").stdout, images=ResolvedImages())
+        shell.cluster.call(APPLY_WORKLOAD, unresolved)
+        container = shell.cluster.until(list_containers, "the task runs")
+        registry.blobs, registry.manifest = newer.blobs, newer.manifest
+        shell.docker("pull", registry.image)
+        shell.cluster.until(read_digest, "the digest is adopted")
+    assert list_containers() == container
+    shell.docker("kill", container)
+    shell.cluster.until(lambda: list_containers() not in ("", container), "the task has restarted")
+    assert shell.docker("exec", list_containers(), "cat", "/etc/mark") == "adopted"
 
 
 def test_prefetch_keeps_the_old_task_until_the_new_image_is_on_its_node(shell):

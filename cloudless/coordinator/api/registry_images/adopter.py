@@ -17,8 +17,8 @@ from cloudless.core.tasks.registry_digests import read_digests
 from cloudless.ports import Clock
 
 RETRY_S = 60.0
-IDLE_RETRY_S = 600.0
-"""The retry delay for an image that no task runs, such as the image of a stopped service."""
+NODES_RETRY_S = 600.0
+"""The retry delay if the images on the nodes have prevented an adoption."""
 
 
 class DigestAdopter:
@@ -56,14 +56,15 @@ class DigestAdopter:
         """Return the digest that all tasks run, or "" if it is unknown or they differ."""
         view = self._replica.machine
         if not (tasks := list_image_tasks(view, record, image)):
-            return await self._find_on_nodes(record, image)
+            # An offline node may store the workload's volume, together with another version of the image.
+            return await self._check_nodes(record, image, "") if all(map(can_find_images, view.nodes.values())) else ""
         for task in tasks:
             if not task.desired.spec.registry_digest:
                 await self._pin_task(task, image)
             if self._retry_at_s.get((image, task.id)) == math.inf:  # The image exists only on that node.
                 return ""
         digests = {task.desired.spec.registry_digest for task in list_image_tasks(view, record, image)}
-        return digests.pop() if len(digests) == 1 else ""
+        return await self._check_nodes(record, image, digests.pop()) if len(digests) == 1 and "" not in digests else ""
 
     async def _pin_task(self, task: Task, image: str) -> None:
         view, key = self._replica.machine, (image, task.id)
@@ -78,19 +79,23 @@ class DigestAdopter:
         else:
             await commit_changes(self._committer, self._replica, [plan_task_adoption(task, found.digest)])
 
-    async def _find_on_nodes(self, record: WorkloadRecord, image: str) -> str:
-        """Return the digest that the next task would run, if all eligible nodes that have the tag agree."""
-        view, key, digests = self._replica.machine, (image, record.uid), set()
-        # An offline node may store the workload's volume, together with another version of the image.
-        if not self._is_due(key) or not all(map(can_find_images, view.nodes.values())):
+    async def _check_nodes(self, record: WorkloadRecord, image: str, running_digest: str) -> str:
+        """Return the running digest, or else the digest on which all eligible nodes agree.
+
+        Return "" if the image was loaded or built on a node, because that node may be unable to pull it.
+        """
+        view, key, digests = self._replica.machine, (f"{image}@{running_digest}", record.uid), set[str]()
+        if not self._is_due(key):
             return ""
-        for node in list_eligible_nodes(view, record)[:NODES_MAX]:
+        for node in filter(can_find_images, list_eligible_nodes(view, record)[:NODES_MAX]):
             found = await self._nodes.find_local(view, node, record.namespace, image)
-            if found is None or found.exists:
-                digests.add(found.digest if found is not None else "")
-        if len(digests) == 1 and "" not in digests:
-            return digests.pop()
-        self._retry_at_s[key] = self._clock.monotonic_s() + IDLE_RETRY_S
+            if found is not None and found.exists:
+                digests.add(found.digest)
+            elif found is None and not running_digest:
+                digests.add("")
+        if "" not in digests and (running_digest or len(digests) == 1):
+            return running_digest or digests.pop()
+        self._retry_at_s[key] = self._clock.monotonic_s() + NODES_RETRY_S
         return ""
 
     def _is_due(self, key: tuple[str, str]) -> bool:

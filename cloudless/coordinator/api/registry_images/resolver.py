@@ -118,6 +118,10 @@ class ImageResolver:
         nodes = list({node.id: node for item in lookup.workloads for node in list_eligible_nodes(view, item)}.values())
         local = [] if lookup.pulls else await self._search_nodes(view, lookup, nodes[:NODES_MAX], may_pull)
         if existing := [found for found in local if found is not None and found.exists]:
+            if not all(
+                found.digest for found in existing
+            ):  # A node that has loaded the image may be unable to pull it.
+                return Resolution(lookup)
             return _check_platforms(view, lookup, _select_newest(existing), is_local=True)
         error = "" if may_pull else f"no node has image {lookup.image}, and `--pull never` forbids a pull"
         for node in nodes[:NODES_MAX] if may_pull else ():  # Nodes can have different logins and network access.

@@ -2,10 +2,12 @@
 
 import json
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
+from cloudless.adapters.docker.engine_errors import classify_pull_error
 from cloudless.coordinator.agents.assignments import _to_assignment
 from cloudless.coordinator.api.registry_images.adopter import DigestAdopter
 from cloudless.coordinator.api.registry_images.resolver import ImageResolver
@@ -19,9 +21,10 @@ from cloudless.core import keys
 from cloudless.core.artifacts.image_references import list_registry_images
 from cloudless.core.compose.plan.manifests import as_stopped
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PULL_INTERVAL_ANNOTATION
-from cloudless.core.model import ImagePullPolicy
+from cloudless.core.model import ImagePullPolicy, TaskState
 from cloudless.core.model.node import ARCH_LABEL
 from cloudless.core.problems.image_problems import find_mixed_versions
+from cloudless.core.problems.problem_list import find_suspects, find_workload_problems
 from cloudless.core.tasks.node_features import FIELD_FEATURES, field_feature_of
 from cloudless.errors import InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb
@@ -280,3 +283,25 @@ async def test_only_up_retries_an_image_that_the_cluster_has_rolled_back(tmp_pat
         assert list_running(shop) == [OLD]
         await up(shop, service(rollout=rollout))
         assert list_running(shop) == [NEW]
+
+
+@virtually
+async def test_a_digest_is_not_adopted_if_a_node_has_loaded_the_image(tmp_path):
+    async with run_cluster(tmp_path, "0.11") as shop:
+        await shop.up(service())
+        shop.images.local = {TAG: "", **dict.fromkeys(shop.view.tasks, OLD)}
+        await shop.set_level("0.12")
+        await CLOCK.sleep(SETTLE_S)
+        assert (list_running(shop), shop.get_record("web").spec.registry_digest) == ([OLD], "")
+
+
+@virtually
+async def test_a_deleted_digest_is_a_problem_with_a_fix(tmp_path):
+    async with run_cluster(tmp_path) as shop:
+        await up(shop, service(env={"MODE": "slow"}))
+        (task,) = shop.view.tasks.values()
+        message = str(classify_pull_error(f"{TAG}@{OLD}", "manifest unknown"))
+        await shop.put(keys.task_observed(task.id), replace(task.observed, state=TaskState.FAILED, message=message))
+        (problem,) = find_workload_problems(shop.view, find_suspects(shop.view), CLOCK.wall_ms()).problems
+        assert problem.kind == "workload-image-deleted"
+        assert "--pull always" in problem.fix
