@@ -128,11 +128,12 @@ class Deployment:
         view, namespace, submission = self._view, self._namespace, self._submission
         names = sorted(workload.record.name for workload in self.observed.services.values())
         stored = (entry for kind in (Kind.SECRET, Kind.CONFIG) for entry in list_secrets(view, namespace, kind))
+        services = {**list_services(view, namespace), **self._applied}  # A pull can change a service after the plan.
         inputs = (
             [(name, view.workloads[namespace, name].mod_revision) for name in names],
             [(entry.record.name, entry.newest.number, entry.newest.id) for entry in stored],
             [orphan.record.uid for orphan in self._removals],
-            {name: [pin.digest for pin in list_pins(record.spec)] for name, record in self._applied.items()},
+            {name: [pin.digest for pin in list_pins(record.spec)] for name, record in services.items()},
             self.values.written,
             self.list_confirmations(),
             submission.contents.compose_file,

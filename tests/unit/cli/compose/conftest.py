@@ -29,6 +29,7 @@ def coordinator():
     for method in (rpc_catalog.APPLY_WORKLOAD, rpc_catalog.DELETE_VOLUME, rpc_catalog.SET_CONFIG):
         made.answer(method, method.response())
     made.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level="0.7"))
+    made.answer(rpc_catalog.RESOLVE_IMAGES, rpc_catalog.RESOLVE_IMAGES.response())
     yield made
     made.stop()
 
