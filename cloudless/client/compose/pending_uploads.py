@@ -24,7 +24,9 @@ from cloudless.client.operations.artifacts.image_export import inspect_local_ima
 from cloudless.core.artifacts.index_encoding import digest_of, encode_index
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.plan.manifests import Manifest, list_values
+from cloudless.core.compose_labels import PULL_INTERVAL_ANNOTATION
 from cloudless.core.model import ArtifactKind
+from cloudless.core.tasks.registry_digests import LEVEL
 from cloudless.errors import UserError
 
 
@@ -46,6 +48,7 @@ def list_differences(deployment: Deployment, values: Values) -> list[Difference]
         *_compare_images(
             deployment, {artifact.name: artifact.image_id for artifact in pushed if artifact.kind is ArtifactKind.IMAGE}
         ),
+        *_list_possible_pulls(deployment),
         *_compare_folders(
             deployment, {artifact.name: artifact.digest for artifact in pushed if artifact.kind is ArtifactKind.FOLDER}
         ),
@@ -66,6 +69,19 @@ def _compare_images(deployment: Deployment, ids: Mapping[str, str]) -> Iterator[
             yield Difference(f"image {image} would be pushed", _find_dependent_services(deployment, "image", image))
         elif deployment.inventory.is_image_unavailable(image):
             yield Difference(f"image {image} would be pushed again, because no reachable node has it", frozenset())
+
+
+def _list_possible_pulls(deployment: Deployment) -> Iterator[Difference]:
+    manifests = deployment.conversion.manifests.values() if deployment.supports(LEVEL) else ()
+    images = (
+        manifest["spec"]["image"]
+        for manifest in manifests
+        if manifest["spec"].get("imagePullPolicy") == "ALWAYS"
+        or PULL_INTERVAL_ANNOTATION in manifest["metadata"]["annotations"]
+    )
+    for image in dict.fromkeys(images):
+        users = _find_dependent_services(deployment, "image", image)
+        yield Difference(f"image {image} may be pulled again", users, is_certain=False)
 
 
 def _compare_folders(deployment: Deployment, digests: Mapping[str, str]) -> Iterator[Difference]:

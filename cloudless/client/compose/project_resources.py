@@ -168,13 +168,9 @@ def build_images(
     return list(dict.fromkeys(images))
 
 
-def list_local_images(conversion: Conversion, inventory: Inventory | None = None) -> list[str]:
+def list_local_images(conversion: Conversion, inventory: Inventory) -> list[str]:
     """Return the local-only Docker images that the project uses but does not build."""
-    return [
-        image
-        for image, origin in _detect_origins(conversion, inventory or Inventory()).items()
-        if origin is ImageOrigin.LOCAL
-    ]
+    return [image for image, origin in _detect_origins(conversion, inventory).items() if origin is ImageOrigin.LOCAL]
 
 
 def _detect_origins(conversion: Conversion, inventory: Inventory) -> dict[str, ImageOrigin]:

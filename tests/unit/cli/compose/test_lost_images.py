@@ -95,3 +95,12 @@ def test_up_warns_if_it_does_not_push_a_different_local_image(coordinator, steps
     write({"web": {"image": "x", **service}})
     assert f"is not deployed; to deploy it, {remedy}" in run(coordinator, "compose", "up").stderr
     assert steps == []
+
+
+@pytest.mark.parametrize("policy", ["always", "daily", "missing"])
+def test_plan_shows_a_possible_pull(coordinator, cluster, compose, policy):
+    coordinator.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level="0.12"))
+    coordinator.answer(rpc_catalog.LIST_RELEASES, rpc_catalog.LIST_RELEASES.response())
+    write({"web": {"image": "x", "pull_policy": policy}})
+    may_pull = policy != "missing"
+    assert ("image x may be pulled again" in compose("plan", code=int(may_pull)).stdout) is may_pull
