@@ -20,6 +20,7 @@ from cloudless.core.compose.plan.steps import ApplyStep, RestartReason, StartupP
 from cloudless.core.compose.plan.up import (
     build_manifests,
     list_deferred,
+    list_removals,
     list_updated,
     merge_into_apply,
     plan_apply,
@@ -53,7 +54,9 @@ def apply_with_startup(
     plan = plan_startup(desired, applies, before, before, created=created, updated=updated, outdated=outdated)
     applies, plan = merge_into_apply(applies, plan)
     manifests = build_manifests(desired, applies)
-    response = apply_project(client, conversion, manifests, build_startup(before, plan), images)
+    startup = build_startup(before, plan)
+    startup.removed.extend(orphan.record.name for orphan in list_removals(desired, deployment.observed))
+    response = apply_project(client, conversion, manifests, startup, images)
     results = dict(zip(manifests, response.results, strict=True))
     _report_results(results, plan, dry_run, outdated)
     reruns = (step.service for step in plan.restarts if step.reason is RestartReason.EXITED)

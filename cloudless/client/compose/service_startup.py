@@ -295,6 +295,8 @@ class _StartupTracker:
         counts = missing.partition(", ")[0]
         if summary.updated < min(summary.active, summary.desired):  # The ready tasks may run the old version.
             counts = f"{summary.updated} of {summary.desired} updated"
+        if summary.active > max(summary.updated, summary.desired):  # New tasks are running next to old tasks.
+            counts = f"{response.available} of {summary.desired} updated"
         return "; ".join(response.hindrances) or _describe_monitoring(response) or counts
 
     def _are_others_starting(self, name: str) -> bool:
@@ -356,7 +358,7 @@ def _build_error(tracker: _StartupTracker, failed: Mapping[str, str], *more: str
 def _describe_monitoring(response: GetRolloutResponse) -> str:
     """Describe a service whose new tasks are all ready, but not yet for long enough. Otherwise return ""."""
     summary, min_ready_s = response.workload.summary, response.workload.record.spec.rollout.min_ready_s
-    is_ready = summary.desired == summary.active == summary.updated == summary.ready
+    is_ready = summary.active == summary.ready and summary.updated == summary.desired
     if not (is_ready and min_ready_s and response.HasField("available") and response.available < summary.desired):
         return ""
     return f"ready, monitoring for {min_ready_s:g} s"

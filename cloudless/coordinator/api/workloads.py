@@ -273,7 +273,16 @@ class WorkloadHandlers:
             from cloudless.coordinator.api.releases.deployments import add_releases
 
             applied = {manifest.name for manifest in manifests}
-            change, release = add_releases(self._access, view, change, projects, updates, is_up=is_up, applied=applied)
+            change, release = add_releases(
+                self._access,
+                view,
+                change,
+                projects,
+                updates,
+                is_up=is_up,
+                applied=applied,
+                removed_orphans=set(request.compose.removed),
+            )
         by_name = {(after.namespace, after.name): (before, after) for before, after in pairs}
         return WriteDecision(change if change.keys() else None, {"results": results, **release}), by_name
 

@@ -67,7 +67,8 @@ class ComposeProjectController:
 
     def _list_unsettled(self) -> list[ComposeProjectRecord]:
         unsettled = (ReleaseStatus.DEPLOYING, ReleaseStatus.FAILED)
-        return [project for project in list_projects(self._replica.machine) if project.releases[-1].status in unsettled]
+        newest = ((project, project.releases[-1]) for project in list_projects(self._replica.machine))
+        return [project for project, release in newest if release.status in unsettled or release.is_monitored]
 
     def _plan(self, pending: list[Workload], projects: list[ComposeProjectRecord]) -> list[Change]:
         if not pending and not projects:

@@ -75,6 +75,7 @@ class ProtectedService(Evolving):
 class AutoRollback(Evolving):
     """The progress of the leader, which restores release `target_number` if one of `workloads` fails.
 
+    `removed` lists the workloads that the deployment has removed, and that a rollback creates again.
     `failed_generation` is the template generation of `failed_workload`. `notes` explains the state, and lists what is
     not restored. `is_partial` means that services or writable folders stay on the new version.
     """
@@ -82,6 +83,7 @@ class AutoRollback(Evolving):
     target_number: int = 0
     state: AutoRollbackState = AutoRollbackState.MONITORING
     workloads: tuple[str, ...] = ()
+    removed: tuple[str, ...] = ()
     protections: tuple[ProtectedService, ...] = ()
     failed_workload: str = ""
     failed_generation: int = 0

@@ -241,7 +241,8 @@ def _precedes_retry(view: View, record: WorkloadRecord, task: Task) -> bool:
     """Return whether a task failed in an earlier rollout of the current template, which now gets another attempt."""
     is_reused = task.desired.task_generation == record.task_generation < record.rollout_generation
     rollout = record.spec.rollout
-    if not ((rollout.prefer_start_first or rollout.rollback_release) and is_reused and record.history):
+    is_retried = rollout.prefer_start_first or (rollout.rollback_release and task.state is not TaskState.COMPLETED)
+    if not (is_retried and is_reused and record.history):
         return False
     # The newest revision was written by the change that started the current rollout.
     revision = view.entries_of(Kind.REVISION).get((record.namespace, record.name, str(record.history[-1])))

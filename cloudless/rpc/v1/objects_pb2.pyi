@@ -4288,6 +4288,7 @@ class AutoRollback(_message.Message):
     FAILED_GENERATION_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
     IS_PARTIAL_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
     target_number: _builtins.int
     """The release that is restored if one of `workloads` fails."""
     state: Global___AutoRollbackState.ValueType
@@ -4304,6 +4305,10 @@ class AutoRollback(_message.Message):
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Explains the state, and lists what is not restored."""
 
+    @_builtins.property
+    def removed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The workloads that the deployment has removed, and that a rollback creates again."""
+
     def __init__(
         self,
         *,
@@ -4315,10 +4320,11 @@ class AutoRollback(_message.Message):
         failed_generation: _builtins.int = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
         is_partial: _builtins.bool = ...,
+        removed: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed_generation", b"failed_generation", "failed_workload", b"failed_workload", "is_partial", b"is_partial", "notes", b"notes", "protections", b"protections", "state", b"state", "target_number", b"target_number", "workloads", b"workloads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed_generation", b"failed_generation", "failed_workload", b"failed_workload", "is_partial", b"is_partial", "notes", b"notes", "protections", b"protections", "removed", b"removed", "state", b"state", "target_number", b"target_number", "workloads", b"workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

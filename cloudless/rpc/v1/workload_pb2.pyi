@@ -410,21 +410,27 @@ class ComposeStartup(_message.Message):
 
     RESTARTS_FIELD_NUMBER: _builtins.int
     STARTS_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def restarts(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceRestart]: ...
     @_builtins.property
     def starts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The names of stopped workloads. The leader starts each workload when its dependencies in this request are ready."""
 
+    @_builtins.property
+    def removed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The orphans that the command has removed before this request. An automatic rollback restores them. Since 0.12."""
+
     def __init__(
         self,
         *,
         restarts: _abc.Iterable[Global___ServiceRestart] | None = ...,
         starts: _abc.Iterable[_builtins.str] | None = ...,
+        removed: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["restarts", b"restarts", "starts", b"starts"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["removed", b"removed", "restarts", b"restarts", "starts", b"starts"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -65,7 +65,7 @@ class ReleaseWait:
             raise
         if self._release.auto_rollback.state in _FAILED:
             raise self._build_error(self._report_failure())
-        if self._release.auto_rollback.state in _UNDECIDED and not is_running:
+        if self._release.auto_rollback.state in _UNDECIDED:
             raise self._build_error(f"another command has created release {self._newest.number} in the meantime")
         if not is_running:  # Either the service has recovered, or the release did not change it.
             run_services(self._client, observed, plan, self._remaining_s, shown_output=self._shown_output)
@@ -79,6 +79,11 @@ class ReleaseWait:
         self._selection = format_selection(response.project, self._namespace)
         self._newest = next(iter(response.releases), pb.ReleaseSummary())
         self._release = next((entry for entry in response.releases if entry.number == self._number), self._release)
+        for later in reversed(response.releases):  # A deployment that replaces an undecided release decides for both.
+            is_next = later.number == self._number + 1 and later.HasField("auto_rollback") and not later.restored_number
+            if is_next and self._release.auto_rollback.state in _UNDECIDED:
+                report(f"another command has created release {later.number}, which replaces release {self._number}")
+                self._release, self._number = later, later.number
         return self._release.auto_rollback.state in (*_FAILED, pb.AUTO_ROLLBACK_STATE_WAITING)
 
     def _poll_decision(self) -> tuple[bool, None, str]:

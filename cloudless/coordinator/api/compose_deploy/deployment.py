@@ -147,7 +147,7 @@ class Deployment:
         access, view, namespace, contents = self._access, self._view, self._namespace, self._submission.contents
         services = {**list_services(self._pending, namespace), **self._applied}
         history = plan_deployment_release(
-            view, namespace, services, current_actor(), access.clock.wall_ms(), is_up=True
+            view, namespace, services, current_actor(), access.clock.wall_ms(), is_up=True, applied=services.keys()
         )
         project = history.project if history else find_project(view, namespace)
         source = StoredSource(contents.compose_file, contents.env_file, project.releases[-1].number if project else 0)

@@ -64,6 +64,7 @@ def add_releases(
     *,
     is_up: bool,
     applied: Collection[str] = (),
+    removed_orphans: Collection[str] = (),
 ) -> tuple[Change, dict[str, Any]]:
     """Add a release for each project that an apply changes. Also return the response fields that describe it.
 
@@ -76,7 +77,14 @@ def add_releases(
         merged = {**list_services(view, namespace), **records}
         services = {name: record for name, record in merged.items() if is_compose_service(record)}
         update = plan_deployment_release(
-            view, namespace, services, current_actor(), access.clock.wall_ms(), is_up=is_up, applied=applied
+            view,
+            namespace,
+            services,
+            current_actor(),
+            access.clock.wall_ms(),
+            is_up=is_up,
+            applied=applied,
+            removed_orphans=removed_orphans,
         )
         if update is None:
             continue

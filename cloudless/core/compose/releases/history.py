@@ -83,6 +83,7 @@ def plan_deployment_release(
     *,
     is_up: bool,
     applied: Collection[str] = (),
+    removed_orphans: Collection[str] = (),
 ) -> HistoryUpdate | None:
     """Plan the history update for an apply, after which the project consists of `services`.
 
@@ -104,7 +105,7 @@ def plan_deployment_release(
         created_by=actor,
         changes=list_changes({**deployed, **removed}, services) or changes,
     )
-    return add_release(view, namespace, services, summary, adoption)
+    return add_release(view, namespace, services, summary, adoption, removed_orphans)
 
 
 def _ends_failure(view: View, namespace: str, applied: Collection[str]) -> bool:
@@ -117,7 +118,12 @@ def _ends_failure(view: View, namespace: str, applied: Collection[str]) -> bool:
 
 
 def add_release(
-    view: View, namespace: str, services: Services, summary: ReleaseSummary, adoption: HistoryUpdate | None = None
+    view: View,
+    namespace: str,
+    services: Services,
+    summary: ReleaseSummary,
+    adoption: HistoryUpdate | None = None,
+    removed_orphans: Collection[str] = (),
 ) -> HistoryUpdate:
     """Append a release with the next number, and remove the releases that are no longer retained."""
     project = adoption.project if adoption is not None else find_project(view, namespace)
@@ -132,7 +138,7 @@ def add_release(
     if project.name not in ("", name) and not list_services(view, namespace):
         earlier = []  # A different project now uses the namespace.
     if summary.kind is ReleaseKind.DEPLOYMENT:
-        rollback = build_auto_rollback(view, namespace, services, earlier, summary.created_at_ms)
+        rollback = build_auto_rollback(view, namespace, services, earlier, summary.created_at_ms, removed_orphans)
         summary = replace(summary, auto_rollback=rollback)
     if summary.kind is ReleaseKind.ROLLBACK:  # Otherwise the next restart would deploy the pulled images again.
         tags = (replace(tag, rollback_number=tag.rollback_number or number) for tag in project.pulled_tags)

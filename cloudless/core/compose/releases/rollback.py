@@ -25,6 +25,7 @@ from cloudless.core.compose.releases.restored_versions import FolderChange, Vers
 from cloudless.core.compose.releases.rollback_target import select_target
 from cloudless.core.compose.releases.services import (
     Services,
+    as_started,
     as_stopped,
     diff_services,
     get_service_name,
@@ -54,7 +55,7 @@ class RollbackOptions:
     """`number` is the release to restore, or 0 for the default. See `VersionSelector` for `synced_folders`.
 
     `substitutes` replaces services of the release, where None omits a service. It is set only by an automatic rollback,
-    which also leaves a failed service alone if it has nothing to restore. `jobs` adds jobs that no service awaits.
+    which also avoids running the services in `jobs` again.
     """
 
     number: int = 0
@@ -95,9 +96,10 @@ def plan_rollback(
     deployed = list_services(view, namespace)
     selector = VersionSelector(view, namespace, deployed, options.synced_folders)
     selected = {**{record.name: record for record in release.services}, **(options.substitutes or {})}
-    restored = {
-        name: replace(record, spec=selector.restore(record.spec)) for name, record in selected.items() if record
-    }
+    restored = {name: record for name, record in selected.items() if record is not None}
+    for name, record in restored.items():
+        if name not in (options.substitutes or ()) or name not in deployed or record != as_started(deployed[name]):
+            restored[name] = replace(record, spec=selector.restore(record.spec))
     if blockers := [*selector.missing, *_describe_taken_names(view, deployed, restored)]:
         raise Conflict(
             f"cannot restore release {target.number}: {'; '.join(blockers)}",
@@ -107,7 +109,7 @@ def plan_rollback(
     skipped_jobs = set() if options.run_jobs else _list_completed_jobs(view, deployed, restored, options)
     updates = _plan_updates(view, deployed, restored, skipped_jobs, options.run_jobs, now_ms, new_uid)
     if options.substitutes is not None:
-        updates = _omit_reruns(updates, deployed, restored)
+        updates = _avoid_reruns(view, updates, deployed, restored, set(options.jobs) - skipped_jobs, now_ms)
     changes, newest = list_changes(deployed, restored), project.releases[-1]
     summary = ReleaseSummary(
         number=0,
@@ -130,10 +132,19 @@ def plan_rollback(
     )
 
 
-def _omit_reruns(updates: Updates, deployed: Services, restored: Services) -> Updates:
-    unchanged = {name for name in restored if name in deployed and not diff_services(deployed[name], restored[name])}
-    omitted = unchanged - list_awaited_jobs(restored.values())
-    return {name: update for name, update in updates.items() if name not in omitted}
+def _avoid_reruns(
+    view: View, updates: Updates, deployed: Services, restored: Services, jobs: Collection[str], now_ms: int
+) -> Updates:
+    """Leave unchanged services alone, and return an unfinished job to the generation whose task has completed."""
+    result = dict(updates)
+    for name in sorted(updates.keys() & deployed.keys() & restored.keys()):
+        existing, record = deployed[name], restored[name]
+        if name not in jobs and not diff_services(existing, record):
+            del result[name]
+        elif name in jobs and not is_stopped(existing) and not same_task_template(existing.spec, record.spec):
+            update = change_spec(view, existing, record.spec, now_ms, _REASON)
+            result[name] = replace(update, record=with_metadata(update.record, record))
+    return result
 
 
 def _describe_taken_names(view: View, deployed: Services, restored: Services) -> list[str]:

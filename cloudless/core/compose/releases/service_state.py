@@ -63,14 +63,16 @@ class ServiceState:
 
     @property
     def is_job(self) -> bool:
-        """Whether the service is expected to exit, because others wait for that or because its earlier tasks did."""
+        """Whether the service is expected to exit, because others wait for that or because its previous task did."""
         spec = self.record.spec
         if self.is_awaited or spec.service.routes or spec.restart_policy.condition is RestartCondition.ALWAYS:
             return self.is_awaited
         earlier = (task for task in self.tasks if task.desired.task_generation != self.record.task_generation)
-        replicas = [task for task in earlier if not task.desired.run]
-        has_completed = any(task.wanted and task.state is TaskState.COMPLETED for task in replicas)
-        return has_completed and all(task.wanted and task.ended for task in replicas)
+        # The tasks of releases that failed or were interrupted before the job started say nothing about the service.
+        started = (task for task in earlier if task.observed and task.observed.started_at_ms and not task.desired.run)
+        candidates = (task for task in started if task.state is not TaskState.FAILED)
+        previous = max(candidates, key=lambda task: task.desired_create_revision, default=None)
+        return previous is not None and previous.wanted and previous.state is TaskState.COMPLETED
 
     @property
     def is_undone(self) -> bool:
@@ -96,8 +98,15 @@ class ServiceState:
         if errors := list_prefetch_failures(self.view, self.inventory):
             return Failure("cannot fetch its new image", errors[0])
         if self.rollout is not None and self.rollout.phase is RolloutPhase.FAILED:
-            return Failure(DEADLINE_MISSED, self.rollout.reason)
+            has_recovered = self.record.spec.rollout.rollback_release and self._is_rolled_out()
+            return None if has_recovered else Failure(DEADLINE_MISSED, self.rollout.reason)
         return None
+
+    def _is_rolled_out(self) -> bool:
+        """Return whether all replicas are available, which the rollout's status reflects only after a short delay."""
+        return sum(slot.updated for slot in self.inventory.slots.values()) >= max(
+            self.record.spec.replicas, len(self.inventory.slots)
+        )
 
     def _find_exit(self) -> Failure | None:
         spec = self.record.spec
@@ -125,17 +134,9 @@ class ServiceState:
 
 
 def observe_services(view: View, namespace: str, number: int, now_ms: int) -> dict[str, ServiceState]:
-    """Return the services of release `number` by workload name. The result is empty if one of them was removed."""
+    """Return the deployed services of release `number` by workload name."""
     deployed = list_services(view, namespace)
     released = map_released(view, namespace, number) or deployed
-    return {} if released.keys() - deployed.keys() else observe_deployed(view, namespace, released, now_ms)
-
-
-def observe_deployed(
-    view: View, namespace: str, released: dict[str, WorkloadRecord], now_ms: int
-) -> dict[str, ServiceState]:
-    """Return the state of each deployed service that is in `released`."""
-    deployed = list_services(view, namespace)
     jobs = list_awaited_jobs(deployed.values())
     return {
         name: ServiceState(

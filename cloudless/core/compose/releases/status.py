@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from cloudless.core import keys
 from cloudless.core.compose.releases.service_state import observe_services
-from cloudless.core.compose.releases.services import is_stopped
+from cloudless.core.compose.releases.services import is_stopped, map_released
 from cloudless.core.membership.membership_queries import revision_of
 from cloudless.core.model import (
     AutoRollbackState,
@@ -37,7 +37,8 @@ def evaluate_release(view: View, namespace: str, summary: ReleaseSummary, now_ms
     """Return the summary of the newest release with its current status."""
     if summary.status in (ReleaseStatus.HEALTHY, ReleaseStatus.INTERRUPTED):
         return summary
-    if not (states := observe_services(view, namespace, summary.number, now_ms).values()):
+    states = observe_services(view, namespace, summary.number, now_ms).values()
+    if len(states) < max(1, len(map_released(view, namespace, summary.number))):
         return interrupt(summary, "services were removed before they became ready")
     running = [state for state in states if not is_stopped(state.record)]
     for state in running:

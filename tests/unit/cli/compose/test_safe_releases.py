@@ -98,3 +98,11 @@ def test_a_reverted_image_is_built_again_until_it_has_been_deployed():
     history = [variable, {**image, "restored_number": 1, "auto_rollback": {"target_number": 1}}, image]
     assert list_reverted_images(ListReleasesResponse(releases=history)) == {"web"}
     assert list_reverted_images(ListReleasesResponse(releases=[image, *history])) == set()
+
+
+def test_up_follows_a_release_that_replaces_its_undecided_release(coordinator):
+    done, undecided = ({"target_number": 1, "state": f"AUTO_ROLLBACK_STATE_{name}"} for name in ("DONE", "MONITORING"))
+    releases = [{"number": 3, "auto_rollback": done}, {"number": 2, "auto_rollback": undecided}]
+    coordinator.answer(rpc_catalog.LIST_RELEASES, ListReleasesResponse(releases=releases))
+    result = run(coordinator, "compose", "up", "-d")
+    assert (result.exit_code, "release 3 was rolled back" in result.stderr) == (10, True)

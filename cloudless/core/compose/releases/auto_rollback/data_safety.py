@@ -10,7 +10,9 @@ from collections.abc import Iterable
 
 from cloudless.core.compose.releases.service_state import ServiceState
 from cloudless.core.compose.releases.services import Services
-from cloudless.core.model import ProtectedService, RolloutPhase, TaskSpec, TaskState, WorkloadSpec
+from cloudless.core.model import ProtectedService, RestartCondition, RolloutPhase, TaskSpec, TaskState, WorkloadSpec
+from cloudless.core.orchestration.node_downtime import node_downtime_s
+from cloudless.core.orchestration.runs.status import list_live_run_tasks
 from cloudless.core.state.cluster_view import Task
 from cloudless.core.tasks.image_volume_paths import is_mounted
 from cloudless.core.tasks.task_template import same_task_template
@@ -23,7 +25,7 @@ from cloudless.core.volumes.image_volumes import find_image_volume_id
 def update_protections(
     known: Iterable[ProtectedService], states: Iterable[ServiceState], target: Services, number: int
 ) -> tuple[ProtectedService, ...]:
-    """Add the services whose version in release `number` may have changed their data. A protection never ends."""
+    """Add the services whose version in release `number` may have changed their data."""
     protections = {protection.workload: protection for protection in known}
     for state in states:
         name = state.record.name
@@ -33,16 +35,31 @@ def update_protections(
     return tuple(protections[name] for name in sorted(protections))
 
 
+def is_downgrade(protected: WorkloadSpec, target: WorkloadSpec, deployed: WorkloadSpec) -> bool:
+    """Return whether a user has deliberately deployed the target version instead of a protected version."""
+    has_target_image = _identify_image(deployed) == _identify_image(target) != _identify_image(protected)
+    return has_target_image or same_task_template(deployed, target)
+
+
+def may_be_running_job(state: ServiceState) -> bool:
+    """Until it exits, a new service without a restart policy or ports cannot be distinguished from a migration."""
+    spec = state.record.spec
+    may_exit = spec.restart_policy.condition is not RestartCondition.ALWAYS and not spec.ports
+    return may_exit and bool(state.new_occupants) and not state.find_failure()
+
+
 def explain_wait(state: ServiceState, now_ms: int) -> str:
     """Return why a rollback must wait for a service, or "" if its tasks may be stopped."""
     if state.record.spec.schedule:
         return ""
-    if state.record.spec.pre_deploy and any(run.absent_s is None for run in state.inventory.runs):
+    if state.record.spec.pre_deploy and list_live_run_tasks(state.view, state.record):
         return f"the rollback waits until the pre-deploy step of {state.service} has finished"
-    live = [o for o in state.new_occupants if o.absent_s is None and o.task.state is not TaskState.BACKOFF]
-    if state.is_job:
-        return f"the rollback waits until job {state.service} has finished" if live else ""
+    # A task on an unreachable node may have started since its last report.
+    live = [o for o in state.new_occupants if o.unknown or o.task.state is not TaskState.BACKOFF]
     starting = [o.task for o in live if not o.available and not is_overdue(state, o.task.desired.created_at_ms, now_ms)]
+    if state.is_job:
+        is_running = starting or any(o.unknown or o.running for o in live)
+        return f"the rollback waits until job {state.service} has finished" if is_running else ""
     if not (starting and has_writable_volume(state)):
         return ""
     deadline_s = state.record.spec.rollout.progress_deadline_s
@@ -88,7 +105,7 @@ def _explain_protection(state: ServiceState, restored: WorkloadSpec | None) -> s
     if restored is not None and same_task_template(spec, restored):
         return ""
     image = _identify_image(spec)
-    started = (task.desired.spec for task in state.tasks if _has_started(task) and not task.desired.run)
+    started = (task.desired.spec for task in state.tasks if _may_have_started(state, task) and not task.desired.run)
     has_new_image = restored is None or image != _identify_image(restored)
     if has_new_image and any(_may_run_image(task, spec) for task in started) and is_database(state):
         return "it is a database that has started with a new image"
@@ -97,7 +114,9 @@ def _explain_protection(state: ServiceState, restored: WorkloadSpec | None) -> s
     return ""
 
 
-def _has_started(task: Task) -> bool:
+def _may_have_started(state: ServiceState, task: Task) -> bool:
+    if not task.ended and node_downtime_s(state.view, task.desired.node_id, {}) is not None:
+        return True
     observed = task.observed
     return observed is not None and bool(observed.started_at_ms or observed.signal or observed.exit_code >= 0)
 

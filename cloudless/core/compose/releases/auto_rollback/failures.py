@@ -4,7 +4,7 @@ A service that the release did not change counts only if a changed service is wa
 service would prevent every deployment of the others.
 
 Many programs exit until their database is available. A task that is being retried has therefore failed only once it has
-had a complete attempt after the other changed services became available.
+had a complete attempt after the migrations have finished and its dependencies have become available.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 
 from cloudless.core.compose.releases.auto_rollback.data_safety import is_database, is_overdue
 from cloudless.core.compose.releases.service_state import DEADLINE_MISSED, Failure, ServiceState
-from cloudless.core.compose.releases.services import is_stopped
+from cloudless.core.compose.releases.services import is_stopped, stays_stopped
 from cloudless.core.model import TaskState
 from cloudless.core.orchestration.runs.status import needs_pre_deploy
 from cloudless.core.orchestration.start_order.conditions import check_dependencies, find_unmet_dependencies
@@ -24,6 +24,8 @@ from cloudless.core.state.cluster_view import Task
 
 DATABASE_STARTUP_S = 60.0
 """How long a database without a health check may need until it accepts connections."""
+LATE_ATTEMPT_MS = 300_000
+"""How long a service may need to become ready after a migration that has outlasted its progress deadline."""
 
 
 class FailureAnalysis:
@@ -68,12 +70,23 @@ class FailureAnalysis:
         if conflict := find_second_server(view, view.workloads[record.namespace, record.name], state.inventory):
             return Failure("cannot start", conflict)
         is_running_job = state.is_job and any(occupant.running for occupant in state.new_occupants)
-        if is_running_job or self._awaited[record.name] or needs_pre_deploy(view, record) or state.is_ready():
-            return None
-        if not self._is_overdue(state):
+        if self._awaited[record.name]:
+            is_stuck = self._awaits_stopped_service(state)
+        else:
+            is_stuck = not (is_running_job or needs_pre_deploy(view, record) or state.is_ready()) and self._is_overdue(
+                state
+            )
+        if not is_stuck:
             return None
         explanation = explain_workload(view, record.namespace, record.name, self._now_ms)
         return Failure(DEADLINE_MISSED, "; ".join(explanation.hindrances))
+
+    def _awaits_stopped_service(self, state: ServiceState) -> bool:
+        """A rollout has no deadline while it waits, but the release must not stay undecided indefinitely."""
+        records = (self._states[name].record for name in self._awaited[state.record.name])
+        is_off = any(stays_stopped(record) or not (is_stopped(record) or record.spec.replicas) for record in records)
+        deadline_ms = state.record.spec.rollout.progress_deadline_s * 1000
+        return is_off and 0 < deadline_ms <= self._now_ms - state.record.updated_at_ms
 
     def _is_overdue(self, state: ServiceState) -> bool:
         """A new or scaled service has no rollout, so its deadline counts from the last event that it waited for."""
@@ -90,27 +103,44 @@ class FailureAnalysis:
 
     def _is_final(self, name: str, failure: Failure) -> bool:
         state = self._states[name]
-        if failure.retrying is None or self._is_overdue(state):
+        if failure.retrying is None:
             return True
-        others = (self._states[other] for other in self._changed if other not in self._suspected)
-        since_ms = max((self._find_usable_ms(other, state) for other in others), default=0)
-        return self._has_failed_since(failure.retrying, since_ms)
+        others = [other for other in self._states.values() if not self._depends_on_suspect(other.record.name)]
+        times_ms = [self._find_migrated_ms(other) for other in others if other.record.name in self._changed]
+        if not self._is_overdue(state):
+            times_ms += [self._find_usable_ms(other, state) for other in others]
+        since_ms = max(times_ms, default=0)
+        return self._has_failed_since(failure.retrying, since_ms, is_late=self._is_overdue(state))
 
-    def _has_failed_since(self, task: Task, since_ms: float) -> bool:
+    def _has_failed_since(self, task: Task, since_ms: float, *, is_late: bool) -> bool:
         observed, probe = task.observed, task.desired.spec.readiness_probe
         assert observed is not None, "a task that is being retried has a status report"
         if observed.readiness_failure:
             return self._now_ms >= since_ms + (probe.period_s * 1000 if probe else 0)
-        return observed.state is TaskState.BACKOFF and not 0 < observed.started_at_ms < since_ms
+        has_exited = observed.state is TaskState.BACKOFF or (
+            is_late and not observed.ready and self._now_ms >= since_ms + LATE_ATTEMPT_MS
+        )
+        return has_exited and not 0 < observed.started_at_ms < since_ms
+
+    def _depends_on_suspect(self, name: str) -> bool:
+        return name in self._suspected or any(map(self._depends_on_suspect, self._awaited.get(name, ())))
+
+    def _find_migrated_ms(self, other: ServiceState) -> float:
+        """Return the time at which a job or the pre-deploy steps have finished."""
+        view, record = other.view, other.record
+        is_unfinished = other.is_job and (other.new_occupants or not other.is_ready())
+        if record.spec.schedule:
+            return 0
+        if is_unfinished or needs_pre_deploy(view, record):
+            return math.inf
+        reports = (task.observed for task in other.tasks if other.is_job or task.desired.run)
+        return max((report.finished_at_ms for report in reports if report), default=0)
 
     def _find_usable_ms(self, other: ServiceState, client: ServiceState) -> float:
         """Return the time from which `other` cannot be the cause of a failure of `client`."""
         spec = other.record.spec
-        if self._awaited[other.record.name] or spec.schedule:
+        if spec.schedule or other.is_job or other.find_failure():
             return 0
-        if other.is_job:
-            finished_ms = (task.observed.finished_at_ms for task in other.tasks if task.observed)
-            return math.inf if other.new_occupants else max(finished_ms, default=0)
         is_server = is_database(other)
         if not is_server and all(dependency.workload != other.record.name for dependency in client.record.spec.after):
             return 0
@@ -118,4 +148,5 @@ class FailureAnalysis:
         if not ready:
             return 0 if other.is_ready() else math.inf
         startup_s = 0 if spec.readiness_probe else DATABASE_STARTUP_S if is_server else spec.rollout.min_ready_s
-        return min(max(report.started_at_ms, report.ready_since_ms) for report in ready) + startup_s * 1000
+        ready_ms = min(max(report.started_at_ms, report.ready_since_ms) for report in ready)
+        return ready_ms + startup_s * 1000 if ready_ms >= client.record.updated_at_ms else 0

@@ -17,7 +17,6 @@ from cloudless.core.compose.releases.auto_rollback.data_safety import (
 from cloudless.core.compose.releases.auto_rollback.failures import FailureAnalysis
 from cloudless.core.compose.releases.auto_rollback.selection import select_exceptions
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
-from cloudless.core.compose.releases.rollback_target import select_target
 from cloudless.core.compose.releases.service_state import Failure, ServiceState, observe_services
 from cloudless.core.compose.releases.services import as_started, map_released, stays_stopped
 from cloudless.core.compose.releases.status import evaluate_release
@@ -64,16 +63,15 @@ def plan_auto_rollback(view: View, project: ComposeProjectRecord, now_ms: int, n
         return Decision(enter_state(summary, _State.UNNEEDED))
     failed = [*triggers, *paused][0]
     summary = _mark_failed(summary, states[failed], analysis.failures[failed])
+    # `up --rollback-on-failure` rolls back a skipped release, so the decision to skip must wait too.
+    affected = (state for state in changed if not (triggers and state.record.name in paused))
+    if waits := [wait for state in affected if (wait := explain_wait(state, now_ms))]:
+        return Decision(enter_state(summary, _State.WAITING, waits))
     if not triggers:
         note = f"the `failure_action` of {states[failed].service} is not `rollback`"
         return Decision(enter_state(summary, _State.SKIPPED, [note]))
-    if waits := [
-        wait for state in changed if state.record.name not in paused and (wait := explain_wait(state, now_ms))
-    ]:
-        return Decision(enter_state(summary, _State.WAITING, waits))
-    jobs = [name for name, state in states.items() if state.is_job]
     try:
-        decision = _plan_restoration(view, project, summary, paused, jobs, now_ms, new_uid)
+        decision = _plan_restoration(view, project, summary, paused, states, now_ms, new_uid)
     except UserError as error:
         return Decision(enter_state(summary, _State.BLOCKED, [error.message]))
     return replace(decision, preconditions=_require_same_reports(changed))
@@ -119,23 +117,23 @@ def _plan_restoration(
     project: ComposeProjectRecord,
     summary: ReleaseSummary,
     paused: list[str],
-    jobs: list[str],
+    states: Mapping[str, ServiceState],
     now_ms: int,
     new_uid: Callable[[], str],
 ) -> Decision:
     """Raises NotFound or Conflict if the target cannot be restored at the moment."""
     rollback = _get_rollback(summary)
-    target = select_target(view, project, rollback.target_number)[0]
-    exceptions = select_exceptions(view, project.namespace, rollback, target, paused)
+    exceptions = select_exceptions(view, project, rollback, states, paused)
+    jobs = [name for name, state in states.items() if state.is_job]
     options = RollbackOptions(
-        number=target.number, jobs=jobs, substitutes={name: record for name, (record, _) in exceptions.items()}
+        number=rollback.target_number, jobs=jobs, substitutes={name: record for name, (record, _) in exceptions.items()}
     )
     plan = plan_rollback(view, project, options, ACTOR, now_ms, new_uid)
-    notes = [note for _, note in exceptions.values()]
+    notes = [note for _, note in exceptions.values() if note]
     notes += [f"volume {folder.name} keeps the files of the new version" for folder in plan.folder_changes]
     summary = replace(summary, auto_rollback=replace(rollback, is_partial=bool(notes)))
     if plan.history is None or not plan.changes:
-        notes = notes or [f"the services already match release {target.number}"]
+        notes = notes or [f"the services already match release {rollback.target_number}"]
         return Decision(enter_state(summary, _State.SKIPPED, notes))
     summary = enter_state(summary, _State.DONE, [*notes, *plan.notes])
     *earlier, _, added = plan.history.project.releases

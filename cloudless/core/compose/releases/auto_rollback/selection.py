@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
+from cloudless.core.compose.releases.auto_rollback.data_safety import may_be_running_job
+from cloudless.core.compose.releases.rollback_target import select_target
+from cloudless.core.compose.releases.service_state import ServiceState
 from cloudless.core.compose.releases.services import Services, as_started, get_service_name, list_services, map_released
 from cloudless.core.compose.releases.volume_changes import describe_volume_changes, list_data_sources
 from cloudless.core.identity.privileges import find_privileges
-from cloudless.core.model import AutoRollback, ReleaseSummary, WorkloadRecord
+from cloudless.core.model import AutoRollback, ComposeProjectRecord, WorkloadRecord
 from cloudless.core.state.cluster_view import View
 
 Exceptions = Mapping[str, tuple[WorkloadRecord | None, str]]
@@ -15,11 +18,17 @@ Exceptions = Mapping[str, tuple[WorkloadRecord | None, str]]
 
 
 def select_exceptions(
-    view: View, namespace: str, rollback: AutoRollback, target: ReleaseSummary, paused: Collection[str]
+    view: View,
+    project: ComposeProjectRecord,
+    rollback: AutoRollback,
+    states: Mapping[str, ServiceState],
+    paused: Collection[str],
 ) -> Exceptions:
-    """`paused` lists the failed services whose failure action forbids a rollback."""
+    """`paused` lists the failed services whose failure action forbids a rollback. Raises NotFound or Conflict."""
+    namespace, target = project.namespace, select_target(view, project, rollback.target_number)[0]
     deployed, released = list_services(view, namespace), map_released(view, namespace, target.number)
-    exceptions = dict(_select_protected(view, namespace, rollback, deployed))
+    untouched = dict(_select_untouched(project, rollback, deployed, released))
+    exceptions = {**dict(_select_protected(view, namespace, rollback, deployed)), **untouched}
     for name in paused:
         exceptions[name] = _keep(deployed[name], "its `failure_action` is not `rollback`")
     for name, record in released.items():
@@ -27,16 +36,42 @@ def select_exceptions(
         if restored and (changes := describe_volume_changes(view, deployed, {name: restored}, target)):
             reason = f"a rollback needs your confirmation: {changes[0]}"
             exceptions[name] = _keep(deployed[name], reason) if name in deployed else _omit(record, reason)
-    kept = [record for record, _ in exceptions.values() if record is not None]
-    for record in kept:
-        for name in (dependency.workload for dependency in record.spec.after):
-            if name in deployed and name not in released and name not in exceptions:
-                exceptions[name] = _keep(deployed[name], f"{get_service_name(record)} depends on it")
-                kept.append(deployed[name])
+    kept = [record for record, note in exceptions.values() if record is not None and note]
+    for name, state in states.items():
+        if name not in released and name not in exceptions and (reason := _explain_need(state, kept)):
+            exceptions[name] = _keep(state.record, reason)
+    kept = [record for record, note in exceptions.values() if record is not None and note]
     for name, record in released.items():
-        if name not in deployed and (reason := _explain_omission(record, kept)):
+        if name not in deployed and name not in exceptions and (reason := _explain_omission(record, kept)):
             exceptions[name] = _omit(record, reason)
     return exceptions
+
+
+def _select_untouched(
+    project: ComposeProjectRecord, rollback: AutoRollback, deployed: Services, released: Services
+) -> Iterator[tuple[str, tuple[WorkloadRecord | None, str]]]:
+    """Preserve what users have done outside of the failed releases, such as scaling or removing a service."""
+    failed = [release for release in project.releases if release.number > rollback.target_number]
+    changed = {change.service for release in failed for change in release.changes}
+    is_complete = failed[0].number == rollback.target_number + 1
+    for name, record in {**released, **deployed}.items():
+        if name not in deployed and name not in rollback.removed:
+            yield name, (None, "")
+        elif name in deployed and is_complete and get_service_name(record) not in changed:
+            yield name, (as_started(record), "")
+
+
+def _explain_need(added: ServiceState, kept: Collection[WorkloadRecord]) -> str:
+    """Return why a service that the release has added is not removed, or ""."""
+    for record in kept:
+        if any(dependency.workload == added.record.name for dependency in record.spec.after):
+            return f"{get_service_name(record)} depends on it"
+    if may_be_running_job(added):
+        return "it may be a job that is still running"
+    service = added.record.spec.service
+    is_internal = not service.routes and not any(port.published for port in service.ports)
+    is_working = bool(added.new_occupants) and not added.find_failure()
+    return "other services on the new version may need it" if kept and is_internal and is_working else ""
 
 
 def _select_protected(
@@ -46,7 +81,7 @@ def _select_protected(
         name, current = protection.workload, deployed.get(protection.workload)
         oldest = map_released(view, namespace, protection.number).get(name)
         if current is None:
-            yield name, (None, f"{name} is not created again, because {protection.reason} since")
+            yield name, (None, f"{name} is not created again, because a newer version may have changed its data")
         elif oldest is None or oldest.task_generation == current.task_generation:
             yield name, _keep(current, protection.reason)
         else:

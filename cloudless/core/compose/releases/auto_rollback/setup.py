@@ -2,26 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
-from cloudless.core.compose.releases.auto_rollback.data_safety import update_protections
+from cloudless.core.compose.releases.auto_rollback.data_safety import is_downgrade, update_protections
 from cloudless.core.compose.releases.rollback_target import exclude_reverted
-from cloudless.core.compose.releases.service_state import ServiceState, observe_deployed
+from cloudless.core.compose.releases.service_state import ServiceState, observe_services
 from cloudless.core.compose.releases.services import Services, is_stopped, list_services, map_released, stays_stopped
-from cloudless.core.model import AutoRollback, ReleaseSummary, WorkloadRecord
+from cloudless.core.model import AutoRollback, ProtectedService, ReleaseSummary, WorkloadRecord
 from cloudless.core.state.cluster_view import View
 
 
 def build_auto_rollback(
-    view: View, namespace: str, services: Services, earlier: Sequence[ReleaseSummary], now_ms: int
+    view: View,
+    namespace: str,
+    services: Services,
+    earlier: Sequence[ReleaseSummary],
+    now_ms: int,
+    removed: Collection[str],
 ) -> AutoRollback | None:
-    """Return None if the project has not opted in, is not running, or has no release that is known to work."""
+    """Return None if the project has not opted in, is not running, or has no release that is known to work.
+
+    `removed` lists the orphans that the command has removed before its apply.
+    """
     deployed = list_services(view, namespace)
     if not (deployed and earlier and any(record.spec.rollout.rollback_release for record in services.values())):
         return None
     previous = earlier[-1]
-    states = observe_deployed(view, namespace, {**deployed, **map_released(view, namespace, previous.number)}, now_ms)
+    states = observe_services(view, namespace, previous.number, now_ms)
     inherited = previous.auto_rollback or AutoRollback()
     unfinished = inherited.workloads if previous.is_monitored else ()
     workloads = tuple(
@@ -31,14 +39,29 @@ def build_auto_rollback(
     )
     if not workloads:
         return None
+    removed = {*deployed, *(map_released(view, namespace, previous.number).keys() & removed)} - services.keys()
     if previous.has_succeeded or _are_working(states, workloads):
-        return AutoRollback(target_number=previous.number, workloads=workloads)
+        return AutoRollback(target_number=previous.number, workloads=workloads, removed=tuple(sorted(removed)))
     succeeded = (release.number for release in exclude_reverted(earlier) if release.has_succeeded)
     if not (number := inherited.target_number or next(succeeded, 0)):
         return None
     target = map_released(view, namespace, number)
     protections = update_protections(inherited.protections, states.values(), target, previous.number)
-    return AutoRollback(target_number=number, workloads=workloads, protections=protections)
+    return AutoRollback(
+        target_number=number,
+        workloads=workloads,
+        removed=tuple(sorted({*removed, *inherited.removed})),
+        protections=tuple(
+            entry for entry in protections if not _is_overruled(view, namespace, entry, target, services)
+        ),
+    )
+
+
+def _is_overruled(
+    view: View, namespace: str, protection: ProtectedService, target: Services, services: Services
+) -> bool:
+    versions, name = (map_released(view, namespace, protection.number), target, services), protection.workload
+    return all(name in version for version in versions) and is_downgrade(*(version[name].spec for version in versions))
 
 
 def _is_changed(before: WorkloadRecord | None, after: WorkloadRecord) -> bool:
