@@ -425,3 +425,11 @@ async def test_the_status_says_when_a_new_image_has_discarded_the_files_of_a_com
         "from the previous container to the new container (volumes are not affected): the image has changed"
         in node.report("t1").message
     )
+
+
+async def test_a_database_in_the_named_volume_of_a_compose_service_is_reported(node):
+    node.level = "0.12"
+    await node.boot()
+    await node.run("t1", PARENT, keeps_image_volumes=True)
+    node.sh("t1", "echo 15 > PG_VERSION")
+    await until(lambda: [(held.id, held.database) for held in node.stream.infos[-1].volumes] == [("v1", "PostgreSQL")])

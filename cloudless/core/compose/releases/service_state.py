@@ -129,7 +129,7 @@ class ServiceState:
             if self.record.spec.rollout.rollback_release and task.observed and task.observed.readiness_failure:
                 return Failure("is not ready", task.observed.readiness_failure, task)
             if task.crashes >= CRASHES_MIN:
-                return Failure("keeps crashing", describe_exit(task), task)
+                return Failure("keeps crashing", describe_exit(task).partition(";")[0], task)  # omit the next restart
         return None
 
 

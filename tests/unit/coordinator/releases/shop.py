@@ -185,6 +185,7 @@ async def run_shop(directory, level="0.6"):
     async with serving_identity(directory) as service:
         shop, cluster = Shop(service), service.cluster
         await shop.set_level(level)
+        service.access.clock = CLOCK  # The leader compares the timestamps of workloads with its own clock.
         await cluster.put(keys.node_info("n1"), build_node("n1", agent_id="a1"))
         await cluster.set_reachable("n1", True)
         await cluster.replica.linearize(timeout_s=1)
