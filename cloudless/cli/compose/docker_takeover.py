@@ -28,7 +28,7 @@ from cloudless.client.compose.local_docker import docker_project
 from cloudless.client.compose.local_docker.docker_project import Container
 from cloudless.client.compose.safeguards.docker_writers import list_shared_mounts
 from cloudless.client.compose.service_lifecycle import delete_volume, delete_workload, wait_until_removed
-from cloudless.client.compose.takeover_decision import TakeoverDecision, save_decision
+from cloudless.client.compose.takeover.decision import TakeoverDecision, save_decision
 from cloudless.client.operations.volumes.volume_import import import_volume
 from cloudless.core.compose.plan.manifests import list_values
 from cloudless.core.compose.plan.project_workloads import mounts_volume

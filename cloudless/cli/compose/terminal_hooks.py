@@ -13,7 +13,7 @@ from cloudless.cli.compose.signal_handling import clean_up_before_termination, i
 from cloudless.cli.options import confirmation as terminal
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hooks import Confirmation, Hooks
-from cloudless.client.compose.takeover_hook import TakeoverHook
+from cloudless.client.compose.takeover.hook import TakeoverHook
 from cloudless.client.transport.sync_client import Client
 
 

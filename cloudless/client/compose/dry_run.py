@@ -13,7 +13,7 @@ from cloudless.client.compose.safeguards.common_ports import plan_with_free_port
 from cloudless.client.compose.safeguards.deployment_confirmation import report_effects
 from cloudless.client.compose.safeguards.secret_replacements import check_foreign_values
 from cloudless.client.compose.safeguards.stranded_data import collect_volume_inputs
-from cloudless.client.compose.takeover_hook import NO_TAKEOVER, TakeoverHook
+from cloudless.client.compose.takeover.hook import NO_TAKEOVER, TakeoverHook
 from cloudless.client.progress import report, warn
 from cloudless.core.compose.plan.inventory import list_missing_external_values, strip_missing_references
 from cloudless.core.compose.plan.steps import RestartReason, UpPlan

@@ -19,7 +19,7 @@ from cloudless.client.compose.safeguards.deployment_confirmation import review_d
 from cloudless.client.compose.safeguards.docker_writers import require_no_docker_writer
 from cloudless.client.compose.service_tasks.run_volumes import add_run_volumes, convert_run_volumes
 from cloudless.client.compose.service_tasks.temporary_workloads import remove_on_exit, with_unique_name
-from cloudless.client.compose.takeover_hook import NO_TAKEOVER, TakeoverHook
+from cloudless.client.compose.takeover.hook import NO_TAKEOVER, TakeoverHook
 from cloudless.client.compose.up import apply_and_start
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.exec import execute_command

@@ -37,7 +37,7 @@ from cloudless.client.compose.safeguards.deployment_confirmation import review_d
 from cloudless.client.compose.safeguards.docker_writers import require_no_docker_writer
 from cloudless.client.compose.service_lifecycle import remove_workloads
 from cloudless.client.compose.service_startup import run_services
-from cloudless.client.compose.takeover_hook import NO_TAKEOVER, TakeoverHook
+from cloudless.client.compose.takeover.hook import NO_TAKEOVER, TakeoverHook
 from cloudless.client.operations.polling import wait_exposed
 from cloudless.client.progress import report, warn
 from cloudless.core.compose.plan.desired_state import DesiredProject

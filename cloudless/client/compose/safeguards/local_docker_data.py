@@ -10,7 +10,7 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hooks import Confirmation
 from cloudless.client.compose.local_docker import docker_cli, docker_project
 from cloudless.client.compose.project_resources import has_unreadable_files
-from cloudless.client.compose.takeover_decision import find_decision
+from cloudless.client.compose.takeover.decision import find_decision
 from cloudless.client.progress import warn
 from cloudless.core.compose.plan.manifests import list_values
 from cloudless.errors import Unavailable

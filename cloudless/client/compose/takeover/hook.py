@@ -9,7 +9,7 @@ from typing import Protocol
 
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.safeguards.local_docker_data import confirm_without_local_data, find_local_project
-from cloudless.client.compose.takeover_decision import TakeoverDecision, save_decision
+from cloudless.client.compose.takeover.decision import TakeoverDecision, save_decision
 
 
 class PlannedTakeover(Protocol):

@@ -1,0 +1,1 @@
+"""The steps by which a deployment takes over a project from the local Docker."""
