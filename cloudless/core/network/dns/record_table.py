@@ -218,11 +218,13 @@ def _port_names(node: _NodeTopology, service: MappedService, tasks: Sequence[Map
             node.srv_record(task, task.ports[port.name], _task_name(node, service, task), TTL_S) for task in serving
         )
         yield f"_{port.name}._{port.protocol.value}.{_svc_name(node, service)}", tuple(by_task)[:SERVICES_MAX]
-        routed = [task for task in tasks if task.find_route_port(port.name)]
-        upstream = upstream_name(node.domain, service.namespace, service.name, port.name)
-        yield upstream, _upstream_records(node, routed, port.name, address_name)
-        if any(route.port == port.name for route in service.routes):
-            yield stream_upstream_name(upstream), _upstream_records(node, routed, port.name, stream_address_name)
+    routed = {name for task in tasks for name in task.route_ports}
+    for name in sorted(routed.union(port.name for port in service.ports if not is_discovered(port.name))):
+        serving = [task for task in tasks if task.find_route_port(name)]
+        upstream = upstream_name(node.domain, service.namespace, service.name, name)
+        yield upstream, _upstream_records(node, serving, name, address_name)
+        if name in routed or any(route.port == name for route in service.routes):
+            yield stream_upstream_name(upstream), _upstream_records(node, serving, name, stream_address_name)
 
 
 def _upstream_records(

@@ -23,7 +23,7 @@ from cloudless.core.network.map.service_map_entries import (
     service_key,
 )
 from cloudless.core.network.map.service_map_entry_builder import derive_entry, list_keys
-from cloudless.core.network.map.task_ports import add_discovered, fit_ports
+from cloudless.core.network.map.task_ports import add_discovered, fit_ports, fit_route_ports
 from cloudless.core.network.service_map import MappedService, MappedTask, ServiceMap
 
 if TYPE_CHECKING:
@@ -210,9 +210,8 @@ class MapAssembly:
         """Rename a task's ports to match the port names of its service. The task is also marked as doubtful if its node
         is unresponsive.
         """
-        for earlier in service.earlier_route_ports:
-            if earlier.generation == entry.generation:
-                task = replace(task, route_ports={new: task.ports.get(old, 0) for new, old in earlier.names.items()})
+        if service.earlier_route_ports:
+            task = replace(task, route_ports=fit_route_ports(task.ports, entry.generation, service))
         if entry.declared_ports != service.declared_ports:
             task = replace(task, ports=fit_ports(task.ports, entry.declared_ports, service))
         return (

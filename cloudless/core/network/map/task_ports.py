@@ -5,7 +5,7 @@ A task may use a different template than the service, or may have discovered add
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -20,13 +20,27 @@ if TYPE_CHECKING:
     from cloudless.core.state.cluster_view import View
 
 
-def list_earlier_route_ports(view: View, record: WorkloadRecord) -> Iterator[EarlierRoutePorts]:
-    """Yield an entry for each earlier template whose tasks serve the workload's routes on other ports."""
+def list_earlier_route_ports(view: View, record: WorkloadRecord) -> list[EarlierRoutePorts]:
+    """Return an entry for each earlier template, oldest first, if any of them serves the routes on other ports."""
+    entries = []
     for generation in record.history if record.spec.service.routes else ():
         stored = view.entries_of(Kind.REVISION).get((record.namespace, record.name, str(generation)))
-        revision = stored.record if stored is not None else None
-        if isinstance(revision, RevisionRecord) and (names := match_route_ports(record.spec, revision.spec)):
-            yield EarlierRoutePorts(generation=generation, names=names)
+        if stored is not None and isinstance(stored.record, RevisionRecord):
+            names = match_route_ports(record.spec, stored.record.spec)
+            entries.append(EarlierRoutePorts(generation=generation, names=names))
+    return entries if any(entry.names for entry in entries) else []
+
+
+def fit_route_ports(numbers: Mapping[str, int], generation: int, service: MapEntry) -> dict[str, int]:
+    """Return `MappedTask.route_ports` for a task of a service that has `earlier_route_ports`.
+
+    The previous port name of a route stays valid, because a proxy uses it until its configuration has been reloaded.
+    """
+    names = next((entry.names for entry in service.earlier_route_ports if entry.generation == generation), {})
+    routed = {route.port for route in service.service.routes} if service.service else set()
+    previous = service.earlier_route_ports[-1].names
+    aliases = {old: names.get(new, new) for new, old in previous.items() if old not in routed}
+    return {name: numbers[own] for name, own in {**aliases, **names}.items() if own in numbers}
 
 
 def fit_ports(numbers: Mapping[str, int], declared: tuple[Port, ...], service: MapEntry) -> dict[str, int]:

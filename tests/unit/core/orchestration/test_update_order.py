@@ -19,6 +19,8 @@ from cloudless.core.model import (
     TaskState,
     Volume,
 )
+from cloudless.core.network.dns.domains import upstream_name
+from cloudless.core.network.dns.record_table import build_table
 from cloudless.core.network.map.service_map_builder import build_map
 from cloudless.core.orchestration import explain_workload
 from cloudless.core.orchestration.rollout_operations import restart, undo
@@ -142,6 +144,17 @@ def test_the_old_task_serves_on_its_old_port_during_an_update_and_a_rollback(old
     assert site.list_upstreams() == [2002]
     site.monitor()
     assert site.list_upstreams() == [1001]
+
+
+@pytest.mark.parametrize("old_ports", [PORTS, PORTS[:1]])
+def test_a_proxy_that_has_not_reloaded_after_a_rollback_still_reaches_the_old_port(old_ports):
+    site = Site(ports=old_ports)
+    site.cluster.update_workload(command=("run", "v2"), ports=PORTS, service=route_to("b"))
+    site.go_on()
+    site.store(undo(site.cluster.machine, site.record, 0, site.now_ms))
+    assert site.list_upstreams() == [1001]
+    names = build_table(build_map(site.cluster.machine), "n0", {}).names
+    assert names[upstream_name("cloudless", *REF, "b")] == names[upstream_name("cloudless", *REF, "a")] != ()
 
 
 def test_a_rollback_sends_no_traffic_to_the_task_that_it_abandons():
