@@ -48,7 +48,7 @@ def pull_images(client: Client, conversion: Conversion, timeout_s: float, hooks:
     """
     inventory = read_inventory(client, conversion.namespace)
     services, resolved = dict(_list_services_to_pull(conversion, inventory)), ResolveImagesResponse()
-    if has_feature_level(client, LEVEL):  # The lookup fails at once during an outage, whereas a task would retry.
+    if has_feature_level(client, LEVEL):  # The lookup fails quickly during an outage, whereas a task would retry.
         resolved = resolve_images(client, conversion, inventory, services, "always")
     pulls = {
         service: with_unique_name(_build_pull(manifest), "pull")
@@ -161,6 +161,8 @@ def _wait_for_pulls(client: Client, manifest: Manifest, timeout_s: float) -> lis
 def _has_pull_failed(task: Task) -> bool:
     """Return whether a task that `compose pull` started has failed to pull its image.
 
-    If the image was pulled but does not contain `true`, Docker's error message mentions that command.
+    If the image was pulled but does not contain `true`, either the container's init process exits with an error, or
+    Docker's error message mentions that command.
     """
-    return task.state != "COMPLETED" and f'"{_NOOP_COMMAND}"' not in task.observed.message
+    has_started = task.state == "COMPLETED" or task.observed.started_at_ms > 0
+    return not has_started and f'"{_NOOP_COMMAND}"' not in task.observed.message

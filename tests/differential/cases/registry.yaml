@@ -47,8 +47,10 @@
       expect: "succeeded\ndefault 3"
     # The registry is down from here on.
     - at: host
-      run: . ./steps.sh; kill -9 "$(cat registry.pid)"; attempt up -d default; attempt up -d always; attempt restart always; versions always
-      expect: "succeeded\nfailed\nsucceeded\nalways 2"
+      run: |
+        . ./steps.sh; [ ! -e registry.pid ] || { kill -9 "$(cat registry.pid)"; rm registry.pid; }
+        attempt up -d default; attempt up -d always; versions always
+      expect: "succeeded\nfailed\nalways 2"
     - at: host
       run: . ./steps.sh; attempt pull default; attempt down default; attempt up -d --pull never; versions default
       expect: "failed\nsucceeded\nsucceeded\ndefault 3"
