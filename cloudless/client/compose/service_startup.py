@@ -213,6 +213,8 @@ class _StartupTracker:
             missing = self._start(workload, unmet) if is_stopped(workload) else self._check_rollout(response)
         except RolloutFailed as error:
             self.failed[name] = error.message + self._describe_last_failure(name, self._goals[name].generation)
+            if response.outcome.reason == "rolled-back" and not workload.record.rollback_of:
+                return ""  # The whole release was rolled back, possibly because of another service.
             report(f"{self.service_of[name]} failed")
             if response.second_server or response.prefetch_error:  # The new task has never run, so it has no output.
                 self.start_failure_hints[name] = _SECOND_SERVER_HINT if response.second_server else _IMAGE_HINT
