@@ -20,7 +20,7 @@ from cloudless.core.manifest import (
 )
 from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.manifest.redaction.spec_redaction import redact_spec, redact_values
-from cloudless.core.registry_images.selection import pin_manifest
+from cloudless.core.registry_images.selection import ApplyOrigin, pin_manifest
 from cloudless.core.secrets import resolve_secret_versions
 from cloudless.core.state.cluster_view import View, Workload, feature_level_of
 from cloudless.core.validation_errors import ValidationErrors
@@ -45,7 +45,7 @@ def complete_manifest(
     *,
     new_defaults: bool,
     redacts: bool = False,
-    is_up: bool = False,
+    origin: ApplyOrigin = ApplyOrigin.OTHER,
 ) -> CompletedManifest:
     """Fill in the fields that a manifest omits, using defaults or the values of the existing workload.
 
@@ -81,7 +81,7 @@ def complete_manifest(
     spec = completed.spec
     with errors.collect(workload, "spec"):
         spec = pin_newest(view, manifest.namespace, spec)
-        spec = pin_manifest(view, replace(manifest, spec=spec), is_up=is_up)
+        spec = pin_manifest(view, replace(manifest, spec=spec), origin)
     with errors.collect(workload, "spec"):
         spec = resolve_secret_versions(view, manifest.namespace, spec, before)
     return CompletedManifest(existing, replace(manifest, spec=spec, annotations=annotations), completed.defaults_level)

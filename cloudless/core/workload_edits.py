@@ -52,7 +52,7 @@ def _build_spec(view: View, existing: WorkloadRecord, edit: WorkloadEdit) -> Wor
     if edit.image is not None:
         spec = replace(spec, image_digest=pin_newest(view, existing.namespace, spec).image_digest)
         edited = replace(existing, spec=replace(spec, registry_digest=edit.registry_digest))
-        spec = pin_tags(view, edited, uses_pulls=spec.image != existing.spec.image)
+        spec = pin_tags(view, edited, uses_pulls=False)
     return spec
 
 

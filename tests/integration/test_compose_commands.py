@@ -455,6 +455,7 @@ def test_prefetch_keeps_the_old_task_until_the_new_image_is_on_its_node(shell):
         failure = shell.compose("up", "-d", code=10).stderr
         assert "requires authentication" in failure
         registry.login = ""
+        first_manifest = registry.manifest
         with ImageRegistry(image_layer("forbidden")) as newer:  # The tag resolves, but the download fails.
             registry.blobs |= newer.blobs
             registry.manifest = newer.manifest
@@ -466,6 +467,11 @@ def test_prefetch_keeps_the_old_task_until_the_new_image_is_on_its_node(shell):
         registry.forbidden.clear()
         shell.compose("up", "-d")
         assert shell.tasks() != tasks
+        shell.compose("plan")
+        registry.manifest = first_manifest
+        assert "a newer image of web" in shell.compose("plan", code=1).stdout
+        shell.compose("restart")
+        assert shell.compose("exec", "web", "cat", "/etc/mark").stdout == "prefetched"
 
 
 def test_tools_copy_inspect_and_kill_a_container_without_tar_or_a_shell(shell):

@@ -18,16 +18,18 @@ from cloudless.client.compose.project_resources import (
     list_images_to_push,
     warn_about_unavailable_images,
 )
+from cloudless.client.compose.pull import resolve_images
 from cloudless.client.compose.safeguards.secret_replacements import compare_value
 from cloudless.client.operations.artifacts.artifact_push import list_pushed
 from cloudless.client.operations.artifacts.image_export import inspect_local_image
+from cloudless.client.progress import report
 from cloudless.core.artifacts.index_encoding import digest_of, encode_index
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.plan.manifests import Manifest, list_values
 from cloudless.core.compose_labels import PULL_INTERVAL_ANNOTATION
 from cloudless.core.model import ArtifactKind
 from cloudless.core.tasks.registry_digests import LEVEL
-from cloudless.errors import UserError
+from cloudless.errors import Denied, Unavailable, UserError
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +50,7 @@ def list_differences(deployment: Deployment, values: Values) -> list[Difference]
         *_compare_images(
             deployment, {artifact.name: artifact.image_id for artifact in pushed if artifact.kind is ArtifactKind.IMAGE}
         ),
-        *_list_possible_pulls(deployment),
+        *_compare_registry_images(deployment),
         *_compare_folders(
             deployment, {artifact.name: artifact.digest for artifact in pushed if artifact.kind is ArtifactKind.FOLDER}
         ),
@@ -71,17 +73,25 @@ def _compare_images(deployment: Deployment, ids: Mapping[str, str]) -> Iterator[
             yield Difference(f"image {image} would be pushed again, because no reachable node has it", frozenset())
 
 
-def _list_possible_pulls(deployment: Deployment) -> Iterator[Difference]:
-    manifests = deployment.conversion.manifests.values() if deployment.supports(LEVEL) else ()
-    images = (
-        manifest["spec"]["image"]
-        for manifest in manifests
+def _compare_registry_images(deployment: Deployment) -> Iterator[Difference]:
+    pulling = {
+        service: manifest
+        for service, manifest in (deployment.conversion.manifests.items() if deployment.supports(LEVEL) else ())
         if manifest["spec"].get("imagePullPolicy") == "ALWAYS"
         or PULL_INTERVAL_ANNOTATION in manifest["metadata"]["annotations"]
-    )
-    for image in dict.fromkeys(images):
-        users = _find_dependent_services(deployment, "image", image)
-        yield Difference(f"image {image} may be pulled again", users, is_certain=False)
+    }
+    try:
+        response = resolve_images(
+            deployment.client, deployment.conversion, deployment.inventory, pulling.values(), "policy", dry_run=True
+        )
+    except (Denied, Unavailable) as error:
+        report(f"note: cannot check for newer images: {error.message}")
+        return
+    for message in response.errors:
+        report(f"note: cannot check for a newer image of {message}")
+    for service, manifest in pulling.items():
+        if manifest["metadata"]["name"] in response.outdated_workloads:
+            yield Difference(f"a newer image of {service} would be pulled", frozenset({service}))
 
 
 def _compare_folders(deployment: Deployment, digests: Mapping[str, str]) -> Iterator[Difference]:

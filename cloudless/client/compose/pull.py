@@ -6,7 +6,7 @@ service's own command. The cluster records the digests for the next `up`, `resta
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterator
 from contextlib import ExitStack
 
 from cloudless.client.compose.deployed_project import list_tasks
@@ -49,7 +49,9 @@ def pull_images(client: Client, conversion: Conversion, timeout_s: float, hooks:
     inventory = read_inventory(client, conversion.namespace)
     services, resolved = dict(_list_services_to_pull(conversion, inventory)), ResolveImagesResponse()
     if has_feature_level(client, LEVEL):  # The lookup fails quickly during an outage, whereas a task would retry.
-        resolved = resolve_images(client, conversion, inventory, services, "always")
+        resolved = resolve_images(
+            client, conversion, inventory, list(map(_select_image_fields, services.values())), "always"
+        )
     pulls = {
         service: with_unique_name(_build_pull(manifest), "pull")
         for service, manifest in services.items()
@@ -76,18 +78,24 @@ def pull_images(client: Client, conversion: Conversion, timeout_s: float, hooks:
 
 
 def resolve_images(
-    client: Client, conversion: Conversion, inventory: Inventory, services: Iterable[str], pull: str
+    client: Client,
+    conversion: Conversion,
+    inventory: Inventory,
+    manifests: Collection[Manifest],
+    pull: str,
+    *,
+    dry_run: bool = False,
 ) -> ResolveImagesResponse:
     """Let the cluster look up the digests of registry images, and report its warnings. `pull` is as in `up --pull`."""
-    selected = (conversion.manifests[service] for service in services)
-    manifests = [_select_image_fields(item) for item in selected if item["spec"].get("executor", "docker") == "docker"]
     if not manifests:
         return ResolveImagesResponse()
     pushed = [
         *(build.image for build in conversion.prerequisites.builds.values()),
         *list_local_images(conversion, inventory),
     ]
-    request = ResolveImagesRequest(manifest=dump_manifests(manifests), pull=pull, skipped_images=pushed)
+    request = ResolveImagesRequest(
+        manifest=dump_manifests(manifests), pull=pull, skipped_images=pushed, dry_run=dry_run
+    )
     response = client.call(RESOLVE_IMAGES, request, timeout_s=RESOLVE_TIMEOUT_S)
     for warning in response.warnings:
         warn(warning)

@@ -15,6 +15,7 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.manifest_apply import apply_manifests
 from cloudless.client.compose.project_resources import read_values
+from cloudless.client.compose.releases.images import select_run_images
 from cloudless.client.compose.safeguards.deployment_confirmation import review_deployment
 from cloudless.client.compose.safeguards.docker_writers import require_no_docker_writer
 from cloudless.client.compose.service_tasks.run_volumes import add_run_volumes, convert_run_volumes
@@ -41,7 +42,7 @@ from cloudless.core.compose.project_identity import list_images
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.volumes.database_server_identity import find_started_servers
 from cloudless.errors import Conflict, NotFound, PermanentError
-from cloudless.rpc.v1.workload_pb2 import GetRolloutRequest, GetTaskRequest, ReadLogsRequest, Task
+from cloudless.rpc.v1.workload_pb2 import GetRolloutRequest, GetTaskRequest, ReadLogsRequest, ResolvedImages, Task
 
 PLACEHOLDER_LIFETIME_S = 7 * 86_400
 """Time after which the placeholder `sleep` process exits, in case the CLI was killed before it could clean up."""
@@ -198,7 +199,7 @@ def _start_dependencies(deployment: Deployment, options: RunOptions, takeover_ho
     deployment.save_record()
     dependencies = deployment.desired.exclude(options.service)
     if dependencies.conversion.manifests:
-        apply_and_start(deployment, dependencies, values, options.timeout_s, dry_run)
+        apply_and_start(deployment, dependencies, values, options.timeout_s, dry_run, select_run_images(deployment))
 
 
 @contextmanager
@@ -216,7 +217,7 @@ def start_one_off(deployment: Deployment, options: RunOptions, manifest: Manifes
         return False, task, "; ".join(response.hindrances) or f"{name} is starting"
 
     with remove_on_exit(client, manifest, deployment.hooks):
-        apply_manifests(client, deployment.conversion, {options.service: manifest})
+        apply_manifests(client, deployment.conversion, {options.service: manifest}, images=ResolvedImages())
         yield wait_for(poll, options.timeout_s, f"started: {name}")
 
 

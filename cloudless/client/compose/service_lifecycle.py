@@ -38,6 +38,7 @@ from cloudless.rpc.v1.workload_pb2 import (
     DeleteWorkloadRequest,
     GetWorkloadRequest,
     GetWorkloadResponse,
+    ResolvedImages,
     UpdateRolloutRequest,
 )
 
@@ -90,8 +91,10 @@ def restart_workload(
         action=ROLLOUT_ACTION_RESTART,
         new_values=new_values,
         keep_files=not recreate,
+        images_resolved=True,
     )
-    _report_failed_pulls(record.name, client.call(UPDATE_ROLLOUT, request).warnings)
+    for warning in filter(ReasonCode.IMAGE_NOT_UPDATED.matches, client.call(UPDATE_ROLLOUT, request).warnings):
+        warn(f"{record.name}: {warning}")
 
 
 def remove_workloads(
@@ -187,11 +190,5 @@ def _apply_change(client: Client, current: GetWorkloadResponse, change: Callable
     (manifest,) = load_documents(current.manifest)
     assert isinstance(manifest, dict)
     options = WriteOptions(if_revision=current.workload.revision)
-    request = ApplyWorkloadRequest(options=options, manifest=dump_manifests([change(manifest)]))
-    for result in client.call(APPLY_WORKLOAD, request).results:
-        _report_failed_pulls(result.name, result.warnings)
-
-
-def _report_failed_pulls(name: str, warnings: Sequence[str]) -> None:
-    for warning in filter(ReasonCode.IMAGE_NOT_UPDATED.matches, warnings):
-        warn(f"{name}: {warning}")
+    text = dump_manifests([change(manifest)])
+    client.call(APPLY_WORKLOAD, ApplyWorkloadRequest(options=options, manifest=text, images=ResolvedImages()))

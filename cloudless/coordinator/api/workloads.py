@@ -56,6 +56,7 @@ from cloudless.core.orchestration.start_order.conditions import describe_missing
 from cloudless.core.orchestration.start_order.cycles import guard_against_cycles
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.problems.problem_list import select_for_workload
+from cloudless.core.registry_images.selection import ApplyOrigin
 from cloudless.core.secrets import describe_outdated
 from cloudless.core.state import View, Workload
 from cloudless.core.state.cluster_view import feature_level_of
@@ -164,17 +165,20 @@ class WorkloadHandlers:
         header = self._access.header()
 
         def plan(view: View) -> pb.PlanWorkloadResponse:
-            planned = self.preview(view, manifests, request.new_defaults)
+            planned = self.preview(view, manifests, request.new_defaults, _get_origin(request))
             return pb.PlanWorkloadResponse(header=header, workloads=planned)
 
         tasks = sum(count_planned(view, manifest.namespace, manifest.name, manifest.spec) for manifest in manifests)
         check_task_limit(tasks)
         return await self._make_plan(view, tasks, current_actor(), plan)
 
-    def preview(self, view: View, manifests: Manifests, new_defaults: bool = False) -> list[pb.PlannedWorkload]:
-        validated, _ = self._validate(view, manifests, new_defaults, redacts=is_viewer())
+    def preview(
+        self, view: View, manifests: Manifests, new_defaults: bool = False, origin: ApplyOrigin = ApplyOrigin.OTHER
+    ) -> list[pb.PlannedWorkload]:
+        validated, _ = self._validate(view, manifests, new_defaults, redacts=is_viewer(), origin=origin)
         items = [
-            _to_manifest_change(view, submitted, item) for submitted, item in zip(manifests, validated, strict=True)
+            _to_manifest_change(view, submitted, item, origin)
+            for submitted, item in zip(manifests, validated, strict=True)
         ]
         return plan_manifests(view, items, self._access.clock.wall_ms())
 
@@ -193,7 +197,9 @@ class WorkloadHandlers:
                 [Problem("options.if_revision", "is allowed only when the manifest contains a single document")]
             )
 
-        manifests, image_warnings = await resolve_for_apply(self._get_resolver, manifests, request, context)
+        manifests, image_warnings = await resolve_for_apply(
+            self._get_resolver, self._access.view, manifests, request, context
+        )
         changes: _Changes = {}
 
         def decide(view: View) -> WriteDecision:
@@ -253,7 +259,8 @@ class WorkloadHandlers:
     ) -> tuple[WriteDecision, _Changes]:
         _check_planned_revisions(view, manifests, request)
         is_up = request.HasField("compose")
-        validated, guard = self._validate(view, manifests, request.new_defaults, request.options, is_up=is_up)
+        origin = ApplyOrigin.UP if is_up else _get_origin(request)
+        validated, guard = self._validate(view, manifests, request.new_defaults, request.options, origin=origin)
         results = [item.result for item in validated]
         updates = [item.change for item in validated if item.change is not None]
         if is_up:
@@ -298,7 +305,7 @@ class WorkloadHandlers:
         options: WriteOptions | None = None,
         *,
         redacts: bool = False,
-        is_up: bool = False,
+        origin: ApplyOrigin = ApplyOrigin.OTHER,
     ) -> tuple[list[_ValidatedManifest], Change]:
         """Compute and authorize the change that each manifest makes to the cluster.
 
@@ -310,7 +317,7 @@ class WorkloadHandlers:
             workload = f"{submitted.namespace}/{submitted.name}"
             with errors.collect(workload, "metadata.name"):
                 completed = complete_manifest(
-                    view, submitted, errors, new_defaults=new_defaults, redacts=redacts, is_up=is_up
+                    view, submitted, errors, new_defaults=new_defaults, redacts=redacts, origin=origin
                 )
                 existing = completed.existing
                 if options is not None:
@@ -467,6 +474,10 @@ class WorkloadHandlers:
         return written.revision
 
 
+def _get_origin(request: pb.PlanWorkloadRequest | pb.ApplyWorkloadRequest) -> ApplyOrigin:
+    return ApplyOrigin.CONSOLE_EDIT if request.record_edits else ApplyOrigin.OTHER
+
+
 def _check_planned_revisions(view: View, manifests: Manifests, request: pb.ApplyWorkloadRequest) -> None:
     for manifest in manifests if request.planned_revisions else ():
         name, existing = (
@@ -477,13 +488,17 @@ def _check_planned_revisions(view: View, manifests: Manifests, request: pb.Apply
             raise Conflict(f"workload {name} has changed since the plan was made", hint="review the new plan")
 
 
-def _to_manifest_change(view: View, submitted: WorkloadManifest, validated: _ValidatedManifest) -> ManifestChange:
+def _to_manifest_change(
+    view: View, submitted: WorkloadManifest, validated: _ValidatedManifest, origin: ApplyOrigin
+) -> ManifestChange:
     """Prepare a validated manifest for a plan, which also lists the fields that keep an older default."""
     (existing, manifest, level), changed, result = validated
     if changed is None:
         assert existing is not None, "an unchanged manifest must have an existing workload"
         changed = SpecChange(existing.record)
-    renewed = complete_manifest(view, submitted, ValidationErrors(), new_defaults=True, redacts=is_viewer()).manifest
+    renewed = complete_manifest(
+        view, submitted, ValidationErrors(), new_defaults=True, redacts=is_viewer(), origin=origin
+    ).manifest
     kept = diff_values(manifest.spec, renewed.spec) + diff_defaults(manifest.spec, level, feature_level_of(view))
     is_redacted = existing != view.workloads.get((submitted.namespace, submitted.name))
     return ManifestChange(manifest, existing, changed, result["action"], kept, is_redacted)

@@ -21,6 +21,8 @@ from cloudless.core.scheduling.pinned_placement import find_static_obstacle
 from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.state.releases import find_project
 from cloudless.core.tasks.registry_digests import Digests, read_digests
+from cloudless.core.volumes.claims import list_stored_volumes
+from cloudless.core.volumes.names import parse_name
 
 PULL_OPTIONS = ("policy", "always", "missing", "never")
 """The values of `compose up --pull`."""
@@ -68,16 +70,29 @@ def list_eligible_nodes(view: View, workload: AnyWorkload) -> list[Node]:
     return sorted(eligible, key=lambda node: node.id not in used)
 
 
+def list_volume_nodes(view: View, workload: AnyWorkload) -> list[Node]:
+    """Return the nodes that store the workload's data. The manifests of `compose pull` have no volumes."""
+    existing = view.workloads.get((workload.namespace, workload.name))
+    claims = {mount.claim for mount in workload.spec.volumes or (existing.record.spec.volumes if existing else ())}
+    node_ids = {
+        volume.record.node_id
+        for volume in list_stored_volumes(view, workload.namespace)
+        if volume.record.name in claims or ((name := parse_name(volume.record.name)) and name.workload == workload.name)
+    }
+    return [view.nodes[node_id] for node_id in sorted(node_ids) if node_id in view.nodes]
+
+
 def record_pulls(
     project: ComposeProjectRecord, digests: Digests, now_ms: int, *, retries: bool
 ) -> ComposeProjectRecord:
     """Store the results of a pull. A digest that was rolled back is deployed again only with `retries`."""
-    rejected = {(tag.image, tag.digest): tag.rollback_number for tag in project.pulled_tags if not retries}
-    tags = [tag for tag in project.pulled_tags if tag.image not in digests]
-    tags += [
-        PulledTag(image=image, digest=digest, pulled_at_ms=now_ms, rollback_number=rejected.get((image, digest), 0))
-        for image, digest in sorted(digests.items())
+    kept = [
+        tag
+        for tag in project.pulled_tags
+        if tag.image not in digests or (digests[tag.image] == tag.digest and not retries)
     ]
+    added = sorted(digests.keys() - {tag.image for tag in kept})
+    tags = kept + [PulledTag(image=image, digest=digests[image], pulled_at_ms=now_ms) for image in added]
     return replace(project, pulled_tags=tuple(tags[-PULLED_TAGS_MAX:]))
 
 

@@ -2,27 +2,38 @@
 
 1. the last pull of the Compose project, unless it was rolled back;
 2. the workload's current template;
-3. the other services and the releases of the project, or the revisions of a workload outside a project;
-4. the digest that the coordinator has just resolved and set in the manifest.
+3. the same service in the newest release that has the tag, or the revisions of a workload outside a project;
+4. the other services of the project;
+5. the digest that the coordinator has just resolved and set in the manifest.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from enum import Enum, auto
+from itertools import chain
 
 from cloudless.core.artifacts.references import pin_newest
-from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL, STOPPED_ANNOTATION
+from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL, SERVICE_ANNOTATION, STOPPED_ANNOTATION
 from cloudless.core.manifest import WorkloadManifest
-from cloudless.core.model import ImagePullPolicy, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import ImagePullPolicy, RevisionRecord, WorkloadRecord, WorkloadSpec
 from cloudless.core.model.release import PulledTag
-from cloudless.core.orchestration.revisions import find_revision
+from cloudless.core.orchestration.revisions import RESTARTED, UNFINISHED, find_revision
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.state.releases import find_project, find_release, is_compose_service
 from cloudless.core.tasks.registry_digests import LEVEL, Digests, read_digests, with_digests
 from cloudless.core.versions import has_reached
 
 AnyWorkload = WorkloadManifest | WorkloadRecord
+
+
+class ApplyOrigin(Enum):
+    """The command that has sent a manifest, as far as the request shows it."""
+
+    UP = auto()
+    CONSOLE_EDIT = auto()
+    OTHER = auto()
 
 
 def pins_images(view: View) -> bool:
@@ -71,11 +82,11 @@ def pin_tags(view: View, workload: AnyWorkload, *, uses_pulls: bool = True) -> W
     return with_digests(workload.spec, read_digests(workload.spec) | selected)
 
 
-def pin_manifest(view: View, manifest: WorkloadManifest, *, is_up: bool) -> WorkloadSpec:
+def pin_manifest(view: View, manifest: WorkloadManifest, origin: ApplyOrigin) -> WorkloadSpec:
     """Pin an applied manifest. `compose stop` and `start` also apply manifests, and a stop deploys nothing."""
     existing = view.workloads.get((manifest.namespace, manifest.name))
-    if is_up or existing is None:
-        return pin_tags(view, manifest)
+    if origin is not ApplyOrigin.OTHER or existing is None:
+        return pin_tags(view, manifest, uses_pulls=origin is not ApplyOrigin.CONSOLE_EDIT)
     is_stop, is_start = (STOPPED_ANNOTATION in item.annotations for item in (manifest, existing.record))
     return pin_tags(view, manifest, uses_pulls=not (is_stop or (is_start and _has_undone_pull(view, existing.record))))
 
@@ -83,7 +94,12 @@ def pin_manifest(view: View, manifest: WorkloadManifest, *, is_up: bool) -> Work
 def renew_images(view: View, record: WorkloadRecord, *, with_pushed: bool) -> WorkloadSpec:
     """Return the spec for the restart of a Compose service, with the images that were pulled or pushed since."""
     if with_pushed and pins_images(view) and not record.rollback_of:
-        record = replace(record, spec=pin_pushed_images(view, record))
+        pushed = pin_pushed_images(view, record)
+        undone = {revision.spec.image_digest for revision in _list_undone(view, record)} - {
+            "",
+            record.spec.image_digest,
+        }
+        record = record if pushed.image_digest in undone else replace(record, spec=pushed)
     return pin_tags(view, record, uses_pulls=not _has_undone_pull(view, record))
 
 
@@ -94,32 +110,54 @@ def pin_pushed_images(view: View, workload: AnyWorkload) -> WorkloadSpec:
 
 
 def _has_undone_pull(view: View, record: WorkloadRecord) -> bool:
-    undone = find_revision(view, record, record.rollback_of)
-    return undone is not None and read_digests(undone.spec) == select_digests(view, record)
+    current = read_digests(record.spec)
+    return any(
+        read_digests(revision.spec).get(image) == tag.digest and revision.replaced_at_ms >= tag.pulled_at_ms
+        for image, tag in map_pulled_tags(view, record).items()
+        if current.get(image, tag.digest) != tag.digest and not tag.rollback_number
+        for revision in _list_undone(view, record)
+    )
+
+
+def _list_undone(view: View, record: WorkloadRecord) -> list[RevisionRecord]:
+    return [
+        revision for revision in _list_revisions(view, record) if revision.reason not in ("", RESTARTED, UNFINISHED)
+    ]
+
+
+def _list_revisions(view: View, record: WorkloadRecord) -> Iterator[RevisionRecord]:
+    return filter(None, (find_revision(view, record, number) for number in reversed(record.history)))
 
 
 def _list_sources(view: View, workload: AnyWorkload, uses_pulls: bool) -> Iterator[Digests]:
-    if uses_pulls:
-        yield {image: tag.digest for image, tag in map_pulled_tags(view, workload).items() if not tag.rollback_number}
+    pulled = {image: tag.digest for image, tag in map_pulled_tags(view, workload).items() if not tag.rollback_number}
     existing = view.workloads.get((workload.namespace, workload.name))
-    if existing is not None:
-        yield read_digests(existing.record.spec)
+    current = read_digests(existing.record.spec) if existing is not None else {}
+    yield from (pulled, current) if uses_pulls else (current, pulled)
     if is_in_project(workload):
-        yield from _list_project_sources(view, workload.namespace)
+        yield from _list_project_sources(view, workload)
     elif existing is not None:
-        revisions = (find_revision(view, existing.record, number) for number in reversed(existing.record.history))
-        yield from (read_digests(revision.spec) for revision in revisions if revision is not None)
+        yield from (read_digests(revision.spec) for revision in _list_revisions(view, existing.record))
 
 
-def _list_project_sources(view: View, namespace: str) -> Iterator[Digests]:
-    records = (workload.record for ref, workload in view.workloads.items() if ref[0] == namespace)
+def _list_project_sources(view: View, workload: AnyWorkload) -> Iterator[Digests]:
+    """A service that has run a tag never gets the digest of another service, which could downgrade a database."""
+    project, own = find_project(view, workload.namespace), dict[str, str]()
+    releases = (find_release(view, workload.namespace, entry.number) for entry in (project.releases if project else ()))
+    released = [record for release in releases if release is not None for record in release.services]
+    records = (stored.record for ref, stored in view.workloads.items() if ref[0] == workload.namespace)
     services = sorted(filter(is_compose_service, records), key=lambda record: (-record.updated_at_ms, record.name))
-    yield from map(_read_pinned, services)
-    yield from (read_digests(record.spec) for record in services)
-    project = find_project(view, namespace)
-    for summary in reversed(project.releases) if project is not None else ():
-        if (release := find_release(view, namespace, summary.number)) is not None:
-            yield from map(_read_pinned, release.services)
+    for record in (*released, *services):
+        if _get_service(record) == _get_service(workload):
+            own |= read_digests(record.spec)
+    yield {image: digest for image, digest in own.items() if digest}
+    unpinned = (read_digests(record.spec) for record in services)
+    for digests in chain(map(_read_pinned, services), unpinned, map(_read_pinned, reversed(released))):
+        yield {image: digest for image, digest in digests.items() if image not in own}
+
+
+def _get_service(workload: AnyWorkload) -> str:
+    return workload.annotations.get(SERVICE_ANNOTATION, workload.name)
 
 
 def _read_pinned(record: WorkloadRecord) -> Digests:

@@ -339,10 +339,15 @@ class ResolveImagesRequest(_message.Message):
     MANIFEST_FIELD_NUMBER: _builtins.int
     PULL_FIELD_NUMBER: _builtins.int
     SKIPPED_IMAGES_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
     manifest: _builtins.str
     """The workloads of one namespace. See ApplyWorkloadRequest.manifest."""
     pull: _builtins.str
-    """"policy" (the default), "always", "missing" or "never", as in `compose up --pull`."""
+    """"policy" (the default), "always", "missing" or "never", as in `compose up --pull`. "start" pulls only for the
+    policy ALWAYS, and does not bring back a digest that was rolled back.
+    """
+    dry_run: _builtins.bool
+    """Look up only the tags that would be pulled, and store nothing."""
     @_builtins.property
     def skipped_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The images that the caller will push to the cluster."""
@@ -353,10 +358,11 @@ class ResolveImagesRequest(_message.Message):
         manifest: _builtins.str = ...,
         pull: _builtins.str = ...,
         skipped_images: _abc.Iterable[_builtins.str] | None = ...,
+        dry_run: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["manifest", b"manifest", "pull", b"pull", "skipped_images", b"skipped_images"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "manifest", b"manifest", "pull", b"pull", "skipped_images", b"skipped_images"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -371,6 +377,7 @@ class ResolveImagesResponse(_message.Message):
     ERRORS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     FAILED_WORKLOADS_FIELD_NUMBER: _builtins.int
+    OUTDATED_WORKLOADS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -385,6 +392,10 @@ class ResolveImagesResponse(_message.Message):
     def failed_workloads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The names of the workloads whose images have an error."""
 
+    @_builtins.property
+    def outdated_workloads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the deployed workloads that have another digest than the one that was found."""
+
     def __init__(
         self,
         *,
@@ -393,10 +404,11 @@ class ResolveImagesResponse(_message.Message):
         errors: _abc.Iterable[_builtins.str] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         failed_workloads: _abc.Iterable[_builtins.str] | None = ...,
+        outdated_workloads: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "images", b"images"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "failed_workloads", b"failed_workloads", "header", b"header", "images", b"images", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "failed_workloads", b"failed_workloads", "header", b"header", "images", b"images", "outdated_workloads", b"outdated_workloads", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -991,10 +1003,13 @@ class PlanWorkloadRequest(_message.Message):
     READ_FIELD_NUMBER: _builtins.int
     MANIFEST_FIELD_NUMBER: _builtins.int
     NEW_DEFAULTS_FIELD_NUMBER: _builtins.int
+    RECORD_EDITS_FIELD_NUMBER: _builtins.int
     manifest: _builtins.str
     """See ApplyWorkloadRequest.manifest."""
     new_defaults: _builtins.bool
     """See ApplyWorkloadRequest.new_defaults."""
+    record_edits: _builtins.bool
+    """Plan an apply with `record_edits`, which does not deploy pulled images. Since 0.12."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(
@@ -1003,10 +1018,11 @@ class PlanWorkloadRequest(_message.Message):
         read: _common_pb2.ReadOptions | None = ...,
         manifest: _builtins.str = ...,
         new_defaults: _builtins.bool = ...,
+        record_edits: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["manifest", b"manifest", "new_defaults", b"new_defaults", "read", b"read"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["manifest", b"manifest", "new_defaults", b"new_defaults", "read", b"read", "record_edits", b"record_edits"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1451,6 +1467,7 @@ class UpdateRolloutRequest(_message.Message):
     TO_GENERATION_FIELD_NUMBER: _builtins.int
     NEW_VALUES_FIELD_NUMBER: _builtins.int
     KEEP_FILES_FIELD_NUMBER: _builtins.int
+    IMAGES_RESOLVED_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     action: Global___RolloutAction.ValueType
@@ -1460,6 +1477,8 @@ class UpdateRolloutRequest(_message.Message):
     """With RESTART, use the latest versions of secrets and configuration files, even after a rollback."""
     keep_files: _builtins.bool
     """With RESTART of a Compose service, keep the files that the old containers wrote outside of volumes."""
+    images_resolved: _builtins.bool
+    """For RESTART: the caller has used ResolveImages, so the coordinator does not pull. Since 0.12."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     def __init__(
@@ -1472,10 +1491,11 @@ class UpdateRolloutRequest(_message.Message):
         to_generation: _builtins.int = ...,
         new_values: _builtins.bool = ...,
         keep_files: _builtins.bool = ...,
+        images_resolved: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "keep_files", b"keep_files", "name", b"name", "namespace", b"namespace", "new_values", b"new_values", "options", b"options", "to_generation", b"to_generation"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "images_resolved", b"images_resolved", "keep_files", b"keep_files", "name", b"name", "namespace", b"namespace", "new_values", b"new_values", "options", b"options", "to_generation", b"to_generation"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

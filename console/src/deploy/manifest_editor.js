@@ -59,7 +59,7 @@ const fullName = ({ namespace, name }) => `${namespace}/${name}`;
 // Return {workloads} or {problems}. On the page of a project, all workloads must belong to that project.
 async function planManifest(manifest, namespace) {
   try {
-    const options = { body: { manifest }, timeoutMs: PLAN_TIMEOUT_MS };
+    const options = { body: { manifest, recordEdits: true }, timeoutMs: PLAN_TIMEOUT_MS };
     const { workloads } = await call("POST", "/v1/WorkloadService/PlanWorkload", options);
     const problems = workloads.filter((plan) => namespace && plan.namespace !== namespace).map((plan) =>
       ({ workload: fullName(plan), field: "metadata.namespace", message: `must be \`${namespace}\` in this project` }));

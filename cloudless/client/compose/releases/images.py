@@ -36,12 +36,22 @@ def select_images(deployment: Deployment, timeout_s: float) -> SelectedImages:
         _warn_about_pull_policies(deployment)
         return SelectedImages(None, outdated)
     response = resolve_images(
-        client, conversion, deployment.inventory, conversion.manifests, "missing" if pull == "always" else pull
+        client, conversion, deployment.inventory, conversion.manifests.values(), "missing" if pull == "always" else pull
     )
     if response.errors:
-        hint = "no service was changed; check the image in its registry, and deploy again"
+        hint = "no service was changed; check the image in its registry, or use `--pull missing` to pull only new tags"
         raise RolloutFailed("\n".join(response.errors), hint=hint)
     return SelectedImages(response.images, outdated)
+
+
+def select_run_images(deployment: Deployment) -> ResolvedImages | None:
+    """Resolve only new tags, because `compose run` must not update its dependencies. Errors appear at their start."""
+    if not deployment.supports(LEVEL):
+        return None
+    conversion = deployment.conversion
+    return resolve_images(
+        deployment.client, conversion, deployment.inventory, conversion.manifests.values(), "missing"
+    ).images
 
 
 def _list_outdated(deployment: Deployment, pulled: list[str]) -> list[str]:

@@ -9,13 +9,17 @@ from cloudless.client.compose.deployed_project import DeployedProject
 from cloudless.client.compose.feature_level import has_feature_level
 from cloudless.client.compose.image_platforms import require_runnable_pushes
 from cloudless.client.compose.observation import to_observed_project
+from cloudless.client.compose.pull import RESOLVE_TIMEOUT_S
 from cloudless.client.compose.releases.history import list_releases
 from cloudless.client.compose.releases.release_wait import ReleaseWait
-from cloudless.client.progress import report
+from cloudless.client.progress import report, warn
+from cloudless.client.transport.rpc_catalog import GET_WORKLOAD, RESOLVE_IMAGES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.steps import StartupPlan
 from cloudless.core.tasks.registry_digests import LEVEL
 from cloudless.errors import RolloutFailed
+from cloudless.rpc.v1.objects_pb2 import IMAGE_PULL_POLICY_ALWAYS
+from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest, ResolveImagesRequest
 
 
 @contextmanager
@@ -27,6 +31,7 @@ def follow_releases(
         yield
         return
     require_runnable_pushes(client, deployed.namespace, services or deployed.services)
+    _pull_tags(client, deployed, services)
     previous = max((release.number for release in list_releases(client, deployed.namespace)), default=0)
     try:
         yield
@@ -34,6 +39,23 @@ def follow_releases(
         _wait_for_release(client, deployed, previous, timeout_s)
         raise
     _wait_for_release(client, deployed, previous, timeout_s)
+
+
+def _pull_tags(client: Client, deployed: DeployedProject, services: Sequence[str]) -> None:
+    """Pull for the services with `pull_policy: always`. During a registry outage, they start with their old image."""
+    records = (workload.record for name, workload in deployed.services.items() if not services or name in services)
+    manifests = [
+        client.call(
+            GET_WORKLOAD, GetWorkloadRequest(namespace=record.namespace, name=record.name, with_manifest=True)
+        ).manifest
+        for record in records
+        if record.spec.registry_digest and record.spec.image_pull_policy == IMAGE_PULL_POLICY_ALWAYS
+    ]
+    if manifests:
+        request = ResolveImagesRequest(manifest="---\n".join(manifests), pull="start")
+        response = client.call(RESOLVE_IMAGES, request, timeout_s=RESOLVE_TIMEOUT_S)
+        for message in (*(f"{error}; the current image is kept" for error in response.errors), *response.warnings):
+            warn(message)
 
 
 def _wait_for_release(client: Client, deployed: DeployedProject, previous: int, timeout_s: float) -> None:

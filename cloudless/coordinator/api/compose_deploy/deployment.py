@@ -175,7 +175,7 @@ class Deployment:
 
     def _plan_apply(self) -> tuple[Change, dict[str, WorkloadRecord]]:
         desired, manifests = self._submission.desired, self.manifests
-        _, records = self._apply(manifests, None)
+        _, records = self._apply(manifests, ComposeStartup())
         updated = [
             service
             for service, workload in self.observed.services.items()
@@ -191,7 +191,7 @@ class Deployment:
         )
         return self._apply(manifests, build_startup(self.observed, startup))
 
-    def _apply(self, manifests: Manifests, startup: ComposeStartup | None) -> tuple[Change, dict[str, WorkloadRecord]]:
+    def _apply(self, manifests: Manifests, startup: ComposeStartup) -> tuple[Change, dict[str, WorkloadRecord]]:
         # A dry run omits the release, which must be based on the state before the orphans are deleted.
         request = ApplyWorkloadRequest(dry_run=True, compose=startup, record_edits=self._is_edit)
         decision, changes = self._decide_apply(self._pending, manifests, request)

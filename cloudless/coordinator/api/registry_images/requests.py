@@ -8,9 +8,13 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from cloudless.coordinator.workers.manifest_cache import Manifests
-from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, STOPPED_ANNOTATION
+from cloudless.core.compose_labels import STOPPED_ANNOTATION
 from cloudless.core.model import ImagePullPolicy, WorkloadRecord
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.registry_images.lookups import ON_START
+from cloudless.core.registry_images.rollbacks import describe_rejected_pulls
+from cloudless.core.registry_images.selection import follows_tag, is_in_project
+from cloudless.core.state import View
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.registry_digests import Digests, read_digests, with_digests
 from cloudless.errors import InvalidSpec, Problem
@@ -20,11 +24,15 @@ if TYPE_CHECKING:
     from cloudless.coordinator.api.registry_images.resolver import ImageResolver
 
 GetResolver = Callable[[], "ImageResolver"]
+_LOADED_IMAGE_WARNING = (
+    f"{ReasonCode.IMAGE_NOT_UPDATED.value}: a node has built or loaded another image with this tag, but the service is "
+    "pinned to a registry digest; set `pull_policy: never` to use the node's image"
+)
 _DIGEST = re.compile(r"sha(256|384|512):[0-9a-f]{64,128}")
 
 
 async def resolve_for_apply(
-    get_resolver: GetResolver | None, manifests: Manifests, request: ApplyWorkloadRequest, context: Any
+    get_resolver: GetResolver | None, view: View, manifests: Manifests, request: ApplyWorkloadRequest, context: Any
 ) -> tuple[Manifests, list[list[str]]]:
     """Return the manifests with the digests of their new tags, and any warnings in the order of the manifests.
 
@@ -40,20 +48,19 @@ async def resolve_for_apply(
         return manifests, []
     from cloudless.coordinator.api.registry_images.resolver import list_failed_pulls, with_resolved
 
+    if all(is_in_project(manifest) and follows_tag(manifest) for manifest in manifests):
+        await get_resolver().pull_in_background(manifests)
+        return manifests, []
     is_up = request.HasField("compose")
     is_stop = not is_up and all(STOPPED_ANNOTATION in manifest.annotations for manifest in manifests)
-    resolutions = await get_resolver().resolve_for_write(
-        manifests,
-        "policy" if is_up else "missing" if is_stop or request.record_edits else ON_START,
-        context,
-        retries=is_up or all(ONE_OFF_ANNOTATION in manifest.annotations for manifest in manifests),
-    )
-    warnings = [list_failed_pulls(manifest, resolutions) for manifest in manifests]
+    pull = "missing" if is_stop or request.record_edits else ON_START
+    resolutions = await get_resolver().resolve_for_write(manifests, pull, context, retries=False)
+    warnings = [[*list_failed_pulls(item, resolutions), *describe_rejected_pulls(view, item)] for item in manifests]
     return tuple(with_resolved(manifest, resolutions) for manifest in manifests), warnings
 
 
 async def resolve_for_restart(
-    get_resolver: GetResolver | None, record: WorkloadRecord, context: Any
+    get_resolver: GetResolver | None, record: WorkloadRecord, context: Any, *, is_resolved: bool
 ) -> tuple[Digests, list[str]]:
     """Pull for a Compose service with the policy ALWAYS, or return the newer local image of another workload.
 
@@ -64,6 +71,9 @@ async def resolve_for_restart(
     if not is_compose_service(record):
         return await get_resolver().find_newer_local(record, context), []
     if record.spec.image_pull_policy is not ImagePullPolicy.ALWAYS:
+        is_loaded = "" in (await get_resolver().find_newer_local(record, context)).values()
+        return {}, [_LOADED_IMAGE_WARNING] if is_loaded else []
+    if is_resolved:
         return {}, []
     from cloudless.coordinator.api.registry_images.resolver import list_failed_pulls
 

@@ -12,29 +12,36 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
+from loguru import logger
+
 from cloudless.coordinator.api.registry_images.node_images import NodeImages
-from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, deadline_s
-from cloudless.coordinator.state.release_transactions import add_history
+from cloudless.coordinator.api.registry_images.pull_recorder import PullRecorder
+from cloudless.coordinator.api.state_access import StateAccess, deadline_s
 from cloudless.core.artifacts.cpu_architectures import list_incompatible_nodes, list_platforms
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.plan import platforms
-from cloudless.core.compose.releases.history import HistoryUpdate, plan_adoption
 from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.model import WorkloadRecord
-from cloudless.core.plan import Change
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.core.registry_images.lookups import NODES_MAX, Lookup, list_eligible_nodes, plan_lookups, record_pulls
+from cloudless.core.registry_images.lookups import (
+    NODES_MAX,
+    Lookup,
+    list_eligible_nodes,
+    list_volume_nodes,
+    plan_lookups,
+)
 from cloudless.core.registry_images.selection import AnyWorkload, is_in_project, pins_images, select_digests
 from cloudless.core.state.cluster_view import Node, View
-from cloudless.core.state.releases import find_project
 from cloudless.core.tasks.registry_digests import Digests, build_reference, read_digests, with_digests
-from cloudless.core.volumes.claims import list_stored_volumes
+from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.agent_pb2 import FindImageResponse
-from cloudless.rpc.v1.common_pb2 import WriteOptions
 
 CONCURRENT_LOOKUPS = 8
 IMPLICIT_TIMEOUT_S = 3.0
 """How long a lookup may delay a write. A client's second attempt allows 4 seconds."""
+
+BACKGROUND_TIMEOUT_S = 60.0
+_background_pulls: set[asyncio.Task[None]] = set()
 
 W = TypeVar("W", WorkloadManifest, WorkloadRecord)
 
@@ -59,10 +66,20 @@ class ImageResolver:
         self._nodes = nodes
 
     async def resolve(
-        self, workloads: Iterable[AnyWorkload], pull: str, timeout_s: float, skipped: Collection[str] = ()
+        self,
+        workloads: Iterable[AnyWorkload],
+        pull: str,
+        timeout_s: float,
+        skipped: Collection[str] = (),
+        *,
+        only_pulls: bool = False,
     ) -> list[Resolution]:
         """Look up the images that are new or must be pulled, except those in `skipped`. Nothing is stored."""
-        lookups = [lookup for lookup in self._plan(workloads, pull) if lookup.image not in skipped]
+        lookups = [
+            lookup
+            for lookup in self._plan(workloads, pull)
+            if lookup.image not in skipped and (lookup.pulls or not only_pulls)
+        ]
         return await self._run(lookups, timeout_s, may_pull=pull != "never")
 
     async def resolve_for_write(
@@ -76,11 +93,30 @@ class ImageResolver:
         await self.record(resolutions, context, retries=retries)
         return resolutions
 
+    async def pull_in_background(self, workloads: Sequence[AnyWorkload]) -> None:
+        """Record the pull of an older CLI. A slow lookup continues while that CLI waits for its pull tasks."""
+
+        async def pull() -> None:
+            try:
+                await self.record(await self.resolve(workloads, "always", BACKGROUND_TIMEOUT_S), None)
+            except CloudlessError as error:
+                logger.warning("cannot record the digests of a pull: {}", error)
+
+        _background_pulls.add(task := asyncio.create_task(pull()))
+        task.add_done_callback(_background_pulls.discard)
+        await asyncio.wait([task], timeout=IMPLICIT_TIMEOUT_S)
+
     async def record(self, resolutions: Sequence[Resolution], context: Any, *, retries: bool = True) -> None:
         """Store the digests as the pulls of their Compose projects. See `record_pulls` for `retries`."""
-        pulled = [item for item in resolutions if item.digest and any(map(is_in_project, item.lookup.workloads))]
+        pulled = [
+            item
+            for item in resolutions
+            if item.digest and item.lookup.pulls and any(map(is_in_project, item.lookup.workloads))
+        ]
         for namespace in sorted({item.lookup.namespace for item in pulled}):
-            await self._record(namespace, _map_digests(pulled, namespace), context, retries)
+            await PullRecorder(self._access, self._nodes).record(
+                namespace, _map_digests(pulled, namespace), context, retries
+            )
 
     async def find_newer_local(self, record: WorkloadRecord, context: Any) -> Digests:
         """Return the image that a user has pulled or built on a node under the tag of a pinned workload."""
@@ -115,6 +151,16 @@ class ImageResolver:
         return await asyncio.gather(*map(run, lookups))
 
     async def _look_up(self, view: View, lookup: Lookup, may_pull: bool) -> Resolution:
+        # The image that has written the data takes precedence over a newer image on another node.
+        holders = [] if lookup.pulls else [node for item in lookup.workloads for node in list_volume_nodes(view, item)]
+        for found in await self._search_nodes(view, lookup, holders[:NODES_MAX], may_pull):
+            if found is None:
+                return _build_unresolved(view, lookup, "the node that stores the volume has not responded")
+            if found.exists:
+                return _check_platforms(view, lookup, found, is_local=True)
+        return await self._look_up_anywhere(view, lookup, may_pull)
+
+    async def _look_up_anywhere(self, view: View, lookup: Lookup, may_pull: bool) -> Resolution:
         nodes = list({node.id: node for item in lookup.workloads for node in list_eligible_nodes(view, item)}.values())
         local = [] if lookup.pulls else await self._search_nodes(view, lookup, nodes[:NODES_MAX], may_pull)
         if existing := [found for found in local if found is not None and found.exists]:
@@ -140,19 +186,6 @@ class ImageResolver:
         return await asyncio.gather(
             *(find(view, node, lookup.namespace, lookup.image, may_verify=may_verify) for node in nodes)
         )
-
-    async def _record(self, namespace: str, digests: Digests, context: Any, retries: bool) -> None:
-        def decide(view: View) -> WriteDecision:
-            now_ms = self._access.clock.wall_ms()
-            if (project := find_project(view, namespace)) is not None:
-                project = record_pulls(project, digests, now_ms, retries=retries)
-                return WriteDecision(HistoryUpdate(project, ()).build_change(view), {})
-            if (adoption := plan_adoption(view, namespace, now_ms)) is None:
-                return WriteDecision(None, {})
-            adoption = replace(adoption, project=record_pulls(adoption.project, digests, now_ms, retries=retries))
-            return WriteDecision(add_history(self._access.event, view, Change(), adoption)[0], {})
-
-        await self._access.write(WriteOptions(), b"pull", decide, context)
 
 
 def with_resolved(workload: W, resolutions: Iterable[Resolution]) -> W:
@@ -194,10 +227,8 @@ def _check_platforms(view: View, lookup: Lookup, image: FindImageResponse, *, is
     for workload in lookup.workloads if image.digest and image.platforms else ():
         if select_digests(view, workload).get(lookup.image) == image.digest:
             continue
-        volumes = {
-            volume.record.name: volume.record.node_id for volume in list_stored_volumes(view, workload.namespace)
-        }
-        machines = platforms.list_eligible_nodes(workload.name, workload.spec, view.nodes.values(), volumes)
+        nodes = list_volume_nodes(view, workload) or view.nodes.values()
+        machines = platforms.list_eligible_nodes(workload.name, workload.spec, nodes, {})
         unfit = set(machines)
         for system, _, architecture in (platform.partition("/") for platform in image.platforms):
             unfit &= set(list_incompatible_nodes(architecture, machines) if system == "linux" else machines)

@@ -6,13 +6,15 @@ from collections.abc import Iterator
 from typing import Any
 
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
+from cloudless.coordinator.api.registry_images.resolver import Resolution
 from cloudless.coordinator.api.state_access import deadline_s
 from cloudless.coordinator.identity.caller import current_actor
-from cloudless.coordinator.workers.manifest_cache import Manifests, read_once
+from cloudless.coordinator.workers.manifest_cache import read_once
 from cloudless.core.artifacts.names import normalize_image
-from cloudless.core.registry_images.lookups import PULL_OPTIONS
-from cloudless.core.registry_images.selection import map_pulled_tags, select_digests
+from cloudless.core.registry_images.lookups import ON_START, PULL_OPTIONS
+from cloudless.core.registry_images.rollbacks import describe_rejected_pulls
 from cloudless.core.state import View
+from cloudless.core.tasks.registry_digests import read_digests
 from cloudless.errors import InvalidSpec, Problem
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
@@ -28,34 +30,39 @@ class ImageHandlers:
         self._resolver = context.get_image_resolver()
 
     async def ResolveImages(self, request: pb.ResolveImagesRequest, context: Any) -> pb.ResolveImagesResponse:
-        if (pull := request.pull or "policy") not in PULL_OPTIONS:
+        if (pull := request.pull or "policy") not in (*PULL_OPTIONS, ON_START):
             raise InvalidSpec([Problem("pull", f"must be one of {', '.join(PULL_OPTIONS)}")])
         manifests = await read_once(self._read_manifests, request.manifest, current_actor())
         if len({manifest.namespace for manifest in manifests}) != 1:
             raise InvalidSpec([Problem("manifest", "must contain the workloads of exactly one namespace")])
         await self._access.read_view(ReadOptions(), context)
         skipped = set(map(normalize_image, request.skipped_images))
-        resolutions = await self._resolver.resolve(manifests, pull, LOOKUP_SHARE * deadline_s(context), skipped)
-        await self._resolver.record(resolutions, context)
+        resolutions = await self._resolver.resolve(
+            manifests, pull, LOOKUP_SHARE * deadline_s(context), skipped, only_pulls=request.dry_run
+        )
+        if not request.dry_run:
+            await self._resolver.record(resolutions, context, retries=pull != ON_START)
         response = pb.ResolveImagesResponse(header=self._access.header())
         response.images.SetInParent()
         for item in resolutions:
             names = ", ".join(workload.name for workload in item.lookup.workloads)
             if item.digest:
                 response.images.digests[item.lookup.image] = item.digest
+                response.outdated_workloads.extend(_list_outdated(self._access.view, item))
             response.failed_workloads.extend(workload.name for workload in item.lookup.workloads if item.error)
             if message := item.error or item.warning:
-                (response.errors if item.blocks_deployment else response.warnings).append(f"{names}: {message}")
-        response.warnings.extend(_describe_rolled_back(self._access.view, manifests))
+                is_error = item.error if pull == "always" else item.blocks_deployment
+                (response.errors if is_error else response.warnings).append(f"{names}: {message}")
+        for manifest in () if request.dry_run else manifests:
+            response.warnings.extend(
+                f"{manifest.name}: {text}" for text in describe_rejected_pulls(self._access.view, manifest)
+            )
         return response
 
 
-def _describe_rolled_back(view: View, manifests: Manifests) -> Iterator[str]:
-    for manifest in manifests:
-        pulled = map_pulled_tags(view, manifest)
-        for image, digest in select_digests(view, manifest).items():
-            if image in pulled and pulled[image].digest != digest:
-                yield (
-                    f"{manifest.name} keeps the version of image {image} that a rollback restored; use `--pull always` "
-                    "to deploy the newest version"
-                )
+def _list_outdated(view: View, resolution: Resolution) -> Iterator[str]:
+    for workload in resolution.lookup.workloads:
+        existing = view.workloads.get((workload.namespace, workload.name))
+        deployed = read_digests(existing.record.spec).get(resolution.lookup.image) if existing else ""
+        if deployed and deployed != resolution.digest:
+            yield workload.name

@@ -149,7 +149,11 @@ class RolloutHandlers:
 
     async def _resolve_images(self, request: pb.UpdateRolloutRequest, context: Any) -> tuple[Digests, list[str]]:
         existing = self._access.view.workloads.get((request.namespace or "default", request.name))
-        return await resolve_for_restart(self._get_resolver, existing.record, context) if existing else ({}, [])
+        if existing is None:
+            return {}, []
+        return await resolve_for_restart(
+            self._get_resolver, existing.record, context, is_resolved=request.images_resolved
+        )
 
     def _get_action(self, request: pb.UpdateRolloutRequest) -> Callable[[View, WorkloadRecord], SpecChange | None]:
         match request.action:

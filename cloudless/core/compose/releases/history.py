@@ -31,6 +31,7 @@ from cloudless.core.model import (
     ServiceChange,
 )
 from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.registry_images.rollbacks import reject_pulls
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import defaults_to_safe_releases, find_project, find_rolled_back
 from cloudless.errors import Conflict
@@ -140,9 +141,9 @@ def add_release(
     if summary.kind is ReleaseKind.DEPLOYMENT:
         rollback = build_auto_rollback(view, namespace, services, earlier, summary.created_at_ms, removed_orphans)
         summary = replace(summary, auto_rollback=rollback)
-    if summary.kind is ReleaseKind.ROLLBACK:  # Otherwise the next restart would deploy the pulled images again.
-        tags = (replace(tag, rollback_number=tag.rollback_number or number) for tag in project.pulled_tags)
-        project = replace(project, pulled_tags=tuple(tags))
+    if summary.kind is ReleaseKind.ROLLBACK:
+        replaced = (*list_services(view, namespace).values(), *_list_newest_services(view, namespace).values())
+        project = reject_pulls(project, replaced, services, number)
     retained = _select_retained([*earlier, replace(summary, number=number)])
     numbers = {release.number for release in retained}
     return HistoryUpdate(

@@ -98,9 +98,13 @@ def test_up_warns_if_it_does_not_push_a_different_local_image(coordinator, steps
 
 
 @pytest.mark.parametrize("policy", ["always", "daily", "missing"])
-def test_plan_shows_a_possible_pull(coordinator, cluster, compose, policy):
+def test_plan_shows_a_pull_only_if_the_tag_has_moved(coordinator, cluster, compose, policy):
     coordinator.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level="0.12"))
     coordinator.answer(rpc_catalog.LIST_RELEASES, rpc_catalog.LIST_RELEASES.response())
     write({"web": {"image": "x", "pull_policy": policy}})
+    resolve = rpc_catalog.RESOLVE_IMAGES
+    coordinator.answer(resolve, resolve.response(errors=["web: outage"]))
+    assert ("cannot check" in compose("plan").stderr) is (policy != "missing")
+    coordinator.answer(resolve, resolve.response(outdated_workloads=["web"]))
     may_pull = policy != "missing"
-    assert ("image x may be pulled again" in compose("plan", code=int(may_pull)).stdout) is may_pull
+    assert ("a newer image of web" in compose("plan", code=int(may_pull)).stdout) is may_pull
