@@ -89,7 +89,7 @@ def is_same_server(first: Program, second: Program, kind: str) -> bool:
 
 
 def starts_database_server(image: str, argv: Sequence[str]) -> bool:
-    """Return whether a command starts a database server. The image's name stands for its default command."""
+    """Return whether a command starts a database server. Without a command, the image's name is checked."""
     if not argv or argv[0].startswith("-"):
         name = image.partition("@")[0].rpartition("/")[2].partition(":")[0]
         argv = (_SERVER_IMAGES.get(name, name),)

@@ -69,7 +69,9 @@ def _map_eligible_nodes(
         for other, other_spec in specs.items():
             is_in_group = spec.placement.group and spec.placement.group == other_spec.placement.group
             if is_in_group or spec.container.sidecar_of.workload == to_object_name(other):
-                eligible[service] = dict(eligible[service].items() & eligible[other].items()) or eligible[service]
+                eligible[service] = (
+                    dict(sorted(eligible[service].items() & eligible[other].items())) or eligible[service]
+                )
     return eligible
 
 

@@ -43,6 +43,7 @@ from cloudless.core.orchestration.revisions import SpecChange, change_spec, rene
 from cloudless.core.orchestration.status_summary import WorkloadState, summarize_workload
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change
+from cloudless.core.registry_images.rollbacks import describe_unrestored_images
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.tasks.task_template import build_task_spec, same_task_template
 from cloudless.errors import Conflict
@@ -128,7 +129,10 @@ def plan_rollback(
         changes=changes,
         volume_changes=tuple(describe_volume_changes(view, deployed, restored, target)),
         folder_changes=tuple(selector.folder_changes.values()),
-        notes=_list_notes(deployed, updates, skipped_jobs, selector),
+        notes=(
+            *_list_notes(deployed, updates, skipped_jobs, selector),
+            *describe_unrestored_images(deployed, restored),
+        ),
     )
 
 

@@ -39,9 +39,10 @@ def build_auto_rollback(
     )
     if not workloads:
         return None
-    removed = {*deployed, *(map_released(view, namespace, previous.number).keys() & removed)} - services.keys()
+    orphans = (name for name in map_released(view, namespace, previous.number) if name in removed)
+    gone = tuple(sorted({*deployed, *orphans} - services.keys()))
     if previous.has_succeeded or _are_working(states, workloads):
-        return AutoRollback(target_number=previous.number, workloads=workloads, removed=tuple(sorted(removed)))
+        return AutoRollback(target_number=previous.number, workloads=workloads, removed=gone)
     succeeded = (release.number for release in exclude_reverted(earlier) if release.has_succeeded)
     if not (number := inherited.target_number or next(succeeded, 0)):
         return None
@@ -50,7 +51,7 @@ def build_auto_rollback(
     return AutoRollback(
         target_number=number,
         workloads=workloads,
-        removed=tuple(sorted({*removed, *inherited.removed})),
+        removed=tuple(sorted({*gone, *inherited.removed})),
         protections=tuple(
             entry for entry in protections if not _is_overruled(view, namespace, entry, target, services)
         ),
