@@ -11,7 +11,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from tests.faults.scorecard.measurement import NOTIFICATION_WAIT_S
+from tests.faults.scorecard.measurement import NOTIFICATION_WAIT_S, QUIET_PERIOD_S
 from tests.faults.scorecard.row import Row, Score
 from tests.faults.scorecard.rows import ROWS
 from tests.faults.scorecard.visitor import READ_PAUSE_S, TIMEOUT_S, WRITE_PAUSE_S
@@ -48,7 +48,7 @@ not 200, if its connection fails, or after {TIMEOUT_S:g} s without a response.
 | Longest gap | The longest time without a successful read, or without a successful write. |
 | Writes lost | The acknowledged writes whose database row or uploaded file is missing afterward. |
 | Notified | The time from the start of the incident until a webhook receives the notification. "none" means that none \
-had arrived {NOTIFICATION_WAIT_S} s after the incident ended. |
+had arrived {NOTIFICATION_WAIT_S} s after the incident ended, or {QUIET_PERIOD_S} s if none was due. |
 
 Besides meeting its outage goal, a row must lose no write. After a bad release, both services must run the previous
 version, and `up` must name the cause and exit with an error unless it was killed. `compose history` must show the
@@ -76,7 +76,7 @@ def format_line(row: Row, score: Score) -> str:
 
 
 def render_section(results: dict[str, Any]) -> str:
-    table = "".join(_render_row(row, results.get(row.name)) for row in sorted(ROWS, key=lambda row: row.name))
+    table = "".join(_render_row(row, results.get(row.name)) for row in ROWS)
     return _INTRODUCTION + table + _METHOD + "".join(sorted(set(map(_describe_run, results.values()))))
 
 

@@ -29,8 +29,6 @@ class Row:
     """Changes the Compose file before the first deployment."""
     outage_limit_s: int = 0
     """The outage must be shorter than this. With 0, no request may fail."""
-    affects_cluster: bool = False
-    """Whether the incident could disturb other rows, and must therefore wait until they have finished."""
 
 
 @dataclass

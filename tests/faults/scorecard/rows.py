@@ -13,13 +13,12 @@ _CRASH = Release("crash", cause="PAYMENT_KEY is not set")
 _UPLOADS = {"customize": add_uploads_volume, "outage_limit_s": 30}
 
 ROWS = (
+    Row("slow-start", "A good release needs 20 seconds to start", Release("slow-start")),
     Row(
         "slow-start-kill-both",
         "A good release needs 20 seconds to start, and the client and the leader are killed",
         Release("slow-start", kills_client=True, kills_leader=True),
-        affects_cluster=True,
     ),
-    Row("slow-start", "A good release needs 20 seconds to start", Release("slow-start")),
     Row("crash", "A release crashes", _CRASH),
     Row("crash-no-restart", "A release without a `restart` key crashes", _CRASH, remove_restart_policies),
     Row(
@@ -49,7 +48,6 @@ ROWS = (
         "crash-kill-leader",
         "A release crashes, and the leader is killed",
         replace(_CRASH, kills_leader=True),
-        affects_cluster=True,
     ),
     Row("uploads", "A release with an uploads volume crashes", _CRASH, **_UPLOADS),
     Row(
@@ -62,7 +60,6 @@ ROWS = (
         "uploads-kill-leader",
         "A release with an uploads volume crashes, and the leader is killed",
         replace(_CRASH, kills_leader=True),
-        affects_cluster=True,
         **_UPLOADS,
     ),
 )

@@ -16,7 +16,7 @@ from tests.faults.rig import sandbox
 from tests.faults.rig.scenario import Need, Scenario
 from tests.faults.rig.trial import Trial
 from tests.faults.scorecard import report
-from tests.faults.scorecard.measurement import measure_rows
+from tests.faults.scorecard.measurement import Measurement
 from tests.faults.scorecard.row import Row
 from tests.faults.scorecard.rows import ROWS
 from tests.faults.scorecard.testbed import Testbed
@@ -73,13 +73,15 @@ def _run_rows(testbed: Testbed, rows: list[Row], results: Path | None) -> int:
     """Print and save each score, and return the number of rows that missed a goal."""
     environment, missed = {"machine": machine_facts(), "versions": versions()}, 0
     print(report.HEADER, flush=True)
-    for measurement in measure_rows(testbed, rows):
-        print(report.format_line(measurement.row, measurement.score), flush=True)
-        if measurement.score.missed_goals:
+    for number, row in enumerate(rows, 1):
+        measurement = Measurement(testbed, row, f"shop{number:02}")
+        score = measurement.run()
+        print(report.format_line(row, score), flush=True)
+        if score.missed_goals:
             print(f"    The logs are in {measurement.shop.directory}.", flush=True)
             missed += 1
         if results:
-            report.save_score(results, measurement.row.name, measurement.score, environment)
+            report.save_score(results, row.name, score, environment)
     return missed
 
 
