@@ -143,7 +143,7 @@ class Deployment:
         history = read_history(client, self.namespace, local.feature_level or "")
         local = replace(local, safe_releases=history.safe_releases)
         self.safe_releases_note = suggest_safe_releases(self.project, local)
-        self._reverted = list_reverted_images(history) if selection.rebuild_reverted else set()
+        self.reverted = list_reverted_images(history) if selection.rebuild_reverted else set()
         self._nodes = nodes
         self.own_node, is_certain = find_local_node(nodes)
         facts = conversion_inputs.add_nodes(local, self.project, self.deployed, nodes, self.own_node)
@@ -299,7 +299,7 @@ class Deployment:
     def _needs_build(self, build: Build) -> bool:
         if self.selection.build is False:
             return not self.inventory.has_image(build.image)
-        if build.service in self._reverted:
+        if build.service in self.reverted:
             return True
         return self.selection.build or build.always or not self.inventory.is_image_stored(build.image)
 

@@ -79,6 +79,7 @@ def _compare_registry_images(deployment: Deployment) -> Iterator[Difference]:
         for service, manifest in (deployment.conversion.manifests.items() if deployment.supports(LEVEL) else ())
         if manifest["spec"].get("imagePullPolicy") == "ALWAYS"
         or PULL_INTERVAL_ANNOTATION in manifest["metadata"]["annotations"]
+        or service in deployment.reverted
     }
     try:
         response = resolve_images(

@@ -73,7 +73,11 @@ def pull_images(client: Client, conversion: Conversion, timeout_s: float, hooks:
             if nodes := sorted(task.desired.node_id for task in tasks if not _has_pull_failed(task)):
                 report(f"{service}: pulled {manifest['spec']['image']} on {', '.join(nodes)}")
     if errors:
-        raise ImageMissing("\n".join(errors), hint="if the image is private, log in with `cloudless registry login`")
+        raise ImageMissing(
+            "\n".join(errors),
+            hint="check that the nodes can reach the registry; "
+            "if the image is private, log in with `cloudless registry login`",
+        )
     return list(pulls)
 
 

@@ -129,7 +129,9 @@ def _read_status(client: Client, workload: Workload, all_tasks: Sequence[Task]) 
     record = workload.record
     tasks = [task for task in all_tasks if task.desired.workload_uid == record.uid]
     active = [task for task in tasks if task.state not in TERMINAL_STATES]
-    last = {task.desired.slot: task for task in tasks if not task.desired.run}.values()
+    # After a rollback, the tasks of the current template can be older than the tasks of the failed release.
+    current_last = sorted(tasks, key=lambda task: task.desired.task_generation == record.task_generation)
+    last = {task.desired.slot: task for task in current_last if not task.desired.run}.values()
     exited = [task for task in last if task.state in TERMINAL_STATES and task.desired.desired == DESIRED_RUNNING]
     request = GetWorkloadRequest(namespace=record.namespace, name=record.name, with_exposure=True)
     return ServiceStatus(

@@ -29,9 +29,11 @@ def _find_problem(view: View, project: ComposeProjectRecord) -> ClusterProblem |
         return None
     is_restored = failed is not newest
     outcome = f"was rolled back to release {rollback.target_number}" if is_restored else "has not been rolled back"
-    fix = f"Run `cloudless compose logs -p {namespace}` to find the cause. Then deploy a corrected version"
+    fix = f"Run `cloudless compose logs -p {namespace} --since 24h` to find the cause. Then deploy a corrected version"
     if not is_restored and not rollback.is_partial and rollback.state is AutoRollbackState.SKIPPED:
         fix += f", or run `cloudless compose rollback -p {namespace}`"
+    if rollback.state is AutoRollbackState.WAITING:
+        fix += f". If no data is being migrated, run `cloudless compose rollback -p {namespace}` to stop waiting"
     affected = [rollback.failed_workload] if rollback.failed_workload in services else services
     return build_problem(
         "release-failed",

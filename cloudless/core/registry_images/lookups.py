@@ -19,7 +19,7 @@ from cloudless.core.registry_images.selection import (
 from cloudless.core.scheduling import PlacementRequest
 from cloudless.core.scheduling.pinned_placement import find_static_obstacle
 from cloudless.core.state.cluster_view import Node, View
-from cloudless.core.state.releases import find_project
+from cloudless.core.state.releases import find_project, find_rolled_back
 from cloudless.core.tasks.registry_digests import Digests, read_digests
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.names import parse_name
@@ -129,7 +129,7 @@ def _is_pull_due(view: View, workload: AnyWorkload, image: str, now_ms: int) -> 
 
 
 def _has_failed(view: View, workload: AnyWorkload, tag: PulledTag) -> bool:
-    """Return whether an automatic rollback has replaced the pulled digest."""
-    project = find_project(view, workload.namespace)
-    automatic = [release.number for release in project.releases if release.auto_rollback] if project else []
-    return tag.rollback_number in automatic and select_digests(view, workload).get(tag.image) != tag.digest
+    """Return whether the newest release is an automatic rollback that has replaced the pulled digest."""
+    failed = find_rolled_back(find_project(view, workload.namespace))
+    is_rejected = failed is not None and tag.rollback_number == failed.number + 1
+    return is_rejected and select_digests(view, workload).get(tag.image) != tag.digest

@@ -91,6 +91,8 @@ class ReleaseWait:
         rollback = self._release.auto_rollback
         is_decided = rollback.state not in _UNDECIDED or self._newest.number != self._number
         reason = "; ".join(filter(None, (self._release.reason, *rollback.notes)))
+        if rollback.state == pb.AUTO_ROLLBACK_STATE_WAITING:
+            reason += f"; if no data is being migrated, run `cloudless compose rollback {self._selection}`"
         return is_decided, None, reason or f"release {self._number} is being monitored"
 
     def _report_failure(self) -> str:

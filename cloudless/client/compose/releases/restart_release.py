@@ -59,7 +59,7 @@ def _pull_tags(client: Client, deployed: DeployedProject, services: Sequence[str
 
 
 def _wait_for_release(client: Client, deployed: DeployedProject, previous: int, timeout_s: float) -> None:
-    """Each service gets its own release. The newest release also monitors the unfinished services of the others."""
+    """`start` can create several releases. The newest release also monitors the unfinished services of the others."""
     releases = list_releases(client, deployed.namespace)
     if numbers := [release.number for release in releases if release.number > previous and not release.restored_number]:
         report(f"created release {numbers[0]}")

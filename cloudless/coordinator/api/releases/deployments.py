@@ -8,7 +8,7 @@ from typing import Any
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.state.release_transactions import add_history, fits
-from cloudless.core.compose.releases.history import plan_adoption, plan_deployment_release
+from cloudless.core.compose.releases.history import join_restarts, plan_adoption, plan_deployment_release
 from cloudless.core.compose.releases.services import list_services
 from cloudless.core.compose.releases.startup import Restart, add_pending_starts, add_restarts
 from cloudless.core.manifest import WorkloadManifest
@@ -63,6 +63,7 @@ def add_releases(
     updates: Sequence[SpecChange],
     *,
     is_up: bool,
+    is_restart: bool = False,
     applied: Collection[str] = (),
     removed_orphans: Collection[str] = (),
 ) -> tuple[Change, dict[str, Any]]:
@@ -88,6 +89,8 @@ def add_releases(
         )
         if update is None:
             continue
+        if is_restart:
+            update = join_restarts(view, update)
         extended, is_stored = add_history(access.event, view, change, update)
         if is_up or fits(extended):
             change = extended

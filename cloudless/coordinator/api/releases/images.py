@@ -53,7 +53,7 @@ class ImageHandlers:
             if message := item.error or item.warning:
                 is_error = item.error if pull == "always" else item.blocks_deployment
                 (response.errors if is_error else response.warnings).append(f"{names}: {message}")
-        for manifest in () if request.dry_run else manifests:
+        for manifest in () if request.dry_run or response.errors else manifests:
             response.warnings.extend(
                 f"{manifest.name}: {text}" for text in describe_rejected_pulls(self._access.view, manifest)
             )

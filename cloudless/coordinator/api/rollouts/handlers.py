@@ -129,7 +129,9 @@ class RolloutHandlers:
             if deployed and is_compose_service(record):
                 from cloudless.coordinator.api.releases.deployments import add_releases
 
-                change, _ = add_releases(self._access, view, change, [record.namespace], [deployed], is_up=False)
+                change, _ = add_releases(
+                    self._access, view, change, [record.namespace], [deployed], is_up=False, is_restart=True
+                )
             subject = f"workload/{record.namespace}/{record.name}"
             return WriteDecision(with_puts(change, self._access.event("RolloutUpdated", subject, message)), {})
 

@@ -37,6 +37,8 @@ from cloudless.core.state.releases import defaults_to_safe_releases, find_projec
 from cloudless.errors import Conflict
 
 RELEASES_MAX = 10
+RESTART_WINDOW_MS = 30_000
+"""The time within which the image updates of one user's restarts belong to the same release."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,6 +152,29 @@ def add_release(
         replace(project, name=name, releases=retained),
         (_build_release(namespace, number, services), *(adoption.added if adoption is not None else ())),
         tuple(release.number for release in project.releases if release.number not in numbers),
+    )
+
+
+def join_restarts(view: View, update: HistoryUpdate) -> HistoryUpdate:
+    """Extend the previous release if the same `compose restart` created it, which sends one request per service."""
+    stored, added = find_project(view, update.project.namespace), update.newest
+    if stored is None or not _is_same_restart(stored.releases[-1], added):
+        return update
+    *earlier, previous = stored.releases
+    joined = replace(previous, changes=(*previous.changes, *added.changes), auto_rollback=added.auto_rollback)
+    return HistoryUpdate(
+        replace(stored, releases=(*earlier, joined)), (replace(update.added[0], number=joined.number),)
+    )
+
+
+def _is_same_restart(previous: ReleaseSummary, added: ReleaseSummary) -> bool:
+    services = [change.service for change in added.changes]
+    return (
+        (previous.kind, previous.status, previous.created_by) == (added.kind, added.status, added.created_by)
+        and abs(added.created_at_ms - previous.created_at_ms) < RESTART_WINDOW_MS
+        and all(change.fields and change.service not in services for change in previous.changes)
+        and all("image" in field for change in previous.changes for field in change.fields)
+        and (added.auto_rollback is None or added.auto_rollback.target_number != previous.number)
     )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from cloudless.core import keys
-from cloudless.core.compose.releases.service_state import observe_services
+from cloudless.core.compose.releases.service_state import Failure, ServiceState, observe_services
 from cloudless.core.compose.releases.services import is_stopped, map_released
 from cloudless.core.membership.membership_queries import revision_of
 from cloudless.core.model import (
@@ -16,8 +16,11 @@ from cloudless.core.model import (
 )
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
+from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.names import IMAGE_VOLUME, parse_name
+
+REASON_LENGTH_MAX = 600
 
 
 def plan_status_update(view: View, project: ComposeProjectRecord, evaluated: ReleaseSummary) -> Change | None:
@@ -43,7 +46,7 @@ def evaluate_release(view: View, namespace: str, summary: ReleaseSummary, now_ms
     running = [state for state in states if not is_stopped(state.record)]
     for state in running:
         if failure := state.find_failure():
-            reason = summary.reason if _has_stored_cause(summary) else f"{state.service} {failure.summary}"
+            reason = summary.reason if _has_stored_cause(summary) else describe_failure(state, failure)
             return _with_status(view, namespace, summary, ReleaseStatus.FAILED, reason)
     # Stopping a broken service or scaling it to 0 must not make its release healthy.
     changed = {change.service for change in summary.changes}
@@ -54,6 +57,11 @@ def evaluate_release(view: View, namespace: str, summary: ReleaseSummary, now_ms
     if all(state.is_ready() for state in running):
         return _with_status(view, namespace, summary, ReleaseStatus.HEALTHY, "")
     return summary
+
+
+def describe_failure(state: ServiceState, failure: Failure) -> str:
+    detail = f": {failure.detail}" if failure.detail and state.record.spec.rollout.rollback_release else ""
+    return escape_controls(f"{state.service} {failure.summary}{detail}"[:REASON_LENGTH_MAX])
 
 
 def interrupt(summary: ReleaseSummary, reason: str) -> ReleaseSummary:

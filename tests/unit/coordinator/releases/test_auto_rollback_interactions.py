@@ -6,7 +6,9 @@ import pytest
 
 from cloudless.core import keys
 from cloudless.core.model import TaskState
+from cloudless.rpc.v1 import workload_pb2
 from tests.harness.virtual_time import virtually
+from tests.unit.coordinator.identity.serving import context
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.releases.shop import AFTER_MIGRATION, JOB, mount, run_shop
 from tests.unit.coordinator.releases.test_auto_rollback import UPLOADS, get_release, map_versions, report, service
@@ -130,3 +132,20 @@ async def test_a_release_that_waits_for_a_stopped_service_fails_at_the_deadline(
         await shop.up(service("web", 2, after=[{"workload": "api"}]), wait_s=700)
         assert get_state(shop) == "DONE"
         assert "it is scaled to 0" in get_release(shop, 2).reason
+
+
+@virtually
+async def test_the_restarts_of_one_command_are_released_and_rolled_back_together(tmp_path):
+    async with run_shop(tmp_path, "0.12") as shop:
+        await shop.up(service("web"), service("worker"))
+        await shop.push("v2")
+        for name in ("web", "worker"):
+            fields = {"action": workload_pb2.ROLLOUT_ACTION_RESTART, "keep_files": True, "images_resolved": True}
+            await shop.rollouts.UpdateRollout(
+                workload_pb2.UpdateRolloutRequest(namespace="shop", name=name, **fields), context()
+            )
+        assert [change.service for change in get_release(shop, 2).changes] == ["web", "worker"]
+        await CLOCK.sleep(3)
+        await report(shop, "worker", state=TaskState.BACKOFF, retries=2)
+        assert shop.list_statuses() == {1: "HEALTHY", 2: "FAILED", 3: "HEALTHY"}
+        assert shop.map_digests() == {"web": "v1", "worker": "v1"}

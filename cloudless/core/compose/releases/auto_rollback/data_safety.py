@@ -63,7 +63,7 @@ def explain_wait(state: ServiceState, now_ms: int) -> str:
     if not (starting and has_writable_volume(state)):
         return ""
     deadline_s = state.record.spec.rollout.progress_deadline_s
-    limit = f" for up to {format_duration(deadline_s)}" if deadline_s else ""
+    limit = f" until the progress deadline of {format_duration(deadline_s)}" if deadline_s else ""
     return f"the rollback waits{limit}, because {state.service} may be migrating the data in its volume"
 
 

@@ -19,7 +19,7 @@ from cloudless.core.compose.releases.auto_rollback.selection import select_excep
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
 from cloudless.core.compose.releases.service_state import Failure, ServiceState, observe_services
 from cloudless.core.compose.releases.services import as_started, map_released, stays_stopped
-from cloudless.core.compose.releases.status import evaluate_release
+from cloudless.core.compose.releases.status import describe_failure, evaluate_release
 from cloudless.core.model import AutoRollback, AutoRollbackState, ComposeProjectRecord, ReleaseStatus, ReleaseSummary
 from cloudless.core.plan import Precondition
 from cloudless.core.state.cluster_view import View
@@ -27,7 +27,6 @@ from cloudless.core.text.control_characters import escape_controls
 from cloudless.errors import UserError
 
 ACTOR = "cluster"
-REASON_LENGTH_MAX = 600
 _State = AutoRollbackState
 
 
@@ -104,12 +103,12 @@ def _find_intervention(states: Mapping[str, ServiceState], rollback: AutoRollbac
 
 
 def _mark_failed(summary: ReleaseSummary, state: ServiceState, failure: Failure) -> ReleaseSummary:
-    reason = ": ".join(filter(None, (f"{state.service} {failure.summary}", failure.detail)))
     rollback = replace(
         _get_rollback(summary), failed_workload=state.record.name, failed_generation=state.record.task_generation
     )
-    reason = escape_controls(reason[:REASON_LENGTH_MAX])
-    return replace(summary, status=ReleaseStatus.FAILED, reason=reason, auto_rollback=rollback)
+    return replace(
+        summary, status=ReleaseStatus.FAILED, reason=describe_failure(state, failure), auto_rollback=rollback
+    )
 
 
 def _plan_restoration(
