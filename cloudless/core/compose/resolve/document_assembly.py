@@ -6,6 +6,7 @@ directory. The file is then merged over the preceding files.
 
 from __future__ import annotations
 
+import re
 from posixpath import dirname
 
 from cloudless.core.compose.project import KeyPath, SourceLocation
@@ -67,10 +68,8 @@ class Assembler:
     def _read(self, raw: Node, file: str, scope: Scope, includers: tuple[str, ...]) -> Node:
         interpolated = interpolate(raw, scope.variables, self._findings)
         without_extensions = interpolated.without(*(key for key in interpolated.entries if key.startswith("x-")))
-        # The other keys of this section are ignored, because it can also be an anchor for the sections of services.
-        if "safeReleases" in (extension := interpolated["x-cloudless"]).entries:
-            others = extension.entries.keys() - {"safeReleases"}
-            without_extensions = without_extensions.put("x-cloudless", extension.without(*sorted(others)))
+        if (settings := _select_project_settings(interpolated["x-cloudless"])).entries:
+            without_extensions = without_extensions.put("x-cloudless", settings)
         document = self._create_context(scope.directory).read(FILE, without_extensions)
         if services := document["services"].entries:
             extender = ExtendsResolver(self._sources, scope, file, document["services"])
@@ -119,3 +118,11 @@ class Assembler:
 
     def _create_context(self, directory: str) -> ValidationContext:
         return ValidationContext(self._findings, directory, self._sources.machine.home)
+
+
+def _select_project_settings(section: Node) -> Node:
+    """Keep `safeReleases` and its misspellings, which the conversion rejects.
+
+    Other keys are ignored, because the top-level section can also be an anchor for the sections of services.
+    """
+    return section.without(*(key for key in section.entries if not re.search("safe|release", key, re.IGNORECASE)))

@@ -106,3 +106,8 @@ def test_up_follows_a_release_that_replaces_its_undecided_release(coordinator):
     coordinator.answer(rpc_catalog.LIST_RELEASES, ListReleasesResponse(releases=releases))
     result = run(coordinator, "compose", "up", "-d")
     assert (result.exit_code, "release 3 was rolled back" in result.stderr) == (10, True)
+
+
+def test_a_misspelled_setting_is_rejected(compose, folder):
+    (folder / "compose.yaml").write_text(FILE + "x-cloudless: {safeRelease: false}")
+    assert "did you mean safeReleases?" in compose("convert", code=2).stderr
