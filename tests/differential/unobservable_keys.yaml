@@ -76,3 +76,7 @@
     - build.secrets.target
     - build.shm_size
     - build.ssh
+
+- reason: Docker Compose has no equivalent. The site scorecard checks the effect.
+  keys:
+    - /x-cloudless.safeReleases

@@ -28,7 +28,7 @@ COMPOSE_FILE = """
     services:
       db:
         build: app
-        command: sleep 999
+        command: httpd -f -p 8000
         init: true
         stop_grace_period: 1s
         volumes: ["db:/named", "plain:/plain"]

@@ -333,8 +333,8 @@ MUTATIONS: tuple[Mutation, ...] = (
         (
             Patch(
                 "cloudless.core.orchestration.slot_reconciler:SlotReconciler._plan_rolling_update",
-                "rollout.available_least(replicas)",
-                "0",
+                "replaceable, rollout.available_least(replicas)",
+                "replaceable, 0",
             ),
         ),
         by=("FloorKept",),

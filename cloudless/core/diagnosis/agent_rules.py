@@ -3,7 +3,7 @@
 An agent must not be newer than any coordinator. An older agent never ignores a field that a manifest sets explicitly,
 because it is not assigned tasks that use such a field (`core.tasks.newer_fields`). However, every new workload has the
 defaults of the current feature level, and an older agent runs the workload without the defaults that it does not
-support.
+support. The readiness settings of safe releases count as defaults.
 """
 
 from __future__ import annotations
@@ -16,7 +16,10 @@ from cloudless.core.diagnosis.finding_catalog import create_finding
 from cloudless.core.versions import has_reached, level_of, parse_version
 
 EVIDENCE_MAX = 8
-DEFAULTS_BY_LEVEL: Mapping[str, tuple[str, ...]] = {"0.2": ("securityContext.runAsNonRoot", "killMode", "init")}
+DEFAULTS_BY_LEVEL: Mapping[str, tuple[str, ...]] = {
+    "0.2": ("securityContext.runAsNonRoot", "killMode", "init"),
+    "0.12": ("readinessProbe.startPeriod", "readinessProbe.preferImage", "readinessProbe.requiredPorts"),
+}
 """The defaults that older agents do not support, keyed by the feature level that introduced them."""
 
 

@@ -222,8 +222,8 @@ _STATE = (
     FindingTemplate("defaults-left-out", _W,
         "{count} agent(s) are too old to apply the current default values of these manifest fields: {paths}",
         "upgrade these agents",
-        "On these nodes, new process tasks run as the agent's user by default, and that user is often root. Tasks "
-        "that set `runAsUser` are not affected."),
+        "Agents before 0.12 do not check the routed ports of a new release completely. With agents before 0.2, new "
+        "process tasks without `runAsUser` run as the agent's user, which is often root."),
     FindingTemplate("agents-ahead", _W, "{count} agent(s) run a newer version than a coordinator",
         "upgrade the coordinators in the order that `cloudless cluster upgrade --check` prints, or downgrade the "
         "agents",

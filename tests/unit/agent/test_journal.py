@@ -40,7 +40,7 @@ def build_local(task_id: str = "t1") -> LocalTask:
         desired=desired, state=TaskState.BACKOFF, attempt=4, retries=2, sequence=99, listed=False, ports={"http": 4711},
         backoff_until_s=12.5, pid=7, exit_code=3, signal=9, message="crashed", started_at_ms=11, finished_at_ms=12,
         ready=False, ready_since_ms=13, probe_failures=2, unhealthy="not live", unready="not ready",
-        held_up=True, fence_expired=True, repeated=1,
+        held_up=True, fence_expired=True, repeated=1, readiness_failure="no listener",
     )  # fmt: skip
 
 

@@ -141,13 +141,26 @@ def value_of(hint: Any) -> Any:
     return {bool: True, int: 7, float: 7.5, str: "x", bytes: b"x"}[hint]
 
 
-FIELDS = {path: dataclasses.replace(spec, **ALONG.get(path, {})) for path, spec in samples(WorkloadSpec)}
+UNDECLARED = {
+    # The coordinator sets these fields from level 0.12, and sends older agents the digest as part of the image name.
+    "registry_digest",
+    "pre_deploy.registry_digest",
+    # The parser accepts these fields only in a readiness probe.
+    *(f"liveness_probe.{name}" for name in ("start_period_s", "prefers_image", "required_ports")),
+}
+ATTRIBUTES = {"startPeriod": "start_period_s", "preferImage": "prefers_image"}
+FIELDS = {
+    path: dataclasses.replace(spec, **ALONG.get(path, {}))
+    for path, spec in samples(WorkloadSpec)
+    if path not in UNDECLARED
+}
 OF_TASKS = {field.name for field in dataclasses.fields(TaskSpec)}
 
 
 def left_out_by(release: str) -> set[str]:
     """Return the paths, of a `TaskSpec`, of the defaults that such an agent leaves out."""
-    return {".".join(map(to_snake, path.split("."))) for path in find_unsupported_defaults(release, "9.9")}
+    paths = (path.split(".") for path in find_unsupported_defaults(release, "9.9"))
+    return {".".join(ATTRIBUTES.get(name, to_snake(name)) for name in path) for path in paths}
 
 
 @pytest.mark.parametrize("release", ABILITIES)

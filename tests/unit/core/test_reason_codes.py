@@ -17,6 +17,13 @@ RELEASED_MESSAGES = {
     ReasonCode.NAMESPACE_FORBIDDEN: ("cannot access namespace", "user ann is restricted and cannot access namespace a"),
     ReasonCode.INCREMENT_FAILED: ("the incremental transfer failed", "the incremental transfer failed: no parent"),
     ReasonCode.SOURCE_UNREACHABLE: ("no direct connection to node", "no direct connection to node h1 at 10.0.0.1:8090"),
+    ReasonCode.AWAITING_WORKLOAD: ("are waiting until workload", "new tasks are waiting until workload db is ready"),
+    ReasonCode.DIGEST_MISSING: (
+        "the registry does not have the digest",
+        "the registry does not have the digest of app:1",
+    ),
+    ReasonCode.IMAGE_NOT_UPDATED: ("the image is not updated", "the image is not updated: the lookup timed out"),
+    ReasonCode.STOPS_FIRST: ("the old task stops first because", "the old task stops first because it uses a GPU"),
 }
 
 

@@ -68,7 +68,7 @@ class Assembler:
     def _read(self, raw: Node, file: str, scope: Scope, includers: tuple[str, ...]) -> Node:
         interpolated = interpolate(raw, scope.variables, self._findings)
         without_extensions = interpolated.without(*(key for key in interpolated.entries if key.startswith("x-")))
-        if (settings := _select_project_settings(interpolated["x-cloudless"])).entries:
+        if (settings := _select_project_settings(interpolated["x-cloudless"])).value:
             without_extensions = without_extensions.put("x-cloudless", settings)
         document = self._create_context(scope.directory).read(FILE, without_extensions)
         if services := document["services"].entries:
@@ -125,4 +125,6 @@ def _select_project_settings(section: Node) -> Node:
 
     Other keys are ignored, because the top-level section can also be an anchor for the sections of services.
     """
+    if not isinstance(section.value, dict):
+        return section if isinstance(section.value, str) and "safeReleases" in section.value else Node({})
     return section.without(*(key for key in section.entries if not re.search("safe|release", key, re.IGNORECASE)))

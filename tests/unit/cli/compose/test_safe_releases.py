@@ -111,3 +111,5 @@ def test_up_follows_a_release_that_replaces_its_undecided_release(coordinator):
 def test_a_misspelled_setting_is_rejected(compose, folder):
     (folder / "compose.yaml").write_text(FILE + "x-cloudless: {safeRelease: false}")
     assert "did you mean safeReleases?" in compose("convert", code=2).stderr
+    (folder / "compose.yaml").write_text(FILE + "x-cloudless:\n  safeReleases:true")
+    assert "must be a mapping" in compose("convert", code=2).stderr
