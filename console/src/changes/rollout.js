@@ -6,7 +6,7 @@ import { to } from "../router.js";
 import { badge, button, buttonRow, linkButton } from "../ui/components.js";
 import { live, redraw } from "../ui/live.js";
 import { openLazily } from "./lazy_dialog.js";
-import { formatMessage } from "./plan.js";
+import { formatMessage, noticeList } from "./plan.js";
 import { RolloutTracker } from "./rollout_tracker.js";
 
 const POLL_MS = 1000;
@@ -39,9 +39,14 @@ export function liveRollout(context, { workloads, namespace, release = 0, revers
   function render([releaseFailure, ...statuses]) {
     const states = releaseFailure ? ["failed"] : statuses.map((status) => status.state);
     showState(["failed", "pending"].find((state) => states.includes(state)) ?? "succeeded");
-    redraw(controls, (releaseFailure || statuses.some(isBlocked)) && releaseRollbackButton(context, change));
+    const { state, targetNumber, notes = [] } = releaseFailure?.autoRollback ?? {};
+    const isRolledBack = state === "AUTO_ROLLBACK_STATE_DONE";
+    const offersRollback = !isRolledBack && (releaseFailure || statuses.some(isBlocked));
+    redraw(controls, offersRollback && releaseRollbackButton(context, change));
     return [
-      releaseFailure && h("p", {}, `The service ${releaseFailure}.`),
+      releaseFailure && h("p", {}, `The service ${releaseFailure.reason}.`),
+      isRolledBack && h("p", {}, `The cluster has rolled back to release ${targetNumber}.`),
+      noticeList(notes, "warning"),
       statuses.map((status) => statusCard(context, change, status)),
     ];
   }
@@ -54,7 +59,7 @@ async function findReleaseFailure({ namespace, release }, signal) {
   if (!release) return null;
   const { releases } = await get(`/v1/releases/${encodeURIComponent(namespace)}`, {}, { signal });
   const summary = releases.find(({ number }) => Number(number) === release);
-  return summary?.status === "RELEASE_STATUS_FAILED" ? summary.reason : null;
+  return summary?.status === "RELEASE_STATUS_FAILED" ? summary : null;
 }
 
 function isBlocked({ state, response }) {

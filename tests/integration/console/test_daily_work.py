@@ -47,6 +47,8 @@ def apply_plan(page, verb, outcome="succeeded"):
     assert audit(page, f"dialog plan {verb}") == []
     click(page.locator("[data-step=plan]"), verb)
     page.wait_for_selector(f"[data-outcome={outcome}]")
+    if outcome == "failed":
+        wait_for_text(page, "The cluster has rolled back to release 2")
     assert audit(page, f"dialog rollout {outcome}") == []
     page.keyboard.press("Escape")
 
@@ -97,11 +99,9 @@ def set_mode(page, mode, outcome):
     apply_plan(page, "Apply", outcome)
 
 
-def roll_back_from_the_home_page(page):
+def find_the_rollback_on_the_home_page(page):
     follow(page, "Projects")
-    page.locator(".problems").get_by_role("button", name="Roll back").press("Enter")
-    apply_plan(page, "Roll back")
-    page.locator("[data-project=shop]").get_by_text("Healthy").wait_for()
+    page.locator(".problems").get_by_text("failed and was rolled back to release 2").wait_for()
     follow(page, "shop")
 
 
@@ -126,7 +126,7 @@ def test_deploy_edit_roll_back_debug_and_restore(published, tmp_path):
     set_mode(page, "second", "succeeded")
     wait_for_file(published, "/mode", "second")
     set_mode(page, "broken", "failed")
-    roll_back_from_the_home_page(page)
+    find_the_rollback_on_the_home_page(page)
     wait_for_file(published, "/mode", "second")
 
     follow(page, "Logs")

@@ -46,7 +46,7 @@ def lose_next_response(page, pattern):
 
 def test_a_compose_service_is_edited_and_a_failed_release_is_rolled_back(team, tmp_path):
     file = tmp_path / "compose.yaml"
-    file.write_text(json.dumps({"name": "shop", "services": {"web": SERVICE}}))
+    file.write_text(json.dumps({"name": "shop", "services": {"web": SERVICE}, "x-cloudless": {"safeReleases": False}}))
     team.run(f"compose -f {file} up -d")
     page = team.open("workloads/shop/web")
 
