@@ -101,7 +101,7 @@ def test_compose_starts_no_second_server(shell, docker_daemon):  # noqa: F811
 
     output = run(shell, "compose", "up", "-d", "--scale", "db=2", code=ROLLOUT_FAILED)
     assert_refused(output, "db changed")
-    assert ("--scale SERVICE=1" in output, "compose logs" in output) == (True, False)
+    assert ("is running again" in output, "compose logs" in output) == (True, False)
     run(shell, "compose", "up", "-d")
 
     with shell.start("compose", "run", "db", "postgres") as process:
