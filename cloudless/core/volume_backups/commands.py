@@ -32,6 +32,8 @@ def _require_authorized(view: View, policy: BackupPolicy, workload: WorkloadReco
 
     The leader repeats this check before every use, because the workload may have gained privileges.
     """
+    if not (policy.dump_command or policy.restore_command or policy.check_command):
+        return  # a preset runs no command that the user has chosen
     if policy.privileged or is_privileged(view, policy.namespace):
         return
     tasks = (view.tasks[task_id] for task_id in view.tasks_of(workload.namespace, workload.name))

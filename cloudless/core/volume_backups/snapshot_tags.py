@@ -2,6 +2,9 @@
 
 restic also saves a snapshot if it could not read some files. The tags record what the snapshot should contain, so an
 incomplete snapshot can be recognized without the cluster state. The tags are stored in targets: never rename one.
+
+The size of a streamed dump or a live copy is unknown when its tags are written. Such a snapshot has no `files` and
+`bytes` tags, so releases before 0.12 ignore it instead of deleting it as incomplete.
 """
 
 from __future__ import annotations
@@ -11,6 +14,8 @@ from dataclasses import dataclass
 from cloudless.errors import BackupVerificationFailed
 
 DUMP_METHOD = "dump"
+DUMP_FILE = "dump"
+_STREAMED = "streamed"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,10 +39,14 @@ class SnapshotTags:
     run_id: str
     method: str
     captured_at_ms: int
-    file_count: int
-    size_bytes: int
+    file_count: int = 0
+    size_bytes: int = 0
     disk_bytes: int = 0
     """The space that a restore needs. Holes and hard links make it smaller than `size_bytes`."""
+    streamed: bool = False
+    """The counts come from restic instead of the tags. A streamed dump is stored as `/dump` instead of `/volume/dump`,
+    because restic 0.18.0 cannot store a stream in a directory.
+    """
 
 
 def format_tags(tags: SnapshotTags) -> tuple[str, ...]:
@@ -46,8 +55,7 @@ def format_tags(tags: SnapshotTags) -> tuple[str, ...]:
         f"run={tags.run_id}",
         f"method={tags.method}",
         f"captured={tags.captured_at_ms}",
-        f"files={tags.file_count}",
-        f"bytes={tags.size_bytes}",
+        *((_STREAMED,) if tags.streamed else (f"files={tags.file_count}", f"bytes={tags.size_bytes}")),
         f"disk={tags.disk_bytes}",
     )
 
@@ -55,6 +63,8 @@ def format_tags(tags: SnapshotTags) -> tuple[str, ...]:
 def parse_tags(snapshot: Snapshot) -> SnapshotTags | None:
     """Return the description of a volume backup, or None if cloudless did not create the snapshot."""
     values = dict(tag.split("=", 1) for tag in snapshot.tags if "=" in tag)
+    if streamed := _STREAMED in snapshot.tags:
+        values |= {"files": str(snapshot.file_count), "bytes": str(snapshot.size_bytes)}
     try:
         return SnapshotTags(
             volume_name=values["volume"],
@@ -64,6 +74,7 @@ def parse_tags(snapshot: Snapshot) -> SnapshotTags | None:
             file_count=int(values["files"]),
             size_bytes=int(values["bytes"]),
             disk_bytes=int(values.get("disk", values["bytes"])),
+            streamed=streamed,
         )
     except (KeyError, ValueError):
         return None
@@ -72,7 +83,9 @@ def parse_tags(snapshot: Snapshot) -> SnapshotTags | None:
 def is_complete(snapshot: Snapshot) -> bool:
     """Return whether a snapshot is a volume backup that contains all captured files."""
     tags = parse_tags(snapshot)
-    return tags is not None and (tags.file_count, tags.size_bytes) == (snapshot.file_count, snapshot.size_bytes)
+    if tags is None or (tags.streamed and "repaired" in snapshot.tags):  # `restic repair snapshots` removed lost data
+        return False
+    return (tags.file_count, tags.size_bytes) == (snapshot.file_count, snapshot.size_bytes)
 
 
 def require_complete(snapshot: Snapshot) -> SnapshotTags:
