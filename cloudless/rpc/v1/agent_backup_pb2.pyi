@@ -141,6 +141,7 @@ class BackUpVolumesRequest(_message.Message):
     DUMP_COMMAND_FIELD_NUMBER: _builtins.int
     DUMP_TIMEOUT_S_FIELD_NUMBER: _builtins.int
     DUMP_WORKLOAD_FIELD_NUMBER: _builtins.int
+    METHOD_FIELD_NUMBER: _builtins.int
     run_id: _builtins.str
     freeze_timeout_s: _builtins.float
     """0 selects the default."""
@@ -148,6 +149,8 @@ class BackUpVolumesRequest(_message.Message):
     """0 selects the default."""
     dump_workload: _builtins.str
     """The workload whose task runs the dump command, if several workloads mount the volume."""
+    method: _builtins.str
+    """The policy's method. If empty, the agent selects the method. Since 0.12."""
     @_builtins.property
     def volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackUpVolumesRequest.Source]: ...
     @_builtins.property
@@ -163,10 +166,11 @@ class BackUpVolumesRequest(_message.Message):
         dump_command: _abc.Iterable[_builtins.str] | None = ...,
         dump_timeout_s: _builtins.float = ...,
         dump_workload: _builtins.str = ...,
+        method: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dump_command", b"dump_command", "dump_timeout_s", b"dump_timeout_s", "dump_workload", b"dump_workload", "freeze_timeout_s", b"freeze_timeout_s", "run_id", b"run_id", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dump_command", b"dump_command", "dump_timeout_s", b"dump_timeout_s", "dump_workload", b"dump_workload", "freeze_timeout_s", b"freeze_timeout_s", "method", b"method", "run_id", b"run_id", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -401,6 +401,7 @@ class EnableVolumeBackupsRequest(_message.Message):
     RESTORE_COMMAND_FIELD_NUMBER: _builtins.int
     CHECK_COMMAND_FIELD_NUMBER: _builtins.int
     WORKLOAD_FIELD_NUMBER: _builtins.int
+    METHOD_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """If empty, all namespaces are selected. Required together with `volume`."""
     volume: _builtins.str
@@ -425,6 +426,8 @@ class EnableVolumeBackupsRequest(_message.Message):
     """Default: 10. Maximum: 300."""
     workload: _builtins.str
     """The workload that runs the commands. Required if several workloads write to the volume."""
+    method: _builtins.str
+    """One of "auto", "snapshot", "live", "postgresql" and "mysql". Since 0.12."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
@@ -458,10 +461,11 @@ class EnableVolumeBackupsRequest(_message.Message):
         restore_command: Global___BackupCommand | None = ...,
         check_command: Global___BackupCommand | None = ...,
         workload: _builtins.str | None = ...,
+        method: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_schedule", b"_schedule", "_target", b"_target", "_time_zone", b"_time_zone", "_verify_interval_s", b"_verify_interval_s", "_workload", b"_workload", "check_command", b"check_command", "dump_command", b"dump_command", "freeze_timeout_s", b"freeze_timeout_s", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "options", b"options", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "verify_interval_s", b"verify_interval_s", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_method", b"_method", "_schedule", b"_schedule", "_target", b"_target", "_time_zone", b"_time_zone", "_verify_interval_s", b"_verify_interval_s", "_workload", b"_workload", "check_command", b"check_command", "dump_command", b"dump_command", "freeze_timeout_s", b"freeze_timeout_s", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "method", b"method", "options", b"options", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "verify_interval_s", b"verify_interval_s", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_schedule", b"_schedule", "_target", b"_target", "_time_zone", b"_time_zone", "_verify_interval_s", b"_verify_interval_s", "_workload", b"_workload", "check_command", b"check_command", "dump_command", b"dump_command", "freeze_timeout_s", b"freeze_timeout_s", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "namespace", b"namespace", "options", b"options", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "verify_interval_s", b"verify_interval_s", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_method", b"_method", "_schedule", b"_schedule", "_target", b"_target", "_time_zone", b"_time_zone", "_verify_interval_s", b"_verify_interval_s", "_workload", b"_workload", "check_command", b"check_command", "dump_command", b"dump_command", "freeze_timeout_s", b"freeze_timeout_s", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "method", b"method", "namespace", b"namespace", "options", b"options", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "verify_interval_s", b"verify_interval_s", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__freeze_timeout_s: _TypeAlias = _typing.Literal["freeze_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__freeze_timeout_s: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s"]  # noqa: Y015
@@ -473,6 +477,8 @@ class EnableVolumeBackupsRequest(_message.Message):
     _WhichOneofArgType__keep_monthly: _TypeAlias = _typing.Literal["_keep_monthly", b"_keep_monthly"]  # noqa: Y015
     _WhichOneofReturnType__keep_weekly: _TypeAlias = _typing.Literal["keep_weekly"]  # noqa: Y015
     _WhichOneofArgType__keep_weekly: _TypeAlias = _typing.Literal["_keep_weekly", b"_keep_weekly"]  # noqa: Y015
+    _WhichOneofReturnType__method: _TypeAlias = _typing.Literal["method"]  # noqa: Y015
+    _WhichOneofArgType__method: _TypeAlias = _typing.Literal["_method", b"_method"]  # noqa: Y015
     _WhichOneofReturnType__schedule: _TypeAlias = _typing.Literal["schedule"]  # noqa: Y015
     _WhichOneofArgType__schedule: _TypeAlias = _typing.Literal["_schedule", b"_schedule"]  # noqa: Y015
     _WhichOneofReturnType__target: _TypeAlias = _typing.Literal["target"]  # noqa: Y015
@@ -493,6 +499,8 @@ class EnableVolumeBackupsRequest(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_monthly) -> _WhichOneofReturnType__keep_monthly | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_weekly) -> _WhichOneofReturnType__keep_weekly | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__method) -> _WhichOneofReturnType__method | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__schedule) -> _WhichOneofReturnType__schedule | None: ...
     @_typing.overload

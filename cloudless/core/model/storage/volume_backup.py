@@ -44,6 +44,7 @@ class BackupPolicy(Evolving):
     An empty `volume` selects all volumes of the namespace, and an empty `namespace` selects all namespaces. An empty
     `target` selects the oldest target, or another node if there is no target. A `verify_interval_s` of 0 verifies every
     backup. `privileged` is set if the author of the commands may run commands in privileged tasks.
+    If `method` is empty, the agent selects the method from the file system of the volume.
     """
 
     namespace: str = ""
@@ -64,6 +65,7 @@ class BackupPolicy(Evolving):
     workload: str = ""
     privileged: bool = False
     updated_at_ms: int = 0
+    method: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
