@@ -116,6 +116,7 @@ LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("volume-backups", "SetBackupTarget"): "volume_backups.targets.TargetHandlers",
     ("volume-backups", "ListBackupTargets"): "volume_backups.targets.TargetHandlers",
     ("volume-backups", "DeleteBackupTarget"): "volume_backups.targets.TargetHandlers",
+    ("volume-backups", "DeleteDamagedStates"): "volume_backups.targets.TargetHandlers",
     ("volume-backups", "RevealRecoveryKey"): "volume_backups.recovery_key.RecoveryKeyHandlers",
     ("volume-backups", "ConfirmRecoveryKey"): "volume_backups.recovery_key.RecoveryKeyHandlers",
     ("volume-backups", "EnableVolumeBackups"): "volume_backups.policies.PolicyHandlers",

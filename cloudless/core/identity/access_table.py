@@ -182,6 +182,7 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.VolumeBackupService/SetBackupTarget": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.VolumeBackupService/ListBackupTargets": Rule(people=Role.VIEWER, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.VolumeBackupService/DeleteBackupTarget": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
+    "cloudless.rpc.v1.VolumeBackupService/DeleteDamagedStates": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.VolumeBackupService/RevealRecoveryKey": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.VolumeBackupService/ConfirmRecoveryKey": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.VolumeBackupService/EnableVolumeBackups": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),

@@ -120,6 +120,7 @@ from cloudless.core.model.storage.volume_backup import (
     BackupRepository,
     BackupTargetRecord,
     RecoveryKeyRecord,
+    VolumeProfile,
     VolumeSnapshot,
 )
 from cloudless.core.model.taint import Taint, TaintEffect, Toleration, TolerationOperator
@@ -354,6 +355,7 @@ __all__ = [
     "VolumeFailover",
     "VolumeFence",
     "VolumeMove",
+    "VolumeProfile",
     "VolumeProtection",
     "VolumeRecord",
     "VolumeRestore",

@@ -264,6 +264,10 @@ class _RestorePhaseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RestoreP
     RESTORE_PHASE_COMPLETED: _RestorePhase.ValueType  # 3
     RESTORE_PHASE_FAILED: _RestorePhase.ValueType  # 4
     """The restore failed or was canceled, and the volume is unchanged."""
+    RESTORE_PHASE_UNDOING: _RestorePhase.ValueType  # 1080
+    """The volume's tasks are being stopped to undo the completed restore. Since 0.12."""
+    RESTORE_PHASE_UNDONE: _RestorePhase.ValueType  # 1081
+    """The volume uses its previous data again, and the restored data is a copy. Since 0.12."""
 
 class RestorePhase(_RestorePhase, metaclass=_RestorePhaseEnumTypeWrapper): ...
 
@@ -275,6 +279,10 @@ RESTORE_PHASE_SWITCHING: RestorePhase.ValueType  # 2
 RESTORE_PHASE_COMPLETED: RestorePhase.ValueType  # 3
 RESTORE_PHASE_FAILED: RestorePhase.ValueType  # 4
 """The restore failed or was canceled, and the volume is unchanged."""
+RESTORE_PHASE_UNDOING: RestorePhase.ValueType  # 1080
+"""The volume's tasks are being stopped to undo the completed restore. Since 0.12."""
+RESTORE_PHASE_UNDONE: RestorePhase.ValueType  # 1081
+"""The volume uses its previous data again, and the restored data is a copy. Since 0.12."""
 Global___RestorePhase: _TypeAlias = RestorePhase  # noqa: Y015
 
 class _ImagePullPolicy:
@@ -2253,6 +2261,8 @@ class BackupTargetRecord(_message.Message):
     HAS_PRUNING_CREDENTIALS_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
     UPDATED_AT_MS_FIELD_NUMBER: _builtins.int
+    CHECK_PARTS_FIELD_NUMBER: _builtins.int
+    VERIFY_INTERVAL_S_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     url: _builtins.str
     s3_endpoint: _builtins.str
@@ -2263,6 +2273,8 @@ class BackupTargetRecord(_message.Message):
     has_pruning_credentials: _builtins.bool
     created_at_ms: _builtins.int
     updated_at_ms: _builtins.int
+    check_parts: _builtins.int
+    verify_interval_s: _builtins.float
     @_builtins.property
     def secret(self) -> Global___SecretVersion: ...
     def __init__(
@@ -2279,10 +2291,12 @@ class BackupTargetRecord(_message.Message):
         has_pruning_credentials: _builtins.bool = ...,
         created_at_ms: _builtins.int = ...,
         updated_at_ms: _builtins.int = ...,
+        check_parts: _builtins.int = ...,
+        verify_interval_s: _builtins.float = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only", b"append_only", "ca_pem", b"ca_pem", "created_at_ms", b"created_at_ms", "has_pruning_credentials", b"has_pruning_credentials", "name", b"name", "s3_endpoint", b"s3_endpoint", "s3_region", b"s3_region", "secret", b"secret", "ssh_known_hosts", b"ssh_known_hosts", "updated_at_ms", b"updated_at_ms", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only", b"append_only", "ca_pem", b"ca_pem", "check_parts", b"check_parts", "created_at_ms", b"created_at_ms", "has_pruning_credentials", b"has_pruning_credentials", "name", b"name", "s3_endpoint", b"s3_endpoint", "s3_region", b"s3_region", "secret", b"secret", "ssh_known_hosts", b"ssh_known_hosts", "updated_at_ms", b"updated_at_ms", "url", b"url", "verify_interval_s", b"verify_interval_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2310,6 +2324,8 @@ class BackupPolicy(_message.Message):
     WORKLOAD_FIELD_NUMBER: _builtins.int
     PRIVILEGED_FIELD_NUMBER: _builtins.int
     UPDATED_AT_MS_FIELD_NUMBER: _builtins.int
+    INHERITS_FIELD_NUMBER: _builtins.int
+    USES_TARGET_VERIFY_INTERVAL_FIELD_NUMBER: _builtins.int
     METHOD_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     volume: _builtins.str
@@ -2326,6 +2342,10 @@ class BackupPolicy(_message.Message):
     workload: _builtins.str
     privileged: _builtins.bool
     updated_at_ms: _builtins.int
+    inherits: _builtins.bool
+    """Set if only the method is specific to the volume. The other settings follow the policy for all volumes. Since 0.12."""
+    uses_target_verify_interval: _builtins.bool
+    """Set if the target's verification interval applies instead of `verify_interval_s`. Since 0.12."""
     method: _builtins.str
     @_builtins.property
     def dump_command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
@@ -2354,11 +2374,13 @@ class BackupPolicy(_message.Message):
         workload: _builtins.str = ...,
         privileged: _builtins.bool = ...,
         updated_at_ms: _builtins.int = ...,
+        inherits: _builtins.bool = ...,
+        uses_target_verify_interval: _builtins.bool = ...,
         method: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_schedule", b"_schedule", "freeze_timeout_s", b"freeze_timeout_s", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "schedule", b"schedule"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_schedule", b"_schedule", "check_command", b"check_command", "dump_command", b"dump_command", "enabled", b"enabled", "freeze_timeout_s", b"freeze_timeout_s", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "method", b"method", "namespace", b"namespace", "privileged", b"privileged", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "updated_at_ms", b"updated_at_ms", "verify_interval_s", b"verify_interval_s", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_weekly", b"_keep_weekly", "_schedule", b"_schedule", "check_command", b"check_command", "dump_command", b"dump_command", "enabled", b"enabled", "freeze_timeout_s", b"freeze_timeout_s", "inherits", b"inherits", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_weekly", b"keep_weekly", "method", b"method", "namespace", b"namespace", "privileged", b"privileged", "restore_command", b"restore_command", "schedule", b"schedule", "target", b"target", "time_zone", b"time_zone", "updated_at_ms", b"updated_at_ms", "uses_target_verify_interval", b"uses_target_verify_interval", "verify_interval_s", b"verify_interval_s", "volume", b"volume", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__freeze_timeout_s: _TypeAlias = _typing.Literal["freeze_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__freeze_timeout_s: _TypeAlias = _typing.Literal["_freeze_timeout_s", b"_freeze_timeout_s"]  # noqa: Y015
@@ -2386,6 +2408,57 @@ class BackupPolicy(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__schedule) -> _WhichOneofReturnType__schedule | None: ...
 
 Global___BackupPolicy: _TypeAlias = BackupPolicy  # noqa: Y015
+
+@_typing.final
+class VolumeProfile(_message.Message):
+    """The measurements that determine which backup methods work for a volume. Since 0.12."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    METHOD_FIELD_NUMBER: _builtins.int
+    DISK_BYTES_FIELD_NUMBER: _builtins.int
+    FILE_COUNT_FIELD_NUMBER: _builtins.int
+    PARTIAL_FIELD_NUMBER: _builtins.int
+    STAGING_BYTES_FIELD_NUMBER: _builtins.int
+    POOL_BYTES_FIELD_NUMBER: _builtins.int
+    DATABASE_FIELD_NUMBER: _builtins.int
+    DATABASE_BYTES_FIELD_NUMBER: _builtins.int
+    HAS_OTHER_DATA_FIELD_NUMBER: _builtins.int
+    method: _builtins.str
+    """The method that the file system supports: "snapshot", "reflink" or "freeze"."""
+    disk_bytes: _builtins.int
+    file_count: _builtins.int
+    partial: _builtins.bool
+    """Set if the measurement timed out. The sizes are then lower bounds."""
+    staging_bytes: _builtins.int
+    """The space that is available for a temporary copy."""
+    pool_bytes: _builtins.int
+    """The space that is available for moving volumes into the pool."""
+    database: _builtins.str
+    """The kind of database in the volume, such as "PostgreSQL"."""
+    database_bytes: _builtins.int
+    has_other_data: _builtins.bool
+    """Set if the volume has files that are not part of that database."""
+    def __init__(
+        self,
+        *,
+        method: _builtins.str = ...,
+        disk_bytes: _builtins.int = ...,
+        file_count: _builtins.int = ...,
+        partial: _builtins.bool = ...,
+        staging_bytes: _builtins.int = ...,
+        pool_bytes: _builtins.int = ...,
+        database: _builtins.str = ...,
+        database_bytes: _builtins.int = ...,
+        has_other_data: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["database", b"database", "database_bytes", b"database_bytes", "disk_bytes", b"disk_bytes", "file_count", b"file_count", "has_other_data", b"has_other_data", "method", b"method", "partial", b"partial", "pool_bytes", b"pool_bytes", "staging_bytes", b"staging_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeProfile: _TypeAlias = VolumeProfile  # noqa: Y015
 
 @_typing.final
 class VolumeSnapshot(_message.Message):
@@ -2509,6 +2582,10 @@ class BackupRepository(_message.Message):
     DELETING_FIELD_NUMBER: _builtins.int
     CHECKED_AT_MS_FIELD_NUMBER: _builtins.int
     LOCKED_UNTIL_MS_FIELD_NUMBER: _builtins.int
+    PROFILE_FIELD_NUMBER: _builtins.int
+    FREEZE_TIMEOUTS_FIELD_NUMBER: _builtins.int
+    FREEZE_SETTINGS_HASH_FIELD_NUMBER: _builtins.int
+    CHECK_COUNT_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     id: _builtins.str
     target: _builtins.str
@@ -2523,6 +2600,11 @@ class BackupRepository(_message.Message):
     checked_at_ms: _builtins.int
     locked_until_ms: _builtins.int
     """The time by which the last lock that blocked an operation expires, if its host has failed."""
+    freeze_timeouts: _builtins.int
+    """The number of freeze timeouts since the last successful backup. Since 0.12."""
+    freeze_settings_hash: _builtins.str
+    """A hash of the settings with which these timeouts occurred. Since 0.12."""
+    check_count: _builtins.int
     @_builtins.property
     def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeSnapshot]: ...
     @_builtins.property
@@ -2531,6 +2613,10 @@ class BackupRepository(_message.Message):
     def verification(self) -> Global___BackupOperation: ...
     @_builtins.property
     def pruning(self) -> Global___BackupOperation: ...
+    @_builtins.property
+    def profile(self) -> Global___VolumeProfile:
+        """The volume as measured after the last backup attempt. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -2551,10 +2637,14 @@ class BackupRepository(_message.Message):
         deleting: _builtins.bool = ...,
         checked_at_ms: _builtins.int = ...,
         locked_until_ms: _builtins.int = ...,
+        profile: Global___VolumeProfile | None = ...,
+        freeze_timeouts: _builtins.int = ...,
+        freeze_settings_hash: _builtins.str = ...,
+        check_count: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "pruning", b"pruning", "verification", b"verification"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "profile", b"profile", "pruning", b"pruning", "verification", b"verification"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "checked_at_ms", b"checked_at_ms", "created_at_ms", b"created_at_ms", "damage", b"damage", "damaged_at_ms", b"damaged_at_ms", "deleting", b"deleting", "id", b"id", "locked_until_ms", b"locked_until_ms", "namespace", b"namespace", "needs_repair", b"needs_repair", "pruning", b"pruning", "snapshots", b"snapshots", "storage_agent_id", b"storage_agent_id", "target", b"target", "verification", b"verification", "volume", b"volume", "volume_id", b"volume_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "check_count", b"check_count", "checked_at_ms", b"checked_at_ms", "created_at_ms", b"created_at_ms", "damage", b"damage", "damaged_at_ms", b"damaged_at_ms", "deleting", b"deleting", "freeze_settings_hash", b"freeze_settings_hash", "freeze_timeouts", b"freeze_timeouts", "id", b"id", "locked_until_ms", b"locked_until_ms", "namespace", b"namespace", "needs_repair", b"needs_repair", "profile", b"profile", "pruning", b"pruning", "snapshots", b"snapshots", "storage_agent_id", b"storage_agent_id", "target", b"target", "verification", b"verification", "volume", b"volume", "volume_id", b"volume_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5233,6 +5323,10 @@ class StateBackupStatus(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     MAINTENANCE_DUE_MS_FIELD_NUMBER: _builtins.int
     MAINTENANCE_ERROR_FIELD_NUMBER: _builtins.int
+    CHECK_COUNT_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_FAILURES_FIELD_NUMBER: _builtins.int
+    DAMAGED_IDS_FIELD_NUMBER: _builtins.int
+    DELETING_IDS_FIELD_NUMBER: _builtins.int
     target: _builtins.str
     url: _builtins.str
     attempted_at_ms: _builtins.int
@@ -5240,6 +5334,12 @@ class StateBackupStatus(_message.Message):
     error: _builtins.str
     maintenance_due_ms: _builtins.int
     maintenance_error: _builtins.str
+    check_count: _builtins.int
+    maintenance_failures: _builtins.int
+    @_builtins.property
+    def damaged_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def deleting_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -5250,10 +5350,14 @@ class StateBackupStatus(_message.Message):
         error: _builtins.str = ...,
         maintenance_due_ms: _builtins.int = ...,
         maintenance_error: _builtins.str = ...,
+        check_count: _builtins.int = ...,
+        maintenance_failures: _builtins.int = ...,
+        damaged_ids: _abc.Iterable[_builtins.str] | None = ...,
+        deleting_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempted_at_ms", b"attempted_at_ms", "error", b"error", "failures", b"failures", "maintenance_due_ms", b"maintenance_due_ms", "maintenance_error", b"maintenance_error", "target", b"target", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempted_at_ms", b"attempted_at_ms", "check_count", b"check_count", "damaged_ids", b"damaged_ids", "deleting_ids", b"deleting_ids", "error", b"error", "failures", b"failures", "maintenance_due_ms", b"maintenance_due_ms", "maintenance_error", b"maintenance_error", "maintenance_failures", b"maintenance_failures", "target", b"target", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -63,6 +63,7 @@ class SetBackupTargetRequest(_message.Message):
     CREDENTIALS_FIELD_NUMBER: _builtins.int
     PRUNING_CREDENTIALS_FIELD_NUMBER: _builtins.int
     APPEND_ONLY_FIELD_NUMBER: _builtins.int
+    CHECK_PARTS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     url: _builtins.str
     """s3://BUCKET/PREFIX, sftp://USER@HOST:PORT/PATH, or the absolute path of a directory that all hosts mount."""
@@ -77,6 +78,8 @@ class SetBackupTargetRequest(_message.Message):
     """The certificates to trust for HTTPS. Default: the certificate authorities of each host."""
     append_only: _builtins.bool
     """Declares that `credentials` cannot delete data. Without `pruning_credentials`, no backup is ever removed."""
+    check_parts: _builtins.int
+    """Each weekly check reads one of this many parts of a repository. 0 keeps the current value or selects the default."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
@@ -98,10 +101,11 @@ class SetBackupTargetRequest(_message.Message):
         credentials: Global___BackupTargetCredentials | None = ...,
         pruning_credentials: Global___BackupTargetCredentials | None = ...,
         append_only: _builtins.bool = ...,
+        check_parts: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["credentials", b"credentials", "options", b"options", "pruning_credentials", b"pruning_credentials"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only", b"append_only", "ca_pem", b"ca_pem", "credentials", b"credentials", "name", b"name", "options", b"options", "pruning_credentials", b"pruning_credentials", "s3_endpoint", b"s3_endpoint", "s3_region", b"s3_region", "ssh_known_hosts", b"ssh_known_hosts", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only", b"append_only", "ca_pem", b"ca_pem", "check_parts", b"check_parts", "credentials", b"credentials", "name", b"name", "options", b"options", "pruning_credentials", b"pruning_credentials", "s3_endpoint", b"s3_endpoint", "s3_region", b"s3_region", "ssh_known_hosts", b"ssh_known_hosts", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -149,6 +153,9 @@ class BackupTargetInfo(_message.Message):
     IS_DEFAULT_FIELD_NUMBER: _builtins.int
     REPOSITORY_COUNT_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    CHECK_PARTS_FIELD_NUMBER: _builtins.int
+    VERIFY_INTERVAL_S_FIELD_NUMBER: _builtins.int
+    DELETING_COUNT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     url: _builtins.str
     s3_endpoint: _builtins.str
@@ -159,6 +166,12 @@ class BackupTargetInfo(_message.Message):
     """Whether policies without a target use this target."""
     repository_count: _builtins.int
     created_at_ms: _builtins.int
+    check_parts: _builtins.int
+    """Each weekly check reads one of this many parts of a repository. 0 is equivalent to 1."""
+    verify_interval_s: _builtins.float
+    """The default time between verifications. 0 verifies every backup."""
+    deleting_count: _builtins.int
+    """The number of damaged cluster states and images whose deletion is pending."""
     def __init__(
         self,
         *,
@@ -170,10 +183,13 @@ class BackupTargetInfo(_message.Message):
         is_default: _builtins.bool = ...,
         repository_count: _builtins.int = ...,
         created_at_ms: _builtins.int = ...,
+        check_parts: _builtins.int = ...,
+        verify_interval_s: _builtins.float = ...,
+        deleting_count: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only", b"append_only", "created_at_ms", b"created_at_ms", "is_default", b"is_default", "name", b"name", "prunes", b"prunes", "repository_count", b"repository_count", "s3_endpoint", b"s3_endpoint", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only", b"append_only", "check_parts", b"check_parts", "created_at_ms", b"created_at_ms", "deleting_count", b"deleting_count", "is_default", b"is_default", "name", b"name", "prunes", b"prunes", "repository_count", b"repository_count", "s3_endpoint", b"s3_endpoint", "url", b"url", "verify_interval_s", b"verify_interval_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -421,7 +437,7 @@ class EnableVolumeBackupsRequest(_message.Message):
     keep_monthly: _builtins.int
     """Default: 6."""
     verify_interval_s: _builtins.float
-    """The minimum time between two verifications. Default: 0, which verifies every backup."""
+    """The minimum time between two verifications. 0 verifies every backup. Default: the setting of the target."""
     freeze_timeout_s: _builtins.float
     """Default: 10. Maximum: 300."""
     workload: _builtins.str
@@ -549,22 +565,55 @@ class CoveredVolume(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     TARGET_FIELD_NUMBER: _builtins.int
+    METHOD_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    MONTHLY_DOWNLOAD_BYTES_FIELD_NUMBER: _builtins.int
+    VERIFY_INTERVAL_S_FIELD_NUMBER: _builtins.int
+    NEEDS_TEST_RESTORE_FIELD_NUMBER: _builtins.int
+    REPOSITORY_ID_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     target: _builtins.str
     """The name of a target, or node:NAME for storage on a node."""
+    method: _builtins.str
+    """One of "snapshot", "reflink", "freeze", "live", "postgresql", "mysql" and "dump", or "auto" if the node has not
+    reported its file system. Only EnableVolumeBackups sets this and the following fields. Since 0.12.
+    """
+    size_bytes: _builtins.int
+    """Absent if the size is unknown."""
+    monthly_download_bytes: _builtins.int
+    """An estimate of the data that verifications and checks read from the target in 30 days, ignoring compression."""
+    verify_interval_s: _builtins.float
+    """The interval that applies. 0 verifies every backup."""
+    needs_test_restore: _builtins.bool
+    """Set if the request has selected a preset. The next backup and its verification test the preset."""
+    repository_id: _builtins.str
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What the method does, costs and omits."""
+
     def __init__(
         self,
         *,
         namespace: _builtins.str = ...,
         name: _builtins.str = ...,
         target: _builtins.str = ...,
+        method: _builtins.str = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
+        size_bytes: _builtins.int | None = ...,
+        monthly_download_bytes: _builtins.int = ...,
+        verify_interval_s: _builtins.float = ...,
+        needs_test_restore: _builtins.bool = ...,
+        repository_id: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_size_bytes", b"_size_bytes", "size_bytes", b"size_bytes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_size_bytes", b"_size_bytes", "method", b"method", "monthly_download_bytes", b"monthly_download_bytes", "name", b"name", "namespace", b"namespace", "needs_test_restore", b"needs_test_restore", "notes", b"notes", "repository_id", b"repository_id", "size_bytes", b"size_bytes", "target", b"target", "verify_interval_s", b"verify_interval_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__size_bytes: _TypeAlias = _typing.Literal["size_bytes"]  # noqa: Y015
+    _WhichOneofArgType__size_bytes: _TypeAlias = _typing.Literal["_size_bytes", b"_size_bytes"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__size_bytes) -> _WhichOneofReturnType__size_bytes | None: ...
 
 Global___CoveredVolume: _TypeAlias = CoveredVolume  # noqa: Y015
 
@@ -836,6 +885,7 @@ class DeleteVolumeBackupsRequest(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     ALL_FIELD_NUMBER: _builtins.int
     TARGET_FIELD_NUMBER: _builtins.int
+    DAMAGED_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     volume: _builtins.str
     id: _builtins.str
@@ -844,6 +894,8 @@ class DeleteVolumeBackupsRequest(_message.Message):
     """Delete all backups of this volume name, including those of deleted and replaced volumes."""
     target: _builtins.str
     """Restricts the deletion to one target."""
+    damaged: _builtins.bool
+    """Delete the damaged backups. Replaces `id` and `all`."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     def __init__(
@@ -855,10 +907,11 @@ class DeleteVolumeBackupsRequest(_message.Message):
         id: _builtins.str = ...,
         all: _builtins.bool = ...,
         target: _builtins.str = ...,
+        damaged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "id", b"id", "namespace", b"namespace", "options", b"options", "target", b"target", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "damaged", b"damaged", "id", b"id", "namespace", b"namespace", "options", b"options", "target", b"target", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -886,3 +939,49 @@ class DeleteVolumeBackupsResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___DeleteVolumeBackupsResponse: _TypeAlias = DeleteVolumeBackupsResponse  # noqa: Y015
+
+@_typing.final
+class DeleteDamagedStatesRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    target: _builtins.str
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        target: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["options", b"options", "target", b"target"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeleteDamagedStatesRequest: _TypeAlias = DeleteDamagedStatesRequest  # noqa: Y015
+
+@_typing.final
+class DeleteDamagedStatesResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_COUNT_FIELD_NUMBER: _builtins.int
+    snapshot_count: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        snapshot_count: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "snapshot_count", b"snapshot_count"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeleteDamagedStatesResponse: _TypeAlias = DeleteDamagedStatesResponse  # noqa: Y015

@@ -49,6 +49,11 @@ class VolumeBackupServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteBackupTargetRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteBackupTargetResponse.FromString,
                 _registered_method=True)
+        self.DeleteDamagedStates = channel.unary_unary(
+                '/cloudless.rpc.v1.VolumeBackupService/DeleteDamagedStates',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteDamagedStatesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteDamagedStatesResponse.FromString,
+                _registered_method=True)
         self.RevealRecoveryKey = channel.unary_unary(
                 '/cloudless.rpc.v1.VolumeBackupService/RevealRecoveryKey',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.RevealRecoveryKeyRequest.SerializeToString,
@@ -105,6 +110,13 @@ class VolumeBackupServiceServicer:
 
     def DeleteBackupTarget(self, request, context):
         """Remove a target from the cluster. The data in the target is not deleted.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DeleteDamagedStates(self, request, context):
+        """Permanently delete the damaged cluster states and images in a target. The leader checks them again first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -175,6 +187,11 @@ def add_VolumeBackupServiceServicer_to_server(servicer, server):
                     servicer.DeleteBackupTarget,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteBackupTargetRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteBackupTargetResponse.SerializeToString,
+            ),
+            'DeleteDamagedStates': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeleteDamagedStates,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteDamagedStatesRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteDamagedStatesResponse.SerializeToString,
             ),
             'RevealRecoveryKey': grpc.unary_unary_rpc_method_handler(
                     servicer.RevealRecoveryKey,
@@ -293,6 +310,33 @@ class VolumeBackupService:
             '/cloudless.rpc.v1.VolumeBackupService/DeleteBackupTarget',
             cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteBackupTargetRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteBackupTargetResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeleteDamagedStates(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.VolumeBackupService/DeleteDamagedStates',
+            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteDamagedStatesRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.DeleteDamagedStatesResponse.FromString,
             options,
             channel_credentials,
             insecure,

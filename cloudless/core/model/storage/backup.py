@@ -60,6 +60,7 @@ class StateBackupStatus(Evolving):
     """The results of storing the cluster state and the artifacts in one backup target. The leader writes the record.
 
     `failures` counts consecutive failed attempts. Maintenance checks the stored data and applies the retention policy.
+    `damaged_ids` are the snapshots of states and artifacts that have lost data. A user has deleted the `deleting_ids`.
     """
 
     target: str
@@ -69,3 +70,7 @@ class StateBackupStatus(Evolving):
     error: str = ""
     maintenance_due_ms: int = 0
     maintenance_error: str = ""
+    maintenance_failures: int = 0
+    check_count: int = 0
+    damaged_ids: tuple[str, ...] = ()
+    deleting_ids: tuple[str, ...] = ()

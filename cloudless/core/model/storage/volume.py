@@ -99,12 +99,16 @@ class RestorePhase(Enum):
     SWITCHING    the new directory is complete, and the volume's tasks are being stopped
     COMPLETED    the volume uses the restored data
     FAILED       the restore failed or was canceled, and the volume is unchanged
+    UNDOING      the volume's tasks are being stopped to undo the completed restore
+    UNDONE       the volume uses its previous data again, and the restored data is a copy
     """
 
     DOWNLOADING = "downloading"
     SWITCHING = "switching"
     COMPLETED = "completed"
     FAILED = "failed"
+    UNDOING = "undoing"
+    UNDONE = "undone"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -22,6 +22,8 @@ class BackupTargetRecord(Evolving):
 
     If the target is `append_only`, the credentials of agents cannot delete data. Backups are then removed only if the
     target `has_pruning_credentials`.
+
+    Each periodic check reads one of `check_parts` parts of a repository. `verify_interval_s` is a default for policies.
     """
 
     name: str
@@ -33,6 +35,8 @@ class BackupTargetRecord(Evolving):
     ca_pem: str = ""
     append_only: bool = False
     has_pruning_credentials: bool = False
+    check_parts: int = 0
+    verify_interval_s: float = 0.0
     created_at_ms: int = 0
     updated_at_ms: int = 0
 
@@ -44,6 +48,7 @@ class BackupPolicy(Evolving):
     An empty `volume` selects all volumes of the namespace, and an empty `namespace` selects all namespaces. An empty
     `target` selects the oldest target, or another node if there is no target. A `verify_interval_s` of 0 verifies every
     backup. `privileged` is set if the author of the commands may run commands in privileged tasks.
+    A policy that `inherits` stores only a method, and takes its other settings from the policy for all volumes.
     If `method` is empty, the agent selects the method from the file system of the volume.
     """
 
@@ -64,8 +69,25 @@ class BackupPolicy(Evolving):
     check_command: tuple[str, ...] = ()
     workload: str = ""
     privileged: bool = False
+    inherits: bool = False
+    uses_target_verify_interval: bool = False
     updated_at_ms: int = 0
     method: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VolumeProfile(Evolving):
+    """The measurements that determine which backup methods work for a volume. `objects.proto` describes the fields."""
+
+    method: str = ""
+    disk_bytes: int = 0
+    file_count: int = 0
+    partial: bool = False
+    staging_bytes: int = 0
+    pool_bytes: int = 0
+    database: str = ""
+    database_bytes: int = 0
+    has_other_data: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -121,9 +143,9 @@ class BackupRepository(Evolving):
     If the volume named `volume` has another ID, it was deleted or replaced. `storage_agent_id` identifies the disk of a
     repository that is stored on a node.
 
-    `damage` describes lost or corrupted data, until a later backup has been verified. `needs_repair` is set until the
-    corrupted files have been removed. The record of a repository that is `deleting` is removed after its backups.
-    `checked_at_ms` is the last time that all data in the repository was read. `locked_until_ms` is the time by which
+    `damage` describes lost or corrupted data, until a later backup has been verified. `needs_repair` requests a check
+    of all data, and a repair. The record of a repository that is `deleting` is removed after its backups.
+    `checked_at_ms` is the time of the last of `check_count` conclusive checks. `locked_until_ms` is the time by which
     the last lock that blocked an operation expires, if its host has failed.
     """
 
@@ -143,4 +165,8 @@ class BackupRepository(Evolving):
     needs_repair: bool = False
     deleting: bool = False
     checked_at_ms: int = 0
+    check_count: int = 0
     locked_until_ms: int = 0
+    profile: VolumeProfile | None = None
+    freeze_timeouts: int = 0
+    freeze_settings_hash: str = ""
