@@ -9,21 +9,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Protocol
 
 from loguru import logger
 
-from cloudless.coordinator.controllers.controller import wait_for_event
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
-from cloudless.coordinator.state.transaction_commit import commit_changes
+from cloudless.coordinator.state.job_runner import Job, JobRunner, compute_backoff_s, describe_failure
 from cloudless.core.keys import Kind
 from cloudless.core.plan import Change
 from cloudless.core.state import Applied
 from cloudless.core.volumes.moves import (
     PROGRESS_STEP,
-    MovePlan,
     Transfer,
     abort_move,
     find_active_moves,
@@ -39,7 +38,6 @@ ATTEMPTS_MAX = 5
 RETRY_DELAY_S = 2.0
 """Delay after the first failed copy. The delay doubles after each further failure."""
 POLL_PERIOD_S = 2.0
-POLL_INTERVAL_MIN_S = 0.1
 
 
 class Copier(Protocol):
@@ -50,15 +48,11 @@ class Copier(Protocol):
 
 @dataclass(slots=True)
 class _CopyJob:
-    """The state of one running volume copy.
-
-    `error` is set when the move has failed permanently.
-    """
+    """The state of one volume copy. Its `task` ends only when the move has failed permanently."""
 
     transfer: Transfer
-    task: asyncio.Task[None] | None = None
+    task: Job = field(init=False)
     copied_bytes: int = 0
-    error: str = ""
 
 
 class VolumeMover:
@@ -70,46 +64,30 @@ class VolumeMover:
         self._clock = clock
         self._copies: dict[str, _CopyJob] = {}
         self._pending_moves = 0
+        self._semaphore = asyncio.Semaphore(CONCURRENT_COPIES_MAX)
 
     async def run(self, term: int, committer: Committer) -> None:
-        wake, semaphore = asyncio.Event(), asyncio.Semaphore(CONCURRENT_COPIES_MAX)
+        self._copies.clear()
+        jobs = JobRunner(self._replica, committer, self._clock)
+        await jobs.run(partial(self._reconcile, jobs), self._is_relevant)
 
-        def on_applied(applied: Applied) -> None:
-            if self._pending_moves or any(transition.kind is Kind.VOLUME for transition in applied.transitions):
-                wake.set()
+    def _is_relevant(self, applied: Applied) -> bool:
+        return self._pending_moves > 0 or Kind.VOLUME in applied.kinds
 
-        stop_listening = self._replica.listen(on_applied)
-        try:
-            while True:
-                plan = plan_moves(self._replica.machine)
-                self._pending_moves = plan.active_count
-                self._reconcile_copies(plan, semaphore, wake)
-                changes = plan.changes or tuple(self._build_status_changes())
-                if changes:
-                    for change in changes:
-                        logger.log("DEBUG" if change.routine else "INFO", "{}", change.reason)
-                    await commit_changes(committer, self._replica, changes)
-                await self._clock.sleep(POLL_INTERVAL_MIN_S)
-                await wait_for_event(wake, POLL_PERIOD_S)
-                wake.clear()
-        finally:
-            stop_listening()
-            await self._cancel_copies(list(self._copies))
-
-    def _reconcile_copies(self, plan: MovePlan, semaphore: asyncio.Semaphore, wake: asyncio.Event) -> None:
-        """Start the planned volume transfers, and cancel transfers that are no longer needed."""
+    async def _reconcile(self, jobs: JobRunner) -> float:
+        plan = plan_moves(self._replica.machine)
+        self._pending_moves = plan.active_count
         planned = {transfer.move.id: transfer for transfer in plan.transfers}
         for copy_id in sorted(self._copies.keys() - planned.keys()):
-            job = self._copies.pop(copy_id)
-            if job.task is not None:
-                job.task.cancel()
+            self._copies.pop(copy_id).task.cancel()
         for copy_id in sorted(planned.keys() - self._copies.keys()):
             job = self._copies[copy_id] = _CopyJob(planned[copy_id])
-            job.task = asyncio.create_task(self._copy(job, semaphore, wake), name=f"volume-copy-{copy_id}")
+            job.task = jobs.start(f"moving volume {job.transfer.name}", self._copy(job))
+        await jobs.commit(*(plan.changes or self._build_status_changes()))
+        return POLL_PERIOD_S
 
-    async def _copy(self, job: _CopyJob, semaphore: asyncio.Semaphore, wake: asyncio.Event) -> None:
-        """Copy a volume to its target node, retrying with backoff on failure. Copying stops when this coroutine is
-        canceled or a permanent error occurs.
+    async def _copy(self, job: _CopyJob) -> None:
+        """Copy a volume to its target node, with retries.
 
         After a successful copy, the target node reports the new directory, and the controller cancels this task. If
         that report does not arrive, the copy is requested again.
@@ -119,18 +97,17 @@ class VolumeMover:
         def on_copied(copied_bytes: int) -> None:
             job.copied_bytes = copied_bytes
 
-        while not job.error:
+        while True:
             try:
-                async with semaphore:
+                async with self._semaphore:
                     await self._copier.copy(transfer, on_copied)
                 attempts = 0
             except CloudlessError as error:
                 attempts += 1
-                logger.warning("cannot copy volume {} to node {}: {}", transfer.name, transfer.move.node_id, error)
                 if not error.retryable or attempts >= ATTEMPTS_MAX:
-                    job.error = str(error)
-            wake.set()
-            await self._clock.sleep(RETRY_DELAY_S * 2 ** max(0, attempts - 1))
+                    raise
+                logger.warning("cannot copy volume {} to node {}: {}", transfer.name, transfer.move.node_id, error)
+            await self._clock.sleep(compute_backoff_s(attempts, RETRY_DELAY_S))
 
     def _build_status_changes(self) -> list[Change]:
         """Build the writes that record the progress or failure of each volume transfer."""
@@ -142,27 +119,9 @@ class VolumeMover:
             move = find_move(volume.record) if volume is not None else None
             if volume is None or move is None or move.id != transfer.move.id:
                 continue
-            job.error = job.error or _describe_crash(job.task)
-            if job.error:
-                return [abort_move(machine, requests[move.order], job.error)]
+            if failure := describe_failure(job.task):
+                return [abort_move(machine, requests[move.order], failure)]
             copied = min(job.copied_bytes, move.size_bytes)
             if copied - move.copied_bytes > PROGRESS_STEP * move.size_bytes:
                 changes.append(record_progress(volume, copied))
         return changes
-
-    async def _cancel_copies(self, copy_ids: list[str]) -> None:
-        tasks = [task for copy_id in copy_ids if (task := self._copies.pop(copy_id).task) is not None]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-
-
-def _describe_crash(task: asyncio.Task[None] | None) -> str:
-    """Return an error message if the background task of a volume transfer has crashed, or an empty string otherwise.
-
-    A copy task normally runs until it is canceled. Without this check, a bug could leave a move pending forever.
-    """
-    if task is None or not task.done() or task.cancelled() or (error := task.exception()) is None:
-        return ""
-    logger.opt(exception=error).error("copying a volume failed")
-    return f"internal error: {error!r}"

@@ -9,14 +9,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Protocol
 
 from loguru import logger
 
-from cloudless.coordinator.controllers.controller import wait_for_event
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
-from cloudless.coordinator.state.transaction_commit import commit_changes
+from cloudless.coordinator.state.job_runner import Job, JobRunner, compute_backoff_s, describe_failure
 from cloudless.core.keys import Kind
 from cloudless.core.model import VolumeRecord, VolumeRestore
 from cloudless.core.orchestration.restores import steps
@@ -24,7 +24,7 @@ from cloudless.core.plan import Change
 from cloudless.core.state import Applied
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.volume_lookup import StoredVolume
-from cloudless.errors import CloudlessError, TargetUnreachable
+from cloudless.errors import BackupError, CloudlessError, TargetUnreachable
 from cloudless.ports import Clock
 
 CONCURRENT_DOWNLOADS_MAX = 4
@@ -34,7 +34,6 @@ RETRY_DELAY_S = 4.0
 PROGRESS_PERIOD_S = 2.0
 PROGRESS_STEP = 0.01
 """The fraction of a backup that must be restored between two progress updates."""
-POLL_INTERVAL_MIN_S = 0.1
 MESSAGE_LENGTH_MAX = 3_000
 
 
@@ -50,9 +49,9 @@ class Downloader(Protocol):
 
 @dataclass(slots=True)
 class _Download:
-    """The state of one download. Its `task` ends only when the download has failed, and returns the reason."""
+    """The state of one download. Its `task` ends only when the download has failed."""
 
-    task: asyncio.Task[str] = field(init=False)
+    task: Job = field(init=False)
     restored_bytes: int = 0
     message: str = ""
     next_report_at_s: float = 0.0
@@ -70,47 +69,39 @@ class VolumeRestorer:
         self._clock = clock
         self._downloads: dict[str, _Download] = {}
         self._semaphore = asyncio.Semaphore(CONCURRENT_DOWNLOADS_MAX)
+        self._is_active = False
 
     async def run(self, term: int, committer: Committer) -> None:
-        wake, is_active = asyncio.Event(), False
+        self._downloads.clear()
+        jobs = JobRunner(self._replica, committer, self._clock)
+        await jobs.run(partial(self._reconcile, jobs), self._is_relevant)
 
-        def on_applied(applied: Applied) -> None:
-            if is_active or any(transition.kind is Kind.VOLUME for transition in applied.transitions):
-                wake.set()
+    def _is_relevant(self, applied: Applied) -> bool:
+        return self._is_active or Kind.VOLUME in applied.kinds
 
-        stop_listening = self._replica.listen(on_applied)
-        try:
-            while True:
-                wake.clear()
-                if (is_active := bool(steps.find_active_restores(self._replica.machine))) or self._downloads:
-                    await self._reconcile(committer)
-                await self._clock.sleep(POLL_INTERVAL_MIN_S)
-                await (wait_for_event(wake, PROGRESS_PERIOD_S) if is_active else wake.wait())
-        finally:
-            stop_listening()
-            await self._cancel_downloads(list(self._downloads))
-
-    async def _reconcile(self, committer: Committer) -> None:
+    async def _reconcile(self, jobs: JobRunner) -> float | None:
         view = self._replica.machine
+        self._is_active = bool(steps.find_active_restores(view))
+        if not self._is_active and not self._downloads:
+            return None
         free_bytes = await self._downloader.measure_free_space() if steps.has_assignment_due(view) else {}
         plan = steps.plan_restores(view, free_bytes)
         planned = {steps.get_restore(volume).id: volume for volume in plan.downloads}
         for directory_id in sorted(planned.keys() - self._downloads.keys()):
             download = self._downloads[directory_id] = _Download()
-            attempts = self._download(planned[directory_id], download)
-            download.task = asyncio.create_task(attempts, name=f"volume-restore-{directory_id}")
-        changes = [*plan.changes, *self._build_status_changes(plan.downloads)]
-        for change in changes:
-            logger.log("DEBUG" if change.routine else "INFO", "{}", change.reason)
-        await commit_changes(committer, self._replica, changes)
-        await self._cancel_downloads(sorted(self._downloads.keys() - planned.keys()))
+            volume = planned[directory_id]
+            download.task = jobs.start(f"restoring volume {volume.record.name}", self._download(volume, download))
+        await jobs.commit(*plan.changes, *self._build_status_changes(plan.downloads))
+        for directory_id in sorted(self._downloads.keys() - planned.keys()):
+            self._downloads.pop(directory_id).task.cancel()
+        return PROGRESS_PERIOD_S
 
-    async def _download(self, volume: StoredVolume, download: _Download) -> str:
+    async def _download(self, volume: StoredVolume, download: _Download) -> None:
         """Download a backup, with retries. The controller cancels this task when the node reports the new directory."""
         restore, failure = steps.get_restore(volume), ""
         for attempt in range(ATTEMPTS_MAX):
             if attempt:
-                await self._clock.sleep(RETRY_DELAY_S * 2 ** (attempt - 1))
+                await self._clock.sleep(compute_backoff_s(attempt, RETRY_DELAY_S))
             try:
                 async with self._semaphore:
                     await self._downloader.download(volume.record, restore, download.update)
@@ -118,16 +109,13 @@ class VolumeRestorer:
                 await self._clock.sleep(RETRY_DELAY_S)
                 failure = f"node {restore.node_id} did not report the restored data"
             except CloudlessError as error:
+                if not error.retryable and not isinstance(error, TargetUnreachable):
+                    raise
                 logger.warning("cannot restore volume {}: {}", volume.record.name, error)
                 failure = str(error)
-                if not error.retryable and not isinstance(error, TargetUnreachable):
-                    break
                 cancel = f"`cloudless backup restore {qualified(volume.record.namespace, volume.record.name)} --cancel`"
                 download.update(0, f"retrying after an error (to stop, run {cancel}): {error.message}")
-            except Exception as error:  # A bug must not leave the restore pending forever.
-                logger.exception("restoring a volume failed")
-                return f"internal error: {type(error).__name__}; see the log of the leader"
-        return failure[:MESSAGE_LENGTH_MAX]
+        raise BackupError(failure)
 
     def _build_status_changes(self, volumes: Sequence[StoredVolume]) -> list[Change]:
         """Build the writes that record the progress of the downloads, or the failure of one restore."""
@@ -135,9 +123,8 @@ class VolumeRestorer:
         for volume in volumes:
             restore = steps.get_restore(volume)
             download = self._downloads[restore.id]
-            if download.task.done():
+            if failure := describe_failure(download.task)[:MESSAGE_LENGTH_MAX]:
                 group = steps.find_active_restores(view)[volume.record.namespace, restore.order]
-                failure = "the download was interrupted" if download.task.cancelled() else download.task.result()
                 prefix = f"volume {volume.record.name}: " if len(group) > 1 else ""
                 return [steps.abort_restore(view, group, prefix + failure)]
             restored_bytes = min(download.restored_bytes, restore.source.size_bytes)
@@ -146,9 +133,3 @@ class VolumeRestorer:
                 download.next_report_at_s = now_s + PROGRESS_PERIOD_S
                 changes.append(steps.record_progress(volume, restored_bytes, download.message))
         return changes
-
-    async def _cancel_downloads(self, directory_ids: list[str]) -> None:
-        tasks = [self._downloads.pop(directory_id).task for directory_id in directory_ids]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
