@@ -25,13 +25,18 @@ def find_container_cgroup(pid: int, container_id: str) -> Path | None:
         lines = Path(f"/proc/{pid}/cgroup").read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:
         return None
+    return select_container_cgroup(lines, container_id, CGROUP_ROOT)
+
+
+def select_container_cgroup(lines: list[str], container_id: str, root: Path) -> Path | None:
+    """Select a cgroup from the lines of /proc/PID/cgroup, which also lists hierarchies that are not mounted."""
     paths = {line.split(":", 2)[1]: line.split(":", 2)[2] for line in lines}
-    controller = "freezer" if "freezer" in paths else ""
-    cgroup = CGROUP_ROOT / controller
-    for name in paths.get(controller, "").split("/"):
-        cgroup /= name
-        if container_id in name:  # the process may be in a nested cgroup
-            return cgroup if cgroup.is_dir() else None
+    for controller, mount in (("freezer", "freezer"), ("", ""), ("", "unified")):
+        cgroup = root / mount
+        for name in paths.get(controller, "").split("/"):
+            cgroup /= name
+            if container_id in name and cgroup.is_dir():  # the process may be in a nested cgroup
+                return cgroup
     return None
 
 
