@@ -142,6 +142,7 @@ class BackUpVolumesRequest(_message.Message):
     DUMP_TIMEOUT_S_FIELD_NUMBER: _builtins.int
     DUMP_WORKLOAD_FIELD_NUMBER: _builtins.int
     METHOD_FIELD_NUMBER: _builtins.int
+    STREAM_DUMP_FIELD_NUMBER: _builtins.int
     run_id: _builtins.str
     freeze_timeout_s: _builtins.float
     """0 selects the default."""
@@ -151,6 +152,10 @@ class BackUpVolumesRequest(_message.Message):
     """The workload whose task runs the dump command, if several workloads mount the volume."""
     method: _builtins.str
     """The policy's method. If empty, the agent selects the method. Since 0.12."""
+    stream_dump: _builtins.bool
+    """Upload the output of `dump_command` without staging it. Releases before 0.12 cannot read such a snapshot. Presets
+    are always streamed.
+    """
     @_builtins.property
     def volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackUpVolumesRequest.Source]: ...
     @_builtins.property
@@ -167,10 +172,11 @@ class BackUpVolumesRequest(_message.Message):
         dump_timeout_s: _builtins.float = ...,
         dump_workload: _builtins.str = ...,
         method: _builtins.str = ...,
+        stream_dump: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dump_command", b"dump_command", "dump_timeout_s", b"dump_timeout_s", "dump_workload", b"dump_workload", "freeze_timeout_s", b"freeze_timeout_s", "method", b"method", "run_id", b"run_id", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dump_command", b"dump_command", "dump_timeout_s", b"dump_timeout_s", "dump_workload", b"dump_workload", "freeze_timeout_s", b"freeze_timeout_s", "method", b"method", "run_id", b"run_id", "stream_dump", b"stream_dump", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -352,6 +358,9 @@ class VerifySnapshotRequest(_message.Message):
 
     SOURCE_FIELD_NUMBER: _builtins.int
     CHECK_COMMAND_FIELD_NUMBER: _builtins.int
+    READ_ONLY_FIELD_NUMBER: _builtins.int
+    read_only: _builtins.bool
+    """Read all data without storing it, and run no command. Since 0.12."""
     @_builtins.property
     def source(self) -> Global___SnapshotSource: ...
     @_builtins.property
@@ -363,10 +372,11 @@ class VerifySnapshotRequest(_message.Message):
         *,
         source: Global___SnapshotSource | None = ...,
         check_command: _abc.Iterable[_builtins.str] | None = ...,
+        read_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["check_command", b"check_command", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check_command", b"check_command", "read_only", b"read_only", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2478,6 +2478,7 @@ class VolumeSnapshot(_message.Message):
     DAMAGE_FIELD_NUMBER: _builtins.int
     DELETING_FIELD_NUMBER: _builtins.int
     ADOPTED_FIELD_NUMBER: _builtins.int
+    VERIFIED_BY_READING_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     captured_at_ms: _builtins.int
     run_id: _builtins.str
@@ -2492,6 +2493,8 @@ class VolumeSnapshot(_message.Message):
     damage: _builtins.str
     deleting: _builtins.bool
     adopted: _builtins.bool
+    verified_by_reading: _builtins.bool
+    """Set if no node had room for a restore, so the verification read all data but ran no command. Since 0.12."""
     def __init__(
         self,
         *,
@@ -2509,10 +2512,11 @@ class VolumeSnapshot(_message.Message):
         damage: _builtins.str = ...,
         deleting: _builtins.bool = ...,
         adopted: _builtins.bool = ...,
+        verified_by_reading: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "adopted", b"adopted", "captured_at_ms", b"captured_at_ms", "check_failed", b"check_failed", "damage", b"damage", "deleting", b"deleting", "file_count", b"file_count", "freeze_s", b"freeze_s", "id", b"id", "method", b"method", "run_id", b"run_id", "size_bytes", b"size_bytes", "verified_at_ms", b"verified_at_ms", "verified_on", b"verified_on"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "adopted", b"adopted", "captured_at_ms", b"captured_at_ms", "check_failed", b"check_failed", "damage", b"damage", "deleting", b"deleting", "file_count", b"file_count", "freeze_s", b"freeze_s", "id", b"id", "method", b"method", "run_id", b"run_id", "size_bytes", b"size_bytes", "verified_at_ms", b"verified_at_ms", "verified_by_reading", b"verified_by_reading", "verified_on", b"verified_on"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5327,6 +5331,14 @@ class StateBackupStatus(_message.Message):
     MAINTENANCE_FAILURES_FIELD_NUMBER: _builtins.int
     DAMAGED_IDS_FIELD_NUMBER: _builtins.int
     DELETING_IDS_FIELD_NUMBER: _builtins.int
+    SAVED_AT_MS_FIELD_NUMBER: _builtins.int
+    SAVED_REVISION_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    MISSING_ARTIFACTS_FIELD_NUMBER: _builtins.int
+    MISSING_SINCE_MS_FIELD_NUMBER: _builtins.int
+    ARTIFACT_ERROR_FIELD_NUMBER: _builtins.int
+    ARTIFACT_FAILURES_FIELD_NUMBER: _builtins.int
+    ARTIFACTS_DUE_MS_FIELD_NUMBER: _builtins.int
     target: _builtins.str
     url: _builtins.str
     attempted_at_ms: _builtins.int
@@ -5336,10 +5348,19 @@ class StateBackupStatus(_message.Message):
     maintenance_error: _builtins.str
     check_count: _builtins.int
     maintenance_failures: _builtins.int
+    saved_at_ms: _builtins.int
+    saved_revision: _builtins.int
+    snapshot_id: _builtins.str
+    missing_since_ms: _builtins.int
+    artifact_error: _builtins.str
+    artifact_failures: _builtins.int
+    artifacts_due_ms: _builtins.int
     @_builtins.property
     def damaged_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def deleting_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def missing_artifacts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -5354,10 +5375,18 @@ class StateBackupStatus(_message.Message):
         maintenance_failures: _builtins.int = ...,
         damaged_ids: _abc.Iterable[_builtins.str] | None = ...,
         deleting_ids: _abc.Iterable[_builtins.str] | None = ...,
+        saved_at_ms: _builtins.int = ...,
+        saved_revision: _builtins.int = ...,
+        snapshot_id: _builtins.str = ...,
+        missing_artifacts: _abc.Iterable[_builtins.str] | None = ...,
+        missing_since_ms: _builtins.int = ...,
+        artifact_error: _builtins.str = ...,
+        artifact_failures: _builtins.int = ...,
+        artifacts_due_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempted_at_ms", b"attempted_at_ms", "check_count", b"check_count", "damaged_ids", b"damaged_ids", "deleting_ids", b"deleting_ids", "error", b"error", "failures", b"failures", "maintenance_due_ms", b"maintenance_due_ms", "maintenance_error", b"maintenance_error", "maintenance_failures", b"maintenance_failures", "target", b"target", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact_error", b"artifact_error", "artifact_failures", b"artifact_failures", "artifacts_due_ms", b"artifacts_due_ms", "attempted_at_ms", b"attempted_at_ms", "check_count", b"check_count", "damaged_ids", b"damaged_ids", "deleting_ids", b"deleting_ids", "error", b"error", "failures", b"failures", "maintenance_due_ms", b"maintenance_due_ms", "maintenance_error", b"maintenance_error", "maintenance_failures", b"maintenance_failures", "missing_artifacts", b"missing_artifacts", "missing_since_ms", b"missing_since_ms", "saved_at_ms", b"saved_at_ms", "saved_revision", b"saved_revision", "snapshot_id", b"snapshot_id", "target", b"target", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

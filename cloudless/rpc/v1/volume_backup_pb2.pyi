@@ -784,10 +784,13 @@ class ListVolumeBackupsRequest(_message.Message):
     READ_FIELD_NUMBER: _builtins.int
     NAMESPACE_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
+    INCLUDE_RECOVERY_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """If empty, all namespaces are listed."""
     volume: _builtins.str
     """If empty, all volumes are listed."""
+    include_recovery: _builtins.bool
+    """Also report what could be recovered from each target. Since 0.12."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(
@@ -796,10 +799,11 @@ class ListVolumeBackupsRequest(_message.Message):
         read: _common_pb2.ReadOptions | None = ...,
         namespace: _builtins.str = ...,
         volume: _builtins.str = ...,
+        include_recovery: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "read", b"read", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["include_recovery", b"include_recovery", "namespace", b"namespace", "read", b"read", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -814,6 +818,7 @@ class BackupRepositoryInfo(_message.Message):
     NEXT_BACKUP_AT_MS_FIELD_NUMBER: _builtins.int
     PATH_FIELD_NUMBER: _builtins.int
     TARGET_WARNING_FIELD_NUMBER: _builtins.int
+    TARGET_UPLOADING_FIELD_NUMBER: _builtins.int
     state: _builtins.str
     """ACTIVE, DISABLED (no backups to this target are scheduled), REPLACED (the volume now has other data), DELETED
     (the volume no longer exists) or LOST (the storage node is gone). Backups expire only in state ACTIVE.
@@ -823,9 +828,11 @@ class BackupRepositoryInfo(_message.Message):
     path: _builtins.str
     """The path of the restic repository within the target."""
     target_warning: _builtins.str
-    """Set while the cluster state or a pushed image or folder cannot be stored in the repository's target. The volume's
+    """Set while the cluster state or a pushed image or folder is missing from the repository's target. The volume's
     backups can be restored, but a recovery of the whole cluster would be incomplete.
     """
+    target_uploading: _builtins.bool
+    """Set while pushed images or folders are being uploaded to the repository's target. Since 0.12."""
     @_builtins.property
     def repository(self) -> _objects_pb2.BackupRepository: ...
     def __init__(
@@ -836,14 +843,64 @@ class BackupRepositoryInfo(_message.Message):
         next_backup_at_ms: _builtins.int = ...,
         path: _builtins.str = ...,
         target_warning: _builtins.str = ...,
+        target_uploading: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["repository", b"repository"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_backup_at_ms", b"next_backup_at_ms", "path", b"path", "repository", b"repository", "state", b"state", "target_warning", b"target_warning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_backup_at_ms", b"next_backup_at_ms", "path", b"path", "repository", b"repository", "state", b"state", "target_uploading", b"target_uploading", "target_warning", b"target_warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupRepositoryInfo: _TypeAlias = BackupRepositoryInfo  # noqa: Y015
+
+@_typing.final
+class TargetRecovery(_message.Message):
+    """What a recovery of the cluster and the selected volumes from one target would restore now. Since 0.12."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TARGET_FIELD_NUMBER: _builtins.int
+    RECOVERABLE_FIELD_NUMBER: _builtins.int
+    RECOVERY_POINT_MS_FIELD_NUMBER: _builtins.int
+    STATE_SAVED_AT_MS_FIELD_NUMBER: _builtins.int
+    MISSING_ARTIFACT_COUNT_FIELD_NUMBER: _builtins.int
+    VOLUME_COUNT_FIELD_NUMBER: _builtins.int
+    RECOVERABLE_VOLUME_COUNT_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
+    target: _builtins.str
+    recoverable: _builtins.str
+    """YES, PARTLY (a volume, image or folder would be missing), UNKNOWN (the last access to the target failed) or NO."""
+    recovery_point_ms: _builtins.int
+    """The time of the oldest data that the recovery would restore, or 0 if a recovery is impossible."""
+    state_saved_at_ms: _builtins.int
+    """The time of the newest cluster state in the target, or 0."""
+    missing_artifact_count: _builtins.int
+    """The number of images and folders that this state needs and the target lacks."""
+    volume_count: _builtins.int
+    recoverable_volume_count: _builtins.int
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What is missing, and which other targets the recovery needs."""
+
+    def __init__(
+        self,
+        *,
+        target: _builtins.str = ...,
+        recoverable: _builtins.str = ...,
+        recovery_point_ms: _builtins.int = ...,
+        state_saved_at_ms: _builtins.int = ...,
+        missing_artifact_count: _builtins.int = ...,
+        volume_count: _builtins.int = ...,
+        recoverable_volume_count: _builtins.int = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["missing_artifact_count", b"missing_artifact_count", "notes", b"notes", "recoverable", b"recoverable", "recoverable_volume_count", b"recoverable_volume_count", "recovery_point_ms", b"recovery_point_ms", "state_saved_at_ms", b"state_saved_at_ms", "target", b"target", "volume_count", b"volume_count"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TargetRecovery: _TypeAlias = TargetRecovery  # noqa: Y015
 
 @_typing.final
 class ListVolumeBackupsResponse(_message.Message):
@@ -852,6 +909,7 @@ class ListVolumeBackupsResponse(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     REPOSITORIES_FIELD_NUMBER: _builtins.int
     POLICIES_FIELD_NUMBER: _builtins.int
+    RECOVERY_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -860,16 +918,19 @@ class ListVolumeBackupsResponse(_message.Message):
     def policies(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.BackupPolicy]:
         """The policies that apply to the selection. Commands are hidden from viewers."""
 
+    @_builtins.property
+    def recovery(self) -> _containers.RepeatedCompositeFieldContainer[Global___TargetRecovery]: ...
     def __init__(
         self,
         *,
         header: _common_pb2.ResponseHeader | None = ...,
         repositories: _abc.Iterable[Global___BackupRepositoryInfo] | None = ...,
         policies: _abc.Iterable[_objects_pb2.BackupPolicy] | None = ...,
+        recovery: _abc.Iterable[Global___TargetRecovery] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "policies", b"policies", "repositories", b"repositories"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "policies", b"policies", "recovery", b"recovery", "repositories", b"repositories"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -113,6 +113,7 @@ class VolumeSnapshot(Evolving):
     damage: str = ""
     deleting: bool = False
     adopted: bool = False
+    verified_by_reading: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
