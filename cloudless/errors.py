@@ -165,6 +165,12 @@ class AgentUnreachable(Unavailable):
     code = "agent-unreachable"
 
 
+class OperationLost(Unavailable):
+    """A detached operation cannot be adopted, because its process has restarted or it was abandoned."""
+
+    code = "operation-lost"
+
+
 class RateLimited(Unavailable):
     """A per-client or global rate limit was exceeded, so the caller must wait before retrying."""
 

@@ -32,6 +32,7 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.AgentBackupService/BackUpVolumes": Rule(machines=(Role.COORDINATOR,)),
     "cloudless.rpc.v1.AgentBackupService/VerifySnapshot": Rule(machines=(Role.COORDINATOR,)),
     "cloudless.rpc.v1.AgentBackupService/RestoreSnapshot": Rule(machines=(Role.COORDINATOR,)),
+    "cloudless.rpc.v1.AgentBackupService/CancelOperation": Rule(machines=(Role.COORDINATOR,)),
     "cloudless.rpc.v1.AgentBackupService/ArchiveVolume": Rule(machines=(Role.COORDINATOR,)),
     "cloudless.rpc.v1.AgentSnapshotService/ConvertVolume": Rule(machines=(Role.COORDINATOR,)),
     "cloudless.rpc.v1.AgentSnapshotService/CaptureSnapshots": Rule(machines=(Role.COORDINATOR,)),

@@ -115,6 +115,7 @@ from cloudless.core.model.storage.volume import (
     VolumeRestore,
 )
 from cloudless.core.model.storage.volume_backup import (
+    BackupAttempt,
     BackupOperation,
     BackupPolicy,
     BackupRepository,
@@ -225,6 +226,7 @@ __all__ = [
     "AutopilotRecord",
     "AutopilotStatus",
     "AutopilotWait",
+    "BackupAttempt",
     "BackupOperation",
     "BackupPolicy",
     "BackupRepository",

@@ -78,6 +78,71 @@ class RepositoryAccess(_message.Message):
 Global___RepositoryAccess: _TypeAlias = RepositoryAccess  # noqa: Y015
 
 @_typing.final
+class OperationAttachment(_message.Message):
+    """Identifies a detached operation, which continues when its stream breaks. A call with the same ID receives its progress
+    and its result or error. The operation is canceled if no call follows it for several minutes. Since 0.12.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    TERM_FIELD_NUMBER: _builtins.int
+    MUST_EXIST_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    term: _builtins.int
+    """Calls from earlier terms are rejected."""
+    must_exist: _builtins.bool
+    """Fail with the error code `operation-lost` instead of starting the operation."""
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        term: _builtins.int = ...,
+        must_exist: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "must_exist", b"must_exist", "term", b"term"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OperationAttachment: _TypeAlias = OperationAttachment  # noqa: Y015
+
+@_typing.final
+class CancelOperationRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CancelOperationRequest: _TypeAlias = CancelOperationRequest  # noqa: Y015
+
+@_typing.final
+class CancelOperationResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CancelOperationResponse: _TypeAlias = CancelOperationResponse  # noqa: Y015
+
+@_typing.final
 class AgentBackupProgress(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -141,6 +206,7 @@ class BackUpVolumesRequest(_message.Message):
     DUMP_COMMAND_FIELD_NUMBER: _builtins.int
     DUMP_TIMEOUT_S_FIELD_NUMBER: _builtins.int
     DUMP_WORKLOAD_FIELD_NUMBER: _builtins.int
+    ATTACHMENT_FIELD_NUMBER: _builtins.int
     METHOD_FIELD_NUMBER: _builtins.int
     STREAM_DUMP_FIELD_NUMBER: _builtins.int
     run_id: _builtins.str
@@ -162,6 +228,8 @@ class BackUpVolumesRequest(_message.Message):
     def dump_command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """If set, the backup contains the output of this command instead of the files. Requires exactly one volume."""
 
+    @_builtins.property
+    def attachment(self) -> Global___OperationAttachment: ...
     def __init__(
         self,
         *,
@@ -171,12 +239,13 @@ class BackUpVolumesRequest(_message.Message):
         dump_command: _abc.Iterable[_builtins.str] | None = ...,
         dump_timeout_s: _builtins.float = ...,
         dump_workload: _builtins.str = ...,
+        attachment: Global___OperationAttachment | None = ...,
         method: _builtins.str = ...,
         stream_dump: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attachment", b"attachment"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dump_command", b"dump_command", "dump_timeout_s", b"dump_timeout_s", "dump_workload", b"dump_workload", "freeze_timeout_s", b"freeze_timeout_s", "method", b"method", "run_id", b"run_id", "stream_dump", b"stream_dump", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachment", b"attachment", "dump_command", b"dump_command", "dump_timeout_s", b"dump_timeout_s", "dump_workload", b"dump_workload", "freeze_timeout_s", b"freeze_timeout_s", "method", b"method", "run_id", b"run_id", "stream_dump", b"stream_dump", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -358,6 +427,7 @@ class VerifySnapshotRequest(_message.Message):
 
     SOURCE_FIELD_NUMBER: _builtins.int
     CHECK_COMMAND_FIELD_NUMBER: _builtins.int
+    ATTACHMENT_FIELD_NUMBER: _builtins.int
     READ_ONLY_FIELD_NUMBER: _builtins.int
     read_only: _builtins.bool
     """Read all data without storing it, and run no command. Since 0.12."""
@@ -367,16 +437,19 @@ class VerifySnapshotRequest(_message.Message):
     def check_command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Runs on the restored volume. For a dump without a restore command, it reads the dump on stdin."""
 
+    @_builtins.property
+    def attachment(self) -> Global___OperationAttachment: ...
     def __init__(
         self,
         *,
         source: Global___SnapshotSource | None = ...,
         check_command: _abc.Iterable[_builtins.str] | None = ...,
+        attachment: Global___OperationAttachment | None = ...,
         read_only: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attachment", b"attachment", "source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["check_command", b"check_command", "read_only", b"read_only", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachment", b"attachment", "check_command", b"check_command", "read_only", b"read_only", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

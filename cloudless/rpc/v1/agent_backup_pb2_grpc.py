@@ -29,7 +29,7 @@ if _version_not_supported:
 class AgentBackupServiceStub:
     """Served by agents since 0.9. Each stream carries a progress message every second, and ends with the result or a typed
     error. If the stream breaks, the agent stops the operation and removes its temporary data. A repeated call cancels
-    the previous call.
+    the previous call. A request with an `attachment` behaves differently.
     """
 
     def __init__(self, channel):
@@ -53,6 +53,11 @@ class AgentBackupServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.RestoreSnapshotRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.RestoreSnapshotResponse.FromString,
                 _registered_method=True)
+        self.CancelOperation = channel.unary_unary(
+                '/cloudless.rpc.v1.AgentBackupService/CancelOperation',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.CancelOperationRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.CancelOperationResponse.FromString,
+                _registered_method=True)
         self.ArchiveVolume = channel.unary_stream(
                 '/cloudless.rpc.v1.AgentBackupService/ArchiveVolume',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.ArchiveVolumeRequest.SerializeToString,
@@ -63,7 +68,7 @@ class AgentBackupServiceStub:
 class AgentBackupServiceServicer:
     """Served by agents since 0.9. Each stream carries a progress message every second, and ends with the result or a typed
     error. If the stream breaks, the agent stops the operation and removes its temporary data. A repeated call cancels
-    the previous call.
+    the previous call. A request with an `attachment` behaves differently.
     """
 
     def BackUpVolumes(self, request, context):
@@ -83,6 +88,13 @@ class AgentBackupServiceServicer:
     def RestoreSnapshot(self, request, context):
         """Restore a snapshot as a new volume directory. The node reports the directory only when it is complete and on disk.
         Succeeds immediately if the node already has the directory. Writes nothing to the target.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CancelOperation(self, request, context):
+        """Stop a detached operation, and wait for its cleanup. Succeeds if the operation is unknown. Since 0.12.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -113,6 +125,11 @@ def add_AgentBackupServiceServicer_to_server(servicer, server):
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.RestoreSnapshotRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.RestoreSnapshotResponse.SerializeToString,
             ),
+            'CancelOperation': grpc.unary_unary_rpc_method_handler(
+                    servicer.CancelOperation,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.CancelOperationRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.CancelOperationResponse.SerializeToString,
+            ),
             'ArchiveVolume': grpc.unary_stream_rpc_method_handler(
                     servicer.ArchiveVolume,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.ArchiveVolumeRequest.FromString,
@@ -129,7 +146,7 @@ def add_AgentBackupServiceServicer_to_server(servicer, server):
 class AgentBackupService:
     """Served by agents since 0.9. Each stream carries a progress message every second, and ends with the result or a typed
     error. If the stream breaks, the agent stops the operation and removes its temporary data. A repeated call cancels
-    the previous call.
+    the previous call. A request with an `attachment` behaves differently.
     """
 
     @staticmethod
@@ -203,6 +220,33 @@ class AgentBackupService:
             '/cloudless.rpc.v1.AgentBackupService/RestoreSnapshot',
             cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.RestoreSnapshotRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.RestoreSnapshotResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CancelOperation(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.AgentBackupService/CancelOperation',
+            cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.CancelOperationRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2.CancelOperationResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -2052,6 +2052,7 @@ class VolumeStandby(_message.Message):
     FAILOVER_WAIT_FIELD_NUMBER: _builtins.int
     FAILOVER_PENDING_FIELD_NUMBER: _builtins.int
     RETIRED_FIELD_NUMBER: _builtins.int
+    WRITER_STOP_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     source_id: _builtins.str
@@ -2071,6 +2072,8 @@ class VolumeStandby(_message.Message):
     """Whether that wait ends without a user."""
     @_builtins.property
     def retired(self) -> _containers.RepeatedCompositeFieldContainer[Global___RetiredStandby]: ...
+    @_builtins.property
+    def writer_stop(self) -> Global___WriterStop: ...
     def __init__(
         self,
         *,
@@ -2086,14 +2089,47 @@ class VolumeStandby(_message.Message):
         failover_wait: _builtins.str = ...,
         failover_pending: _builtins.bool = ...,
         retired: _abc.Iterable[Global___RetiredStandby] | None = ...,
+        writer_stop: Global___WriterStop | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["writer_stop", b"writer_stop"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_ms", b"age_ms", "agent_id", b"agent_id", "captured_at_ms", b"captured_at_ms", "error", b"error", "failover_pending", b"failover_pending", "failover_wait", b"failover_wait", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "retired", b"retired", "snapshot_id", b"snapshot_id", "source_id", b"source_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_ms", b"age_ms", "agent_id", b"agent_id", "captured_at_ms", b"captured_at_ms", "error", b"error", "failover_pending", b"failover_pending", "failover_wait", b"failover_wait", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "retired", b"retired", "snapshot_id", b"snapshot_id", "source_id", b"source_id", "writer_stop", b"writer_stop"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___VolumeStandby: _TypeAlias = VolumeStandby  # noqa: Y015
+
+@_typing.final
+class WriterStop(_message.Message):
+    """The moment at which the leader found that no task can write to a protected volume. Since 0.12."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LAG_MS_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    ATTEMPTS_FIELD_NUMBER: _builtins.int
+    lag_ms: _builtins.int
+    """The standby's lag at that moment."""
+    snapshot_id: _builtins.str
+    """Snapshots with this ID or a later one contain all writes."""
+    @_builtins.property
+    def attempts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The latest attempt of each task that has mounted the volume, as TASK/ATTEMPT."""
+
+    def __init__(
+        self,
+        *,
+        lag_ms: _builtins.int = ...,
+        snapshot_id: _builtins.str = ...,
+        attempts: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempts", b"attempts", "lag_ms", b"lag_ms", "snapshot_id", b"snapshot_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WriterStop: _TypeAlias = WriterStop  # noqa: Y015
 
 @_typing.final
 class RetiredStandby(_message.Message):
@@ -2535,6 +2571,8 @@ class BackupOperation(_message.Message):
     PHASE_FIELD_NUMBER: _builtins.int
     DONE_BYTES_FIELD_NUMBER: _builtins.int
     TOTAL_BYTES_FIELD_NUMBER: _builtins.int
+    ATTEMPT_FIELD_NUMBER: _builtins.int
+    RESTARTS_FIELD_NUMBER: _builtins.int
     requested: _builtins.int
     completed: _builtins.int
     finished_at_ms: _builtins.int
@@ -2544,6 +2582,12 @@ class BackupOperation(_message.Message):
     phase: _builtins.str
     done_bytes: _builtins.int
     total_bytes: _builtins.int
+    restarts: _builtins.int
+    """The interruptions since the last result. Since 0.12."""
+    @_builtins.property
+    def attempt(self) -> Global___BackupAttempt:
+        """Set while an attempt runs that the next leader can adopt. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -2556,14 +2600,77 @@ class BackupOperation(_message.Message):
         phase: _builtins.str = ...,
         done_bytes: _builtins.int = ...,
         total_bytes: _builtins.int = ...,
+        attempt: Global___BackupAttempt | None = ...,
+        restarts: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed", b"completed", "done_bytes", b"done_bytes", "error", b"error", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "node_id", b"node_id", "phase", b"phase", "requested", b"requested", "total_bytes", b"total_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "completed", b"completed", "done_bytes", b"done_bytes", "error", b"error", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "node_id", b"node_id", "phase", b"phase", "requested", b"requested", "restarts", b"restarts", "total_bytes", b"total_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupOperation: _TypeAlias = BackupOperation  # noqa: Y015
+
+@_typing.final
+class BackupAttempt(_message.Message):
+    """See `core/model/storage/volume_backup.py`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    REQUESTED_FIELD_NUMBER: _builtins.int
+    STARTED_AT_MS_FIELD_NUMBER: _builtins.int
+    VOLUME_ID_FIELD_NUMBER: _builtins.int
+    COMPLETED_STEPS_FIELD_NUMBER: _builtins.int
+    STEP_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    COORDINATOR_ID_FIELD_NUMBER: _builtins.int
+    STEP_CONFIRMED_FIELD_NUMBER: _builtins.int
+    FAILED_CALLS_FIELD_NUMBER: _builtins.int
+    CANCELED_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    ERROR_CODE_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    requested: _builtins.int
+    started_at_ms: _builtins.int
+    volume_id: _builtins.str
+    step: _builtins.str
+    node_id: _builtins.str
+    coordinator_id: _builtins.str
+    step_confirmed: _builtins.bool
+    failed_calls: _builtins.int
+    canceled: _builtins.bool
+    snapshot_id: _builtins.str
+    error: _builtins.str
+    error_code: _builtins.str
+    @_builtins.property
+    def completed_steps(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        requested: _builtins.int = ...,
+        started_at_ms: _builtins.int = ...,
+        volume_id: _builtins.str = ...,
+        completed_steps: _abc.Iterable[_builtins.str] | None = ...,
+        step: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        coordinator_id: _builtins.str = ...,
+        step_confirmed: _builtins.bool = ...,
+        failed_calls: _builtins.int = ...,
+        canceled: _builtins.bool = ...,
+        snapshot_id: _builtins.str = ...,
+        error: _builtins.str = ...,
+        error_code: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canceled", b"canceled", "completed_steps", b"completed_steps", "coordinator_id", b"coordinator_id", "error", b"error", "error_code", b"error_code", "failed_calls", b"failed_calls", "id", b"id", "node_id", b"node_id", "requested", b"requested", "snapshot_id", b"snapshot_id", "started_at_ms", b"started_at_ms", "step", b"step", "step_confirmed", b"step_confirmed", "volume_id", b"volume_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupAttempt: _TypeAlias = BackupAttempt  # noqa: Y015
 
 @_typing.final
 class BackupRepository(_message.Message):
@@ -2759,6 +2866,7 @@ class VolumeMove(_message.Message):
     INCREMENTAL_FIELD_NUMBER: _builtins.int
     FINAL_SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
     FOR_DRAIN_FIELD_NUMBER: _builtins.int
+    FOR_SHUTDOWN_FIELD_NUMBER: _builtins.int
     order: _builtins.str
     """Identifies the request. Volumes with the same value are moved together."""
     node_id: _builtins.str
@@ -2776,6 +2884,8 @@ class VolumeMove(_message.Message):
     """The last snapshot of an incremental move. The tasks stop when this field is set."""
     for_drain: _builtins.bool
     """Whether the leader started the move to drain the volume's node."""
+    for_shutdown: _builtins.bool
+    """Whether the leader started the move because the volume's host is shutting down. Since 0.12."""
     def __init__(
         self,
         *,
@@ -2790,10 +2900,11 @@ class VolumeMove(_message.Message):
         incremental: _builtins.bool = ...,
         final_snapshot_id: _builtins.str = ...,
         for_drain: _builtins.bool = ...,
+        for_shutdown: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "copied_bytes", b"copied_bytes", "fault", b"fault", "final_snapshot_id", b"final_snapshot_id", "for_drain", b"for_drain", "id", b"id", "incremental", b"incremental", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "copied_bytes", b"copied_bytes", "fault", b"fault", "final_snapshot_id", b"final_snapshot_id", "for_drain", b"for_drain", "for_shutdown", b"for_shutdown", "id", b"id", "incremental", b"incremental", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

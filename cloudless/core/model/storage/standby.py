@@ -8,6 +8,8 @@ from enum import Enum
 from cloudless.core.model.unknown_fields import Evolving
 
 STANDBY_FEATURE_LEVEL = "0.10"
+WRITER_STOP_LEVEL = "0.12"
+"""The feature level from which the leader records a `WriterStop`, and moves volumes for a shutdown."""
 UNKNOWN_AGE_MS = 10**12
 """The age of a snapshot whose real age is unknown. It exceeds every lag limit."""
 
@@ -60,6 +62,19 @@ class RetiredStandby(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class WriterStop(Evolving):
+    """The moment at which the leader found that no task can write to a volume (see `core.standbys.writer_stops`).
+
+    `lag_ms` is the standby's lag at that moment. Snapshots from `snapshot_id` on contain all writes. `attempts` lists
+    the latest attempt of each task that has mounted the volume.
+    """
+
+    lag_ms: int = 0
+    snapshot_id: str = ""
+    attempts: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class VolumeStandby(Evolving):
     """The leader's record of a volume's standby on `node_id`, which is empty until a node has been chosen.
 
@@ -85,6 +100,7 @@ class VolumeStandby(Evolving):
     failover_pending: bool = False
     """Whether the wait in `failover_wait` ends without a user."""
     retired: tuple[RetiredStandby, ...] = ()
+    writer_stop: WriterStop | None = None
 
 
 class SwitchKind(Enum):

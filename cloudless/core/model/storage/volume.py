@@ -76,7 +76,7 @@ class VolumeMove(Evolving):
     progress of the copy, both during the move and after a failure.
 
     An `incremental` move copies snapshots of a protected volume, whose tasks run until `final_snapshot_id` is set.
-    `for_drain` means that the leader started the move to drain the volume's node.
+    The leader sets `for_drain` or `for_shutdown` if it starts the move because the node is draining or shutting down.
     """
 
     order: str
@@ -90,6 +90,7 @@ class VolumeMove(Evolving):
     incremental: bool = False
     final_snapshot_id: str = ""
     for_drain: bool = False
+    for_shutdown: bool = False
 
 
 class RestorePhase(Enum):

@@ -117,12 +117,39 @@ class VolumeSnapshot(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class BackupAttempt(Evolving):
+    """The state that the next leader needs to adopt a running backup or verification.
+
+    `requested` and `volume_id` are the values at the start. The current `step` runs on the coordinator
+    `coordinator_id`, or else on the node `node_id`. `step_confirmed` is set once the step has reported progress, and
+    `failed_calls` counts the failed calls since its last report. A verification restores `snapshot_id`, and keeps the
+    error of the previous node in `error` and `error_code`.
+    """
+
+    id: str
+    requested: int = 0
+    started_at_ms: int = 0
+    volume_id: str = ""
+    completed_steps: tuple[str, ...] = ()
+    step: str = ""
+    node_id: str = ""
+    coordinator_id: str = ""
+    step_confirmed: bool = False
+    failed_calls: int = 0
+    canceled: bool = False
+    snapshot_id: str = ""
+    error: str = ""
+    error_code: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class BackupOperation(Evolving):
     """The status of a recurring operation on a repository.
 
     Each request increments `requested`. When an attempt ends, `completed` becomes the value that `requested` had at the
     start of the attempt, and `error` is empty if the attempt succeeded. `failures` counts consecutive failed attempts.
     `phase` is empty unless an attempt is running. `node_id` is the node of the current or last attempt.
+    `restarts` counts the interruptions since the last result.
     """
 
     requested: int = 0
@@ -134,6 +161,8 @@ class BackupOperation(Evolving):
     phase: str = ""
     done_bytes: int = 0
     total_bytes: int = 0
+    attempt: BackupAttempt | None = None
+    restarts: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
