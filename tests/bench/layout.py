@@ -217,9 +217,8 @@ LAYOUTS = (
             ("Coordinator", "coordinator_idle_tls", "coordinator_budget"),
             ("Agent", "agent_idle_tls", "agent_budget"),
         ), title="Idle memory budget", text=(
-            "The budget is defined as 10% more than the idle memory of release 0.3.0, measured in the same run. The "
-            "table shows the resident memory of the largest process in a development cluster that uses TLS and runs "
-            "one small workload."
+            "The table shows the resident memory of the largest process in a development cluster that uses TLS and "
+            "runs one small workload."
         )),
         Table(("Measurement", "Coordinator", "Agent", "etcd member"), (
             _memory("Memory used by memory-mapped executables and libraries", "part_files"),

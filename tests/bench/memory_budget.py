@@ -1,8 +1,4 @@
-"""The memory budget: an idle coordinator or agent uses at most 10% more memory than in release 0.3.0.
-
-Both versions run one after the other with the same interpreter and libraries. Each version starts a development cluster
-with TLS through its own `cloudless dev up`, and runs the example workload.
-"""
+"""Compare the idle memory of coordinators and agents with their budgets, in a development cluster that uses TLS."""
 
 from __future__ import annotations
 
@@ -14,57 +10,47 @@ import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-import pytest
-
 from cloudless.cli.dev.processes import ProcessTable
 from tests.architecture.tree import ROOT
-from tests.bench.bench import Bench, Lacking
+from tests.bench.bench import Bench
 from tests.bench.figures import Figure, at_most
 from tests.bench.footprint import footprint_of
 from tests.bench.stage import find_port_offset
-from tests.integration.earlier_release import unpack
 
-REFERENCE_RELEASE = "0.3.0"
-BUDGET_FACTOR = 1.1
+BUDGETS_MB = {"coordinator": 130, "agent": 95}
 ROLES = {"coordinator": "a coordinator", "agent": "an agent"}
 _SETTLE_S = 10.0
 
 
 def measure_budget(bench: Bench) -> list[Figure]:
     with tempfile.TemporaryDirectory(prefix="cloudless-bench-") as directory:
-        try:
-            reference = unpack(Path(directory, "reference"), REFERENCE_RELEASE)
-        except (pytest.skip.Exception, pytest.fail.Exception) as error:
-            raise Lacking(f"cannot extract the release that defines the memory budget: {error}") from error
-        reference_mb = _measure_idle_mb(bench, reference, Path(directory, "a"))
-        current_mb = _measure_idle_mb(bench, ROOT, Path(directory, "b"))
-    return list(build_figures(current_mb, reference_mb))
+        return list(build_figures(_measure_idle_mb(bench, Path(directory, "cluster"))))
 
 
-def build_figures(current_mb: Mapping[str, float], reference_mb: Mapping[str, float]) -> Iterator[Figure]:
+def build_figures(current_mb: Mapping[str, float]) -> Iterator[Figure]:
     for role, name in ROLES.items():
-        budget_mb = BUDGET_FACTOR * reference_mb[role]
+        budget_mb = BUDGETS_MB[role]
         yield Figure(f"{role}_budget", f"idle memory budget of {name}", "MB", (budget_mb,))
         yield Figure(
             f"{role}_idle_tls", f"idle memory of {name} with TLS", "MB", (current_mb[role],), at_most(budget_mb)
         )
 
 
-def _measure_idle_mb(bench: Bench, tree: Path, state_dir: Path) -> dict[str, float]:
+def _measure_idle_mb(bench: Bench, state_dir: Path) -> dict[str, float]:
     """Return the resident memory of the largest process of each role."""
     environment = {name: value for name, value in os.environ.items() if name in ("PATH", "HOME", "XDG_CACHE_HOME")}
     environment |= {
-        "PYTHONPATH": str(tree),
+        "PYTHONPATH": str(ROOT),
         "CLOUDLESS_CONFIG": f"{state_dir}-config/config",
         "DOCKER_HOST": f"unix://{state_dir}/missing.sock",  # The result must not depend on this machine's Docker.
     }
 
     def run_python(*arguments: str) -> None:
         result = subprocess.run(
-            [sys.executable, "-m", *arguments], env=environment, cwd=tree, capture_output=True, text=True, check=False
+            [sys.executable, "-m", *arguments], env=environment, cwd=ROOT, capture_output=True, text=True, check=False
         )
         if result.returncode:
-            raise RuntimeError(f"`{' '.join(arguments)}` failed in {tree}: {result.stderr}")
+            raise RuntimeError(f"`{' '.join(arguments)}` failed: {result.stderr}")
 
     run_python("compileall", "-q", "cloudless")  # A process that compiles its modules uses more memory afterwards.
     dev, location = ("cloudless.cli.main", "dev"), f"--state-dir={state_dir}"

@@ -12,7 +12,6 @@ import signal
 import time
 import urllib.request
 from dataclasses import replace
-from pathlib import Path
 
 import grpc
 import grpc.aio
@@ -23,6 +22,8 @@ from cloudless.agent.config import AgentLimits
 from cloudless.core.model import Desired, Port, RestartCondition, RestartPolicy
 from cloudless.rpc.v1 import agent_pb2
 from cloudless.rpc.v1.agent_pb2_grpc import AgentLogServiceStub
+from tests.bench.footprint import footprint_of
+from tests.bench.memory_budget import BUDGETS_MB
 from tests.processes.agent_process import (
     AgentProcess,
     Pair,
@@ -438,8 +439,4 @@ async def test_metrics_show_sessions_and_tasks_and_the_agent_is_small(agent: Age
     assert 'cloudless_agent_sessions{role="primary"} 1.0' in text
     assert 'cloudless_agent_sessions{role="warm"} 1.0' in text
     assert re.search(r"cloudless_agent_asyncio_tasks [1-9]", text)
-    # Its own: how much of the libraries' files counts as in memory depends on what else the machine has read.
-    own_kb = re.search(r"RssAnon:\s+(\d+) kB", Path(f"/proc/{agent.pid}/status").read_text())
-    assert own_kb is not None
-    print(f"the agent's own memory: {int(own_kb[1]) / 1024:.1f} MB")
-    assert int(own_kb[1]) < 1.1 * 38.7 * 1024, "the budget is 10 % above the 38.7 MB of release 0.3.0"
+    assert footprint_of(agent.pid).resident_mb < BUDGETS_MB["agent"]

@@ -48,7 +48,7 @@ def build_deploy_figures() -> list[Figure]:
 
 
 def build_budget_figures() -> list[Figure]:
-    return list(memory_budget.build_figures({"coordinator": 109, "agent": 56}, {"coordinator": 100, "agent": 50}))
+    return list(memory_budget.build_figures({"coordinator": 129, "agent": 96}))
 
 
 def build_backup_figures() -> list[Figure]:
@@ -105,13 +105,13 @@ def test_the_deploy_goals_apply_to_the_ratios() -> None:
     }
 
 
-def test_the_memory_budget_is_ten_percent_above_the_reference() -> None:
+def test_idle_memory_is_compared_with_the_budget() -> None:
     figures = {figure.name: (round(figure.median), figure.met) for figure in build_budget_figures()}
     assert figures == {
-        "coordinator_budget": (110, None),
-        "coordinator_idle_tls": (109, True),
-        "agent_budget": (55, None),
-        "agent_idle_tls": (56, False),
+        "coordinator_budget": (130, None),
+        "coordinator_idle_tls": (129, True),
+        "agent_budget": (95, None),
+        "agent_idle_tls": (96, False),
     }
 
 
