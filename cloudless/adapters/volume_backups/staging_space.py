@@ -23,9 +23,14 @@ class StagingSpace:
         self.reserve_bytes = reserve_bytes
         self._unchecked_bytes = 0
 
+    def measure_available_bytes(self) -> int:
+        """Return the space that temporary data may use, which is negative if the reserve is already in use."""
+        space = measure_space(self.path)
+        return space.free_bytes - self._add_margin(space.total_bytes)
+
     def require(self, size_bytes: int = 0, inodes: int = 0) -> None:
         space = measure_space(self.path)
-        reserve_bytes = self.reserve_bytes + min(MARGIN_MAX_BYTES, space.total_bytes // 10)
+        reserve_bytes = self._add_margin(space.total_bytes)
         if space.free_bytes - size_bytes < reserve_bytes:
             needed = f"the copy needs {size(size_bytes)}, " if size_bytes else ""
             raise InsufficientDiskSpace(
@@ -46,3 +51,6 @@ class StagingSpace:
         if self._unchecked_bytes >= CHECK_PERIOD_BYTES:
             self._unchecked_bytes = 0
             self.require()
+
+    def _add_margin(self, total_bytes: int) -> int:
+        return self.reserve_bytes + min(MARGIN_MAX_BYTES, total_bytes // 10)

@@ -30,6 +30,7 @@ from cloudless.adapters.volume_backups.tree_sync import COPY_NAME, remove_tree
 from cloudless.agent.state.pool_layout import POOL, POOL_FILE, SUBVOLUMES
 from cloudless.agent.state.volumes import STAGING_PREFIX, VOLUMES, VolumeStore, volume_path
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
+from cloudless.agent.tasks.probes import ProbeTarget
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.agent.volume_backups.crash_recovery import FREEZE_JOURNAL, SNAPSHOT
 from cloudless.agent.volume_backups.dump_command import DumpWriter, select_task
@@ -191,6 +192,15 @@ class VolumeCapture:
             usage = await snapshots.measure(volume.id)
             captured[volume.id] = CapturedVolume(snapshots.path_of(volume.id), usage.file_count, usage.size_bytes)
         return Capture("snapshot", snapshots.captured_at_ms, freeze_s, time.monotonic() - started_s, captured)
+
+    @asynccontextmanager
+    async def open_dump_source(self, volume_id: str, workload: str) -> AsyncIterator[tuple[ProbeTarget, Path, Path]]:
+        """Yield the task that runs a streamed dump, the volume's directory, and an empty directory for restic."""
+        volume = self._get_volume(volume_id)
+        with _convert_os_errors():
+            async with self._open_staging(volume):
+                target = select_task(self._runner, volume, workload)
+                yield target, volume_path(self._data_dir, volume.id), self._staging_path(volume)
 
     def _get_volume(self, volume_id: str) -> HeldVolume:
         if not self._runner.tasks_loaded:
