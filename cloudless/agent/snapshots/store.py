@@ -63,6 +63,9 @@ class SnapshotStore:
                 hint="free disk space on the node",
             )
 
+    def has_volume(self, volume_id: str) -> bool:
+        return (self.pool.subvolumes_dir / volume_id).exists()
+
     def get_path(self, name: str) -> Path:
         return self.pool.snapshots_dir / name / files.SUBVOLUME
 

@@ -7,7 +7,7 @@ import math
 
 from loguru import logger
 
-from cloudless.coordinator.standbys.jobs import StandbyContext
+from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
 from cloudless.core.standbys.fallbacks import plan_fallback_removal
 from cloudless.core.standbys.groups import VolumeGroup
@@ -52,7 +52,7 @@ class Cycle:
         context = self._context
         for _ in range(COMMIT_ATTEMPTS_MAX):
             change = plan_assignment(context.view, self._group, self.target.node_id, self.target.agent_id)
-            if change is None or await context.commit(change):
+            if change is None or await context.jobs.commit(change):
                 return
         raise Unavailable(f"the standby of {self._group.describe()} could not be recorded in etcd")
 
@@ -74,7 +74,9 @@ class Cycle:
         except CloudlessError as error:
             self.transfer_failed = True
             if isinstance(error, InsufficientDiskSpace):
-                await self._context.commit(plan_fallback_removal(self._context.view, self._group, self.target.node_id))
+                await self._context.jobs.commit(
+                    plan_fallback_removal(self._context.view, self._group, self.target.node_id)
+                )
             raise
 
     async def _record(self) -> None:
@@ -84,7 +86,7 @@ class Cycle:
             change = plan_received_snapshot(
                 context.view, self._group, node_id, agent_id, self._id, captured_at_ms=self._started_ms, age_ms=age_ms
             )
-            if await context.commit(change):
+            if await context.jobs.commit(change):
                 return
         self._is_rejected = True
         raise Unavailable(f"the new snapshot of {self._group.describe()} could not be recorded in etcd")

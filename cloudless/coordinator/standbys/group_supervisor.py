@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 from typing import Any
 
-from cloudless.coordinator.standbys.jobs import StandbyContext
+from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.lag_tracker import LagTracker
+from cloudless.coordinator.standbys.move_copy import build_move_snapshot_id
 from cloudless.coordinator.standbys.replicator import Replicator
 from cloudless.core.model import SwitchKind, VolumeProtection, VolumeSwitch
 from cloudless.core.plan import Change
@@ -18,11 +19,13 @@ from cloudless.core.standbys.conversion import (
     start_conversion,
 )
 from cloudless.core.standbys.failover import check_primary, find_automatic_obstacle, is_automatic, start_failover
-from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby, is_pooled
+from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, find_newest_standby, is_pooled
+from cloudless.core.standbys.shutdown_moves import plan_shutdown_move
 from cloudless.core.standbys.standby_choice import check_disk
 from cloudless.core.standbys.standby_records import is_failing_over, plan_checkpoint, plan_standby_update
 from cloudless.core.standbys.switch_records import build_directory_id
 from cloudless.core.standbys.switch_steps import SwitchFacts
+from cloudless.core.standbys.writer_stops import plan_writer_stop
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.volume_fencing import find_fence_wait
 
@@ -74,7 +77,9 @@ class GroupSupervisor:
         self._replicator = Replicator(self._context)
 
     def _protect(self, group: VolumeGroup, protection: VolumeProtection, now_ms: int) -> Change | None:
-        view = self._context.view
+        view, writer_stop = self._context.view, self._plan_writer_stop(group, protection)
+        if move := plan_shutdown_move(view, group, now_ms, build_move_snapshot_id(self._context)):
+            return writer_stop or move
         error: str | None = ""
         if pooled := tuple(volume for volume in group.volumes if is_pooled(view, volume.record)):
             self.due_in_s = self._replicator.reconcile(VolumeGroup(pooled), protection)
@@ -85,7 +90,14 @@ class GroupSupervisor:
             error = f"{unconverted.describe()} cannot be moved into the pool: {obstacle}"
         status: dict[str, Any] = {} if error is None else {"error": error}
         status |= {"failover_wait": "", "failover_pending": False}
-        return self._plan_checkpoint(group, protection) or plan_standby_update(view, group, **status)
+        return writer_stop or self._plan_checkpoint(group, protection) or plan_standby_update(view, group, **status)
+
+    def _plan_writer_stop(self, group: VolumeGroup, protection: VolumeProtection) -> Change | None:
+        context = self._context
+        if (standby := find_complete_standby(context.view, group)) is None:
+            return None
+        age_s = self._lags.measure_age_s(standby, protection)
+        return plan_writer_stop(context.view, group, age_s, context.build_snapshot_id())
 
     def _plan_checkpoint(self, group: VolumeGroup, protection: VolumeProtection) -> Change | None:
         view, lags = self._context.view, self._lags

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
+from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.cycle import Cycle
-from cloudless.coordinator.standbys.jobs import StandbyContext
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.coordinator.state.job_runner import compute_backoff_s
 from cloudless.core.model import HeldVolume
 from cloudless.core.orchestration.volumes.move_requests import has_full_pool
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby
@@ -103,4 +104,4 @@ class MoveCopy:
             except CloudlessError as error:
                 if not error.retryable or attempt == ATTEMPTS_MAX:
                     raise
-            await self._context.clock.sleep(RETRY_DELAY_S * 2 ** (attempt - 1))
+            await self._context.clock.sleep(compute_backoff_s(attempt, RETRY_DELAY_S))

@@ -6,8 +6,9 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from cloudless.coordinator.standbys.jobs import Job, StandbyContext, describe_failure
+from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.move_copy import MoveCopy, build_move_snapshot_id
+from cloudless.coordinator.state.job_runner import Job, describe_failure
 from cloudless.core.plan import Change
 from cloudless.core.standbys.drain_moves import is_draining, plan_drain_move, record_drain_failure
 from cloudless.core.standbys.groups import VolumeGroup, list_group_tasks
@@ -82,7 +83,7 @@ class MoveRunner:
             return
         copy = MoveCopy(context, group)
         work = copy.finish() if move.final_snapshot_id else copy.catch_up()
-        job = context.start_job(f"moving {group.describe()} to node {move.node_id}", work)
+        job = context.jobs.start(f"moving {group.describe()} to node {move.node_id}", work)
         self._copies[_build_key(group)] = (copy, job)
 
     def _drain(self, group: VolumeGroup) -> Change | None:

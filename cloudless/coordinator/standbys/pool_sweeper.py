@@ -10,8 +10,9 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from cloudless.coordinator.standbys.jobs import Job, StandbyContext, describe_failure
+from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.coordinator.state.job_runner import Job, describe_failure
 from cloudless.core.model import RetiredStandby, VolumeStandby
 from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
 from cloudless.core.plan import Change
@@ -68,7 +69,7 @@ class PoolSweeper:
                 sweep.inputs = None
             elif _is_due(sweep, inputs := (shared_inputs, info.volumes), now_s):
                 work = self._sweep(Disk(node_id, info.agent_id))
-                sweep.job = self._context.start_job(f"checking the snapshots on node {node_id}", work)
+                sweep.job = self._context.jobs.start(f"checking the snapshots on node {node_id}", work)
                 sweep.inputs, sweep.started_s = inputs, now_s
 
     def _list_nodes(self, groups: Sequence[VolumeGroup], standbys: Sequence[VolumeStandby]) -> list[str]:
@@ -106,12 +107,12 @@ class PoolSweeper:
         ]
         if obsolete := select_obsolete(context.view, disk.node_id, snapshots, context.build_snapshot_id()):
             if recovery := self._plan_recovery(disk, [snapshot for snapshot in snapshots if snapshot in obsolete]):
-                await context.commit(recovery)  # The change triggers another sweep.
+                await context.jobs.commit(recovery)  # The change triggers another sweep.
                 return
             await context.storage.delete_snapshots(disk, index_by_volume(obsolete))
         for standby, former in retired:
             if former not in kept:
-                await context.commit(*plan_retired_update(context.view, former, None))
+                await context.jobs.commit(*plan_retired_update(context.view, former, None))
             elif must_keep(context.view, standby, former):
                 await self._keep_as_copy(disk, standby, former, snapshots)
 
@@ -139,7 +140,7 @@ class PoolSweeper:
         change = plan_received_snapshot(
             view, group, disk.node_id, disk.agent_id, ids[-1], captured_at_ms=captured_at_ms, age_ms=age_ms
         )
-        if not await self._context.commit(change):
+        if not await self._context.jobs.commit(change):
             raise Unavailable(f"the newest snapshot of {group.describe()} could not be recorded in etcd")
 
     async def _keep_as_copy(
@@ -148,12 +149,12 @@ class PoolSweeper:
         context = self._context
         by_id = {snapshot.id: snapshot for snapshot in snapshots if snapshot.volume_id == former.source_id}
         if not by_id:
-            await context.commit(*plan_retired_update(context.view, former, None))
+            await context.jobs.commit(*plan_retired_update(context.view, former, None))
             return
         snapshot = by_id.get(former.snapshot_id) or by_id[max(by_id)]  # The recorded ID is consistent within its group.
         copy = build_kept_directory(context.view, standby, former, snapshot.captured_at_ms)
         await context.storage.clone(disk, snapshot.volume_id, snapshot.id, copy)
-        await context.commit(*plan_kept_copy(context.view, former, copy, context.clock.wall_ms()))
+        await context.jobs.commit(*plan_kept_copy(context.view, former, copy, context.clock.wall_ms()))
 
 
 def _is_due(sweep: _Sweep, inputs: object, now_s: float) -> bool:

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
-from contextlib import suppress
 
+from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.group_supervisor import GroupSupervisor
-from cloudless.coordinator.standbys.jobs import StandbyContext
 from cloudless.coordinator.standbys.lag_tracker import LagTracker
 from cloudless.coordinator.standbys.move_runner import MoveRunner
 from cloudless.coordinator.standbys.outage_timer import OutageTimer
 from cloudless.coordinator.standbys.pool_sweeper import PoolSweeper
 from cloudless.coordinator.standbys.switch_runner import SwitchRunner
 from cloudless.coordinator.standbys.undo_snapshotter import UndoSnapshotter
+from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.plan import Change
 from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, list_protected_groups
@@ -23,9 +22,9 @@ from cloudless.core.standbys.switch_steps import SwitchFacts
 from cloudless.core.state import Applied
 
 POLL_PERIOD_S = 2.0
-POLL_INTERVAL_MIN_S = 0.1
 _GROUP_KINDS = frozenset({Kind.VOLUME, Kind.WORKLOAD})
 _RELEVANT_KINDS = _GROUP_KINDS | {Kind.VOLUME_STANDBY, Kind.NODE_STATUS, Kind.NODE_INFO, Kind.NODE_SPEC}
+_TASK_KINDS = frozenset({Kind.TASK_DESIRED, Kind.TASK_OBSERVED})
 
 
 class StandbyReconciler:
@@ -42,28 +41,26 @@ class StandbyReconciler:
         self._switches: Sequence[VolumeGroup] = ()
 
     async def run(self) -> None:
-        context = self._context
-        stop_listening = context.replica.listen(self._apply)
-        try:
-            while True:
-                context.wake.clear()
-                await context.commit(*self._reconcile())
-                due_in_s = min([POLL_PERIOD_S, *(supervisor.due_in_s for supervisor in self._supervisors.values())])
-                await context.clock.sleep(POLL_INTERVAL_MIN_S)
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(max(0.0, due_in_s - POLL_INTERVAL_MIN_S)):
-                        await context.wake.wait()
-        finally:
-            stop_listening()
-            await context.cancel_jobs()
+        await self._context.jobs.run(self._reconcile, self._apply)
 
-    def _apply(self, applied: Applied) -> None:
+    def _apply(self, applied: Applied) -> bool:
+        """Return whether a state change requires a reconciliation."""
         if applied.kinds & _GROUP_KINDS:
             self._groups = None
         if self._switches or self._moves.is_active or applied.kinds & _RELEVANT_KINDS:
-            self._context.wake.set()
+            return True
+        return any(self._is_writer(change.key) for change in applied.transitions if change.kind in _TASK_KINDS)
 
-    def _reconcile(self) -> list[Change | None]:
+    def _is_writer(self, task_key: str) -> bool:
+        parsed = keys.parse(task_key)
+        task = self._context.view.tasks.get(parsed.parts[0]) if parsed else None
+        return task is not None and bool(task.desired.protected_volume_ids)
+
+    async def _reconcile(self) -> float:
+        await self._context.jobs.commit(*self._advance())
+        return min([POLL_PERIOD_S, *(supervisor.due_in_s for supervisor in self._supervisors.values())])
+
+    def _advance(self) -> list[Change | None]:
         view = self._context.view
         if self._groups is None:
             self._groups, self._switches = list_protected_groups(view), list_active_switches(view)

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import math
 
+from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.cycle import Cycle
-from cloudless.coordinator.standbys.jobs import Job, StandbyContext, describe_failure
 from cloudless.coordinator.standbys.storage_interface import Disk
+from cloudless.coordinator.state.job_runner import Job, compute_backoff_s, describe_failure
 from cloudless.core.model import VolumeProtection, VolumeStandby
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby, is_moving, is_stopped_for_shutdown
 from cloudless.core.standbys.standby_choice import check_pool, check_workloads, choose_standby, is_disk_gone
@@ -35,7 +36,7 @@ class Replicator:
         self._running: tuple[Cycle, Job] | None = None
         self._started_s = -math.inf
         self._retry_at_s: float | None = None
-        self._retry_delay_s = 0.0
+        self._failures = 0
         self._failed_node_ids: set[str] = set()
         self._unusable_since_s: float | None = None
         self._replace_at_s = -math.inf
@@ -45,6 +46,8 @@ class Replicator:
     def reconcile(self, group: VolumeGroup, protection: VolumeProtection) -> float:
         """Start a cycle if one is due. Return the seconds until the next cycle."""
         now_s = self._context.clock.monotonic_s()
+        if self._running is not None and _is_moving_to(group, self._running[0].target):
+            self.cancel()
         if self._running is not None:
             cycle, job = self._running
             outage = check_pool(self._context.view, cycle.target.node_id, cycle.target.agent_id)
@@ -57,12 +60,12 @@ class Replicator:
         if due_s > now_s:
             return due_s - now_s
         target = self._select_target(group, now_s)
-        if target is None or any(is_moving(record, to_node_id=target.node_id) for record in group.records):
+        if target is None or _is_moving_to(group, target):
             self._retry_at_s = now_s + TARGET_POLL_PERIOD_S
             return TARGET_POLL_PERIOD_S
         cycle = Cycle(self._context, group, target)
         name = f"copying {group.describe()} to node {target.node_id}"
-        self._running, self._started_s = (cycle, self._context.start_job(name, cycle.run())), now_s
+        self._running, self._started_s = (cycle, self._context.jobs.start(name, cycle.run())), now_s
         return math.inf
 
     def cancel(self) -> None:
@@ -75,18 +78,18 @@ class Replicator:
         now_s, node_id = self._context.clock.monotonic_s(), cycle.target.node_id
         if not error:
             self._failed_node_ids.discard(node_id)
-            self.error, self._retry_at_s, self._retry_delay_s = self._target_problem, None, 0.0
+            self.error, self._retry_at_s, self._failures = self._target_problem, None, 0
             return
         if cycle.transfer_failed:
             self._failed_node_ids.add(node_id)
-        if self._retry_delay_s:  # A single failure, such as a restart of an agent, is not reported.
+        if self._failures:  # A single failure, such as a restart of an agent, is not reported.
             self.error = error
         standby = find_newest_standby(self._context.view, group)
         if standby is not None and standby.node_id != node_id:  # Update the existing standby in the meantime.
             self._replace_at_s = now_s + REPLACE_RETRY_S
         delay_max_s = min(FULL_COPY_DELAY_MAX_S, protection.interval_s if standby and standby.snapshot_id else math.inf)
-        self._retry_delay_s = min(2 * self._retry_delay_s or RETRY_DELAY_S, delay_max_s)
-        self._retry_at_s = now_s + self._retry_delay_s
+        self._failures += 1
+        self._retry_at_s = now_s + compute_backoff_s(self._failures, RETRY_DELAY_S, delay_max_s)
 
     def _select_target(self, group: VolumeGroup, now_s: float) -> Disk | None:
         view, self._target_problem = self._context.view, ""
@@ -123,3 +126,8 @@ class Replicator:
         if find_newest_standby(self._context.view, group) is None:
             self.error = ""
         return Disk(node.id, node.agent_id)
+
+
+def _is_moving_to(group: VolumeGroup, target: Disk) -> bool:
+    """Return whether a move sends its own snapshots to the target."""
+    return any(is_moving(record, to_node_id=target.node_id) for record in group.records)

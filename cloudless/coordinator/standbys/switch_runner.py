@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from cloudless.coordinator.standbys.jobs import Job, StandbyContext, describe_failure
+from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.storage_interface import Disk
+from cloudless.coordinator.state.job_runner import Job, compute_backoff_s, describe_failure
 from cloudless.core.model import HeldVolume, SwitchKind, SwitchPhase, VolumeRecord
 from cloudless.core.plan import Change
 from cloudless.core.standbys.groups import VolumeGroup
@@ -42,7 +43,7 @@ class SwitchRunner:
         if step.needs_agent and error:
             return abort_switch(context.view, group, error)
         if step.needs_agent and job is None:
-            self._jobs[_build_key(group)] = context.start_job(f"preparing {group.describe()}", self._prepare(group))
+            self._jobs[_build_key(group)] = context.jobs.start(f"preparing {group.describe()}", self._prepare(group))
         return step.change
 
     async def _prepare(self, group: VolumeGroup) -> None:
@@ -61,7 +62,7 @@ class SwitchRunner:
             except CloudlessError as error:
                 if not error.retryable or attempt == ATTEMPTS_MAX:
                     raise
-            await self._context.clock.sleep(RETRY_DELAY_S * 2 ** (attempt - 1))
+            await self._context.clock.sleep(compute_backoff_s(attempt, RETRY_DELAY_S))
 
     async def _call_agent(self, record: VolumeRecord) -> None:
         storage, switch = self._context.storage, get_switch(record)

@@ -6,8 +6,9 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from cloudless.coordinator.standbys.jobs import Job, StandbyContext, describe_failure
+from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.coordinator.state.job_runner import Job, describe_failure
 from cloudless.core.model import UndoSnapshot, WorkloadRecord
 from cloudless.core.plan import Change
 from cloudless.core.standbys.groups import VolumeGroup, is_pooled
@@ -55,7 +56,7 @@ class UndoSnapshotter:
         capture = self._captures.get(group.ids)
         if capture is not None and not capture.release_ids <= waiting.keys():
             self._captures.pop(group.ids).job.cancel()
-            self._context.start_job(f"deleting old undo snapshots of {group.describe()}", self._prune(group))
+            self._context.jobs.start(f"deleting old undo snapshots of {group.describe()}", self._prune(group))
             capture = None
         if all(pending.keys() <= ids for ids in admitted):
             return None
@@ -75,7 +76,7 @@ class UndoSnapshotter:
         snapshots = [
             Snapshot(volume_id=id, id=snapshot_id, captured_at_ms=now_ms, undo=True, label=label) for id in group.ids
         ]
-        job = context.start_job(f"taking an undo snapshot of {group.describe()}", self._capture(group, snapshots))
+        job = context.jobs.start(f"taking an undo snapshot of {group.describe()}", self._capture(group, snapshots))
         return _Capture(release_ids, build_undo_snapshots(group, snapshot_id, label, now_ms), job)
 
     async def _capture(self, group: VolumeGroup, snapshots: Sequence[Snapshot]) -> None:

@@ -17,6 +17,7 @@ from cloudless.core.standbys.groups import (
 from cloudless.core.standbys.standby_choice import check_pool, check_workloads
 from cloudless.core.standbys.standby_records import build_standby_precondition, is_failing_over
 from cloudless.core.standbys.switch_records import get_switch, merge_changes, start_switch, update_switch
+from cloudless.core.standbys.writer_stops import limit_lag_s
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.restore_state import find_restore
@@ -123,6 +124,7 @@ def find_automatic_obstacle(view: View, group: VolumeGroup, lag_s: float) -> str
         return "automatic failover is not enabled"
     if (obstacle := find_failover_obstacle(view, group)) or standby is None:
         return obstacle
+    lag_s = limit_lag_s(view, group, lag_s)
     if lag_s * 1000 >= UNKNOWN_AGE_MS:
         return "the standby's lag at the primary's last contact is unknown"
     if lag_s > protection.max_lag_s:

@@ -16,6 +16,7 @@ from cloudless.core.orchestration.volumes.move_requests import find_move_obstacl
 from cloudless.core.plan import Change
 from cloudless.core.standbys.fallbacks import plan_move_fallback
 from cloudless.core.standbys.groups import VolumeGroup, find_volume_group, list_group_tasks
+from cloudless.core.standbys.shutdown_moves import should_stay
 from cloudless.core.standbys.standby_choice import check_pool
 from cloudless.core.standbys.switch_records import merge_changes, write_group
 from cloudless.core.state.cluster_view import View, find_runtime_failure
@@ -38,6 +39,8 @@ def plan_move_end(view: View, group: VolumeGroup) -> Change | None:
     """Return the change that completes or aborts a move, or None if the move continues."""
     move = get_move(group.records[0])
     arrived = all(is_copy_complete(view, record) for record in group.records)
+    if move.for_shutdown and not arrived and should_stay(view, group, move.node_id):
+        return abort_move(view, group.volumes)
     error = (
         find_move_error(view, group.volumes, arrived=arrived)
         or check_pool(view, move.node_id, move.agent_id)

@@ -47,7 +47,7 @@ def retire(standby: VolumeStandby, *, keep: bool = False) -> VolumeStandby:
     )
     retired = (*standby.retired, former) if former.node_id and former not in standby.retired else standby.retired
     cleared = replace(standby, source_id="", node_id="", agent_id="", snapshot_id="", captured_at_ms=0, age_ms=0)
-    return replace(cleared, error="", failover_wait="", failover_pending=False, retired=retired)
+    return replace(cleared, error="", failover_wait="", failover_pending=False, writer_stop=None, retired=retired)
 
 
 def is_only_data(view: View, source_id: str) -> bool:

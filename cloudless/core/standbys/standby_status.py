@@ -7,7 +7,7 @@ from enum import Enum
 
 from cloudless.core.model import VolumeProtection, VolumeStandby
 from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
-from cloudless.core.standbys.failover import check_primary, find_failover_obstacle, is_automatic
+from cloudless.core.standbys.failover import check_primary, find_failover_obstacle, is_automatic, is_fenced
 from cloudless.core.standbys.groups import (
     VolumeGroup,
     find_complete_standby,
@@ -18,9 +18,10 @@ from cloudless.core.standbys.groups import (
 from cloudless.core.standbys.standby_choice import check_disk, check_pool
 from cloudless.core.standbys.standby_records import is_failing_over
 from cloudless.core.standbys.switch_records import get_switch
+from cloudless.core.standbys.writer_stops import limit_lag_s
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.standby_state import find_standby
-from cloudless.core.volumes.volume_fencing import is_fence_enforced, list_writers
+from cloudless.core.volumes.volume_fencing import fence_duration_s, is_fence_enforced, list_writers
 
 
 class StandbyState(Enum):
@@ -68,7 +69,7 @@ def _build_status(view: View, group: VolumeGroup, now_ms: int) -> StandbyStatus:
     settings, complete = group.protection, find_complete_standby(view, group)
     assert settings is not None, "cannot describe the standby: the group is not protected"
     standbys = [standby for record in group.records if (standby := find_standby(view, record))]
-    lag_s = _compute_lag_s(complete, now_ms) if complete else None
+    lag_s = _compute_lag_s(view, group, complete, now_ms) if complete else None
     state, message = (
         _find_outage(view, group, standbys)
         or _find_error(view, standbys)
@@ -85,9 +86,24 @@ def _build_status(view: View, group: VolumeGroup, now_ms: int) -> StandbyStatus:
     )
 
 
-def _compute_lag_s(standby: VolumeStandby, now_ms: int) -> float:
-    """Return the age of the snapshot. The leader's measurement is a lower bound that does not depend on wall clocks."""
-    return max(now_ms - standby.captured_at_ms, standby.age_ms if standby.age_ms < UNKNOWN_AGE_MS else 0) / 1000
+def _compute_lag_s(view: View, group: VolumeGroup, standby: VolumeStandby, now_ms: int) -> float:
+    """Return the time from the snapshot to the last possible write.
+
+    The leader's measurement is a lower bound that does not depend on wall clocks.
+    """
+    measured_ms = standby.age_ms if standby.age_ms < UNKNOWN_AGE_MS else 0
+    end_ms = _find_fence_end_ms(view, group)
+    written_ms = end_ms if end_ms is not None and standby.captured_at_ms < end_ms < now_ms else now_ms
+    return limit_lag_s(view, group, max(written_ms - standby.captured_at_ms, measured_ms) / 1000)
+
+
+def _find_fence_end_ms(view: View, group: VolumeGroup) -> float | None:
+    """Return the time by which the fence has stopped all writers on an unreachable primary."""
+    node = view.nodes.get(group.node_id)
+    if node is None or node.status is None or node.reachable or not is_fenced(view, group):
+        return None
+    fences = (task.desired.fence for task in list_writers(view, group.records))
+    return node.status.since_ms + 1000 * max((fence_duration_s(fence) for fence in fences if fence), default=0.0)
 
 
 def _find_outage(view: View, group: VolumeGroup, standbys: list[VolumeStandby]) -> tuple[StandbyState, str] | None:

@@ -13,6 +13,7 @@ from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, FailoverMode, HeldVolume, TaskState, VolumeProtection
 from cloudless.core.model.node_condition import SHUTTING_DOWN, NodeCondition
 from cloudless.core.standbys.groups import find_complete_standby, find_volume_group, list_volume_records
+from cloudless.core.standbys.standby_status import list_standby_statuses
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -107,6 +108,10 @@ class ProtectedCluster(Serving):
     def standby(self):
         return find_standby(self.view, self.volume)
 
+    @property
+    def status(self):
+        return list_standby_statuses(self.view, CLOCK.wall_ms())[0]
+
     async def restart_leader(self):
         """Start a new term without any of the measurements of the previous leader."""
         await self.stop_leader()
@@ -153,7 +158,7 @@ class ProtectedCluster(Serving):
     async def _report_tasks(self, node_id):
         for task in [self.view.tasks[task_id] for task_id in self.view.tasks_on(node_id)]:
             state = TaskState.RUNNING if task.wanted else TaskState.STOPPED
-            state = TaskState.BACKOFF if node_id in self.shutting_down else state
+            state = TaskState.BACKOFF if task.wanted and node_id in self.shutting_down else state
             if task.state is state:
                 continue
             for record in list_volume_records(self.view):
@@ -181,7 +186,7 @@ async def protected_cluster(protection=AUTO, volumes=(DATA,), **spec):
     """Yield a cluster whose task runs on n1. With a protection, the standby on n3 is complete."""
     async with leading() as store:
         cluster = ProtectedCluster(store)
-        await store.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.10"))
+        await store.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.12"))
         for node_id in ZONES:
             await store.set_reachable(node_id, node_id == "n1")
         await eventually(lambda: len(cluster.view.nodes) == len(ZONES))

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.coordinator.standbys.jobs import StandbyContext
 from cloudless.coordinator.standbys.storage_interface import Snapshot
+from cloudless.coordinator.state.job_runner import JobRunner
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume, NodeSpec, SidecarOf, SwitchKind, VolumeSwitch
 from cloudless.core.model.node_condition import MEMORY_PRESSURE, NodeCondition
@@ -157,7 +157,7 @@ async def test_snapshots_do_not_accumulate_while_etcd_rejects_writes(monkeypatch
         return not any(changes)
 
     async with protected_cluster() as cluster:
-        monkeypatch.setattr(StandbyContext, "commit", reject)
+        monkeypatch.setattr(JobRunner, "commit", reject)
         await CLOCK.sleep(40)
         assert (cluster.volume.id, cluster.standby.snapshot_id) in cluster.pools.snapshots["n3"]
         assert len(cluster.pools.snapshots["n3"]) == 2

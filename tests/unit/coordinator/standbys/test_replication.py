@@ -1,14 +1,9 @@
 """The leader converts protected volumes, updates and replaces their standbys, and cleans up."""
 
-import asyncio
-from dataclasses import replace
 from itertools import pairwise
-from types import SimpleNamespace
 
 import pytest
 
-from cloudless.agent.snapshots.files import StoredSnapshot
-from cloudless.agent.snapshots.final_replication import wait_for_replication
 from cloudless.coordinator.standbys.storage_interface import Snapshot
 from cloudless.core import keys
 from cloudless.core.model import NodeSpec
@@ -130,22 +125,3 @@ async def test_a_former_leader_deletes_no_snapshot_of_a_later_term():
     async with protected_cluster() as cluster:
         later = [Snapshot(volume_id=id, id=build_snapshot_id(2, 0)) for id in (cluster.volume.id, "unknown")]
         assert not select_obsolete(cluster.view, "n3", later, build_snapshot_id(1, 1e9))
-
-
-@virtually
-async def test_a_shutdown_waits_until_a_later_snapshot_is_recorded():
-    async with protected_cluster(replace(AUTO, interval_s=600, max_lag_s=1800)) as cluster:
-
-        async def list_snapshots():
-            return [StoredSnapshot(volume_id=volume_id, id=id) for volume_id, id in cluster.pools.snapshots["n1"]]
-
-        store = SimpleNamespace(list_snapshots=list_snapshots, lock_volume=lambda volume_id: asyncio.Lock())
-        cluster.pools.failing.add("transfer")
-        cluster.shutting_down.add("n1")
-        stopped_ms = CLOCK.wall_ms()
-        waiting = asyncio.create_task(wait_for_replication(store, cluster.group.ids, CLOCK))
-        await CLOCK.sleep(10)
-        assert not waiting.done()
-        cluster.pools.failing.clear()
-        await asyncio.wait_for(waiting, 3)
-        assert cluster.standby.captured_at_ms > stopped_ms

@@ -1,0 +1,62 @@
+"""Stop counting a standby's lag while no task can write to its volumes.
+
+The leader records a `WriterStop`. The record applies only while the cluster state shows that no task has run since, so
+it is safe even if the primary fails before the leader has removed it. The tasks of a host that has shut down resume
+only in a new session of its agent, and opening that session removes the node's `shutting-down` condition.
+"""
+
+from __future__ import annotations
+
+import math
+
+from cloudless.core.model import TaskState
+from cloudless.core.model.node_condition import find_shutdown
+from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS, WRITER_STOP_LEVEL, WriterStop
+from cloudless.core.plan import Change
+from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby
+from cloudless.core.standbys.standby_records import plan_standby_update
+from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.versions import has_reached
+from cloudless.core.volumes.standby_state import find_standby
+
+_WAITING = (None, TaskState.ACCEPTED, TaskState.BACKOFF)
+
+
+def limit_lag_s(view: View, group: VolumeGroup, lag_s: float) -> float:
+    """Return a standby's lag without the time since its writers have stopped."""
+    standby, stop = find_complete_standby(view, group), _find_valid_stop(view, group)
+    if standby is None or stop is None or standby.age_ms >= UNKNOWN_AGE_MS:
+        return lag_s
+    return 0.0 if standby.snapshot_id >= stop.snapshot_id else min(lag_s, stop.lag_ms / 1000)
+
+
+def plan_writer_stop(view: View, group: VolumeGroup, age_s: float, next_snapshot_id: str) -> Change | None:
+    """Record that the writers have stopped or resumed. `age_s` is the current age of the standby's snapshot."""
+    if not has_reached(feature_level_of(view), WRITER_STOP_LEVEL) or _find_valid_stop(view, group):
+        return None
+    if (attempts := _list_stopped_attempts(view, group)) is None:
+        return plan_standby_update(view, group, writer_stop=None)
+    stop = WriterStop(lag_ms=math.ceil(age_s * 1000), snapshot_id=next_snapshot_id, attempts=attempts)
+    return plan_standby_update(view, group, writer_stop=stop)
+
+
+def _find_valid_stop(view: View, group: VolumeGroup) -> WriterStop | None:
+    standbys = (find_standby(view, record) for record in group.records)
+    stop, *others = (standby.writer_stop if standby else None for standby in standbys)
+    if stop is None or any(other != stop for other in others):
+        return None
+    attempts = _list_stopped_attempts(view, group)
+    return stop if attempts is not None and set(attempts) <= set(stop.attempts) else None
+
+
+def _list_stopped_attempts(view: View, group: VolumeGroup) -> tuple[str, ...] | None:
+    """Return the latest attempt of each task that has mounted a volume, or None if a task may write."""
+    node = view.nodes.get(group.node_id)
+    if node is None or node.info is None or node.info.stale or node.info.agent_id != group.agent_id or view.quarantined:
+        return None
+    is_shut_down, volume_ids = find_shutdown(node.info.conditions) is not None, set(group.ids)
+    on_node = (view.tasks[task_id] for task_id in sorted(view.tasks_on(node.id)))
+    tasks = [task for task in on_node if not volume_ids.isdisjoint(task.desired.volume_ids.values())]
+    if not all(task.ended or (is_shut_down and task.state in _WAITING) for task in tasks):
+        return None
+    return tuple(f"{task.id}/{task.observed.attempt}" for task in tasks if task.observed is not None)
