@@ -48,8 +48,8 @@ class Target:
         asyncio.run(self.open("cluster").back_up(directory, tags, time_ms))
         return set(self.root.glob("cluster/data/*/*")) - packs
 
-    def maintain(self):
-        asyncio.run(maintain_target(self.open, self.root, 9000, prune=True))
+    def maintain(self, **options):
+        return asyncio.run(maintain_target(self.open, self.root, 9000, prune=True, **options))
 
     def list_times(self):
         return [snapshot.time_ms for snapshot in asyncio.run(self.open("cluster").list_snapshots())]
@@ -70,14 +70,15 @@ def test_an_unusable_source_is_rejected(target):
         check_source(target.source)
 
 
-def test_a_damaged_state_is_skipped_with_a_warning_and_removed_by_the_check(target, capsys):
+def test_a_damaged_state_is_skipped_with_a_warning_and_removed_only_on_request(target, capsys):
     target.add_state(1000)
     for pack in target.add_state(2000):
         pack.unlink()
     assert fetch_state(target.source, target.root).manifest.created_at_ms == 1000
     assert "skipping the damaged cluster state" in capsys.readouterr().err
-    with pytest.raises(CorruptBackup, match="found and removed"):
-        target.maintain()
+    intact, damaged = asyncio.run(target.open("cluster").list_snapshots())
+    assert (target.maintain(), target.list_times()) == ({damaged.id}, [1000, 2000])
+    assert not target.maintain(deleting_ids={intact.id, damaged.id})
     assert target.list_times() == [1000]
 
 

@@ -1,7 +1,8 @@
 """Convert restic's exit codes and error output to typed errors.
 
 restic has exit codes for only a few failures, so the others are recognized by their text. The text only selects the
-type of an error: a failure that matches nothing is still a BackupError.
+type of an error: a failure that matches nothing is still a BackupError. CorruptBackup is only a suspicion, which a
+check of the repository must confirm before anything is marked as damaged.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from cloudless.adapters.restic.evidence import NOT_FOUND, TOO_SHORT, find_unavailable_pack, is_failed_read
 from cloudless.adapters.restic.supervisor import MARKER_MISSING_EXIT_CODE
 from cloudless.errors import (
     BackupError,
@@ -54,7 +56,7 @@ DENIED = Cause(TargetFailed, "access to {} was denied", "check the credentials a
 CORRUPT = Cause(
     CorruptBackup, "the repository {} contains damaged data", "check the target's storage, and use another backup"
 )
-_CORRUPT_SNAPSHOT_FILE = CORRUPT._replace(
+CORRUPT_SNAPSHOT_FILE = CORRUPT._replace(
     hint="restic cannot remove a damaged snapshot; delete its file from the repository's `snapshots` directory"
 )
 NOT_REMOVED = Cause(
@@ -71,6 +73,9 @@ _NO_CONFIG = Cause(
     TargetFailed,
     "the repository {} has keys but no config file",
     "if it has no snapshots, its creation was interrupted; delete its `keys` directory in the target",
+)
+_INCONCLUSIVE = Cause(
+    TargetFailed, "cannot read {} reliably", "check the connection to the backup target, and its permissions"
 )
 _UNKNOWN = Cause(BackupError, "restic failed on {}", "")
 
@@ -89,7 +94,7 @@ _CAUSE_BY_EXIT_CODE = {
         "mount the same shared directory at this path on every host",
     ),
 }
-_REQUEST = r"(\b(Save|Load|Stat|List|Remove)\(|repository at |config file|unable to create lock|ssh: ).*"
+_REQUEST = r"(\b(Save|Load|Stat|List|Remove)\(|repository at |config file|load snapshot|unable to create lock|ssh: ).*"
 _NO_SPACE = r"(no space left|quota.*exceed|exceed.*quota|insufficient storage|\(507\)|minimum free|cap exceeded)"
 _CAUSE_BY_PATTERN = {
     _REQUEST + _NO_SPACE: FULL,
@@ -98,10 +103,10 @@ _CAUSE_BY_PATTERN = {
     r"host key verification failed|x509: ": _UNTRUSTED,
     r"already contains (keys|snapshots)": _NO_CONFIG,
     _REQUEST + r"(denied|\(40[13]\)|forbidden|unauthorized|access key|signature|read-only file system)": DENIED,
-    r"failed loading snapshot.*invalid data returned": _CORRUPT_SNAPSHOT_FILE,
+    r"failed loading snapshot.*invalid data returned": CORRUPT_SNAPSHOT_FILE,
     r"ciphertext verification failed|invalid data returned|wrong data returned|not found in (the )?(repository|index)"
-    r"|unknown blob|index is not complete|packs from index missing|repository contains errors|decompress\w* .*failed"
-    r"|is damaged|pack size does not match|<data/.*(no such file|not exist|too short|out of bounds|range)": CORRUPT,
+    r"|unknown blob|index is not complete|packs from index missing|decompress\w* .*failed|pack size does not match"
+    rf"|<data/.*({NOT_FOUND}|{TOO_SHORT})": CORRUPT,
     r"dial tcp|connection (refused|reset|lost|closed)|timed out|i/o timeout|no route to host|network is unreachable"
     r"|could not resolve|ssh command exited|unable to start the sftp session|returned error, retrying": UNREACHABLE,
 }
@@ -121,11 +126,20 @@ def parse_error_line(line: str) -> str:
 
 def find_cause(messages: Sequence[str]) -> tuple[Cause | None, str]:
     """Return the most specific cause that restic's messages mention, and the message that mentions it."""
+    failed_reads = [message for message in messages if is_failed_read(message) and not find_unavailable_pack(message)]
     for pattern, cause in _CAUSE_BY_PATTERN.items():
-        for message in messages:
+        for message in () if failed_reads and cause.error is CorruptBackup else messages:
             if re.search(pattern, message, re.IGNORECASE):
                 return cause, re.sub(r" returned error, retrying after \S+:", ":", message)
-    return None, ""
+    return (_INCONCLUSIVE, failed_reads[0]) if failed_reads else (None, "")
+
+
+def build_inconclusive_error(location: str, detail: str) -> BackupError:
+    """Return the error for a read that proves neither that data is intact nor that it is lost."""
+    cause = find_cause([detail])[0]
+    if cause is None or cause.error in (CorruptBackup, RepositoryMissing):
+        cause = _INCONCLUSIVE
+    return cause.build_error(location, detail)
 
 
 def build_error(location: str, exit_code: int, messages: Sequence[str]) -> BackupError:

@@ -7,7 +7,7 @@ import functools
 import sys
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,7 +22,9 @@ from cloudless.errors import BackupError
 
 LINE_BYTES_MAX = 32 << 20
 """restic prints the list of snapshots as one line, with about 1 KB for each snapshot."""
-MESSAGES_MAX = 200
+CHUNK_BYTES = 1 << 18
+MESSAGES_MAX = 100
+"""The number of messages that are kept from each end of stderr. The cause of a failure often comes first."""
 MESSAGE_LENGTH_MAX = 2000
 _POLL_S = 0.5
 _STOP_WAIT_S = supervisor.STOP_GRACE_S + 2
@@ -30,18 +32,26 @@ _STOP_WAIT_S = supervisor.STOP_GRACE_S + 2
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Command:
-    """A restic command. `work_dir` receives its temporary files, and `on_output` each line of its stdout."""
+    """A restic command. `work_dir` receives its temporary files, and `on_output` each line of its stdout.
+
+    `on_error` receives each message of its stderr. Both callbacks can stop restic by raising a BackupError.
+    """
 
     arguments: Sequence[str]
     stall_timeout_s: float
     cwd: Path | None = None
     work_dir: Path | None = None
     on_output: Callable[[str], None] | None = None
+    on_error: Callable[[str], None] | None = None
+    is_waiting: Callable[[], bool] | None = None
+    """Returns whether restic is waiting for its input, which is not a stall."""
+    on_data: Callable[[bytes], Awaitable[None]] | None = None
+    """Receives stdout as chunks instead of lines. restic pauses until the call returns, which is not a stall."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The exit code of a command, and the last lines of its stderr."""
+    """The exit code of a command, and the first and last lines of its stderr."""
 
     exit_code: int
     messages: tuple[str, ...]
@@ -63,7 +73,7 @@ async def run_restic(access: RepositoryAccess, command: Command) -> Outcome:
                 stderr=asyncio.subprocess.PIPE,
                 env=environment,
                 cwd=command.cwd or "/",
-                limit=LINE_BYTES_MAX,
+                limit=4 * CHUNK_BYTES if command.on_data else LINE_BYTES_MAX,
                 start_new_session=True,
             )
             return await _RunningCommand(process, command, access.location, Path(ssh_log_path)).wait()
@@ -87,6 +97,9 @@ class _RunningCommand:
         self._command = command
         self._location = location
         self._restic_pid = ""
+        self._is_paused = False
+        self._rejection: BackupError | None = None
+        self._first_messages: list[str] = []
         self._messages: deque[str] = deque(maxlen=MESSAGES_MAX)
         self._stalls = StallDetector(command.stall_timeout_s, time.monotonic())
 
@@ -96,6 +109,8 @@ class _RunningCommand:
             while not (await asyncio.wait({finished}, timeout=_POLL_S))[0]:
                 self._require_progress()
             exit_code = finished.result()[0]
+            if self._rejection is not None:
+                raise self._rejection
             return Outcome(exit_code if exit_code >= 0 else 128 - exit_code, self._list_messages())
         finally:
             await self._stop()
@@ -104,9 +119,11 @@ class _RunningCommand:
         """ssh has its own log, because restic can exit before it has forwarded the error message of ssh."""
         with self._ssh_log.open(errors="replace") as log:
             lines = filter(None, map(parse_error_line, log.read(MESSAGE_LENGTH_MAX).splitlines()))
-        return (*(f"ssh: {line.removeprefix('ssh: ')}" for line in lines), *self._messages)
+        return (*(f"ssh: {line.removeprefix('ssh: ')}" for line in lines), *self._first_messages, *self._messages)
 
     def _require_progress(self) -> None:
+        if self._is_paused or (self._command.is_waiting is not None and self._command.is_waiting()):
+            self._stalls.record_wait(time.monotonic())
         with suppress(OSError):
             counters = dict(line.split(": ") for line in Path(f"/proc/{self._restic_pid}/io").read_text().splitlines())
             self._stalls.record_io(int(counters["rchar"]) + int(counters["wchar"]), time.monotonic())
@@ -118,17 +135,37 @@ class _RunningCommand:
     async def _read_output(self) -> None:
         lines = _read_lines(self._process.stdout)
         self._restic_pid = await anext(lines, "")
+        if self._command.on_data is not None:
+            return await self._read_data(self._command.on_data)
         async for line in lines:
             self._stalls.record_output(line, time.monotonic())
-            if self._command.on_output is not None:
-                self._command.on_output(line)
+            self._forward(self._command.on_output, line)
+
+    async def _read_data(self, on_data: Callable[[bytes], Awaitable[None]]) -> None:
+        assert self._process.stdout is not None
+        while chunk := await self._process.stdout.read(CHUNK_BYTES):
+            self._is_paused = True
+            await on_data(chunk)
+            self._is_paused = False
 
     async def _read_errors(self) -> None:
         async for line in _read_lines(self._process.stderr):
-            if message := parse_error_line(line)[:MESSAGE_LENGTH_MAX]:
-                self._messages.append(message)
+            if message := parse_error_line(line):
+                self._forward(self._command.on_error, message)
+                message = message[:MESSAGE_LENGTH_MAX]
+                (self._first_messages if len(self._first_messages) < MESSAGES_MAX else self._messages).append(message)
                 self._stalls.record_error(message, time.monotonic())
             await asyncio.sleep(0)  # restic can report an error for each of a million files
+
+    def _forward(self, callback: Callable[[str], None] | None, line: str) -> None:
+        """After a rejection, the output is still read while restic removes its lock."""
+        try:
+            if callback is not None:
+                callback(line)
+        except BackupError as error:
+            self._rejection = self._rejection or error
+            assert self._process.stdin is not None
+            self._process.stdin.close()
 
     async def _stop(self) -> None:
         assert self._process.stdin is not None

@@ -7,26 +7,31 @@ on a target that is full, read-only or locked. Each restic command spends about 
 from __future__ import annotations
 
 import re
-import tempfile
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+from cloudless.adapters.restic.checker import Checker, CheckResult
 from cloudless.adapters.restic.environment import open_memory_file
-from cloudless.adapters.restic.failures import CORRUPT, FIRST_SIGNAL_EXIT_CODE, NOT_REMOVED, build_error, find_cause
-from cloudless.adapters.restic.output import JsonOutput, OnProgress, RepairPreview, build_snapshot
+from cloudless.adapters.restic.evidence import NOT_FOUND
+from cloudless.adapters.restic.failures import (
+    FIRST_SIGNAL_EXIT_CODE,
+    NOT_REMOVED,
+    build_error,
+    build_inconclusive_error,
+)
+from cloudless.adapters.restic.output import JsonOutput, OnProgress, build_snapshot
 from cloudless.adapters.restic.process import Command, Outcome, run_restic
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
 from cloudless.errors import BackupError, NotFound, RepositoryMissing, TargetFull, WrongKey
 
 SNAPSHOT_HOST = "cloudless"
-REPAIR_BATCH_SIZE = 4
-"""The number of packs that one command repairs. restic saves a local copy of each pack."""
 _LOCKED_EXIT_CODE = 11
 _QUERIES = ("cat", "init", "key", "snapshots", "unlock")
 
@@ -67,13 +72,20 @@ class Repository:
             with open_memory_file(extra_password) as path:
                 await self._run("key", "add", f"--host={SNAPSHOT_HOST}", f"--new-password-file={path}")
 
-    async def list_snapshots(self) -> list[Snapshot]:
-        """Return all snapshots whose own file is intact, oldest first."""
-        return await self._read_snapshots()
+    async def list_snapshots(self, expected_ids: Iterable[str] = ()) -> list[Snapshot]:
+        """Return all snapshots whose own file is intact, oldest first.
+
+        A listing can be incomplete without an error, so the absence of an expected snapshot is confirmed by a read.
+        """
+        listed = await self._read_snapshots()
+        absent = sorted(set(map(_require_id, expected_ids)) - {snapshot.id for snapshot in listed})
+        if absent and (found := await self._read_snapshots(*absent)):
+            raise build_inconclusive_error(self._access.location, f"the listing omits snapshot {found[0].id[:8]}")
+        return listed
 
     async def get_snapshot(self, snapshot_id: str) -> Snapshot:
         """Return one snapshot. Raises NotFound."""
-        if snapshots := await self._read_snapshots(_require_id(snapshot_id)):
+        if snapshots := await self._read_snapshots(_require_id(snapshot_id), skip_invalid=False):
             return snapshots[0]
         raise NotFound(
             f"the repository {self._access.location} has no snapshot {snapshot_id[:8]}",
@@ -87,12 +99,23 @@ class Repository:
 
         Every file is read, because a write through mmap can leave its timestamps unchanged. Only new data is uploaded.
         """
+        return await self._save(("--", path.name), tags, time_ms, JsonOutput(on_progress), cwd=path.parent)
+
+    async def back_up_output(
+        self, command: Sequence[str], name: str, tags: Sequence[str], time_ms: int, is_waiting: Callable[[], bool]
+    ) -> Snapshot:
+        """Save the output of a command as `/<name>`. restic creates no snapshot if the command fails."""
+        source = ("--stdin-from-command", f"--stdin-filename={name}", "--", *command)
+        return await self._save(source, tags, time_ms, JsonOutput(), is_waiting=is_waiting)
+
+    async def _save(
+        self, source: Sequence[str], tags: Sequence[str], time_ms: int, output: JsonOutput, **settings: Any
+    ) -> Snapshot:
         time_ms = time_ms or time.time_ns() // 1_000_000
         timestamp = f"{datetime.fromtimestamp(time_ms / 1000, UTC):%Y-%m-%d %H:%M:%S.%f}"
         options = ["--json", "--force", "--no-scan", f"--host={SNAPSHOT_HOST}", f"--time={timestamp}"]
         options += [f"--tag={tag}" for tag in tags]
-        output = JsonOutput(on_progress)
-        outcome = await self._attempt("backup", *options, "--", path.name, cwd=path.parent, on_output=output.read)
+        outcome = await self._attempt("backup", *options, *source, on_output=output.read, **settings)
         snapshot_id = output.summary.get("snapshot_id")
         if snapshot_id and outcome.exit_code == 0:
             return build_snapshot(snapshot_id, time_ms, tuple(tags), output.summary)
@@ -110,55 +133,51 @@ class Repository:
         target = f"--target={directory.absolute()}"
         await self._run("restore", *options, target, _require_id(snapshot_id), on_output=JsonOutput(on_progress).read)
 
+    async def read(self, *arguments: str, on_data: Callable[[bytes], Awaitable[None]]) -> None:
+        """Run a command that only reads, and pass its output to `on_data`."""
+        command = Command(
+            arguments=("--no-lock", "--quiet", *arguments),
+            stall_timeout_s=self._timeouts.transfer_s,
+            work_dir=self._work_dir,
+            on_data=on_data,
+        )
+        if (outcome := await run_restic(self._access, command)).exit_code:
+            raise self._build_error(outcome)
+
     async def forget(self, snapshot_ids: Iterable[str], prune: bool = False) -> None:
         """Remove snapshots. A snapshot that no longer exists is ignored."""
         if ids := sorted(map(_require_id, snapshot_ids)):
-            await self._remove("forget", *ids)
+            await self._remove("forget", *ids, on_error=self._reject_skipped_snapshot)
         if prune:  # `forget --prune` would also delete the data of a snapshot that it failed to remove
             await self.prune()
 
-    async def prune(self) -> None:
-        """Delete the data that no snapshot uses. Raises CorruptBackup while a snapshot refers to lost data."""
-        try:
-            await self._remove("prune")
-        except TargetFull:  # Repacking writes new packs before it deletes anything.
-            await self._remove("prune", "--max-repack-size=0")
+    async def prune(self, snapshot_count: int = 0) -> None:
+        """Delete the data that no snapshot uses. Raises CorruptBackup while a snapshot refers to lost data.
 
-    async def is_intact(self) -> bool:
-        """Read the whole repository without repairing it, and return whether it is free of damage."""
-        return not (await self._check()).get("num_errors")
-
-    async def repair(self) -> frozenset[str]:
-        """Read the whole repository, discard damaged data, and return the IDs of the snapshots that have lost data.
-
-        Without a repair, later backups would refer to the damaged data instead of uploading it again. Snapshots are
-        never rewritten, so a damaged snapshot cannot be mistaken for a complete one.
+        restic is stopped if it finds fewer than `snapshot_count` snapshots, because it would delete the others' data.
         """
-        report = await self._check()
-        if not report.get("num_errors"):
-            return frozenset()
-        if report.get("suggest_repair_index"):  # the check ends early if the index is damaged
-            await self._remove("repair", "index")
-            report = await self._check()
-        await self._repair_packs(report.get("broken_packs") or [])
-        await self._remove("repair", "index")  # removes the entries of missing packs
-        preview = RepairPreview()
-        await self._run("repair", "snapshots", "--dry-run", "--no-lock", on_output=preview.read)
-        prefixes = tuple(preview.damaged_ids)
-        return frozenset(snapshot.id for snapshot in await self.list_snapshots() if snapshot.id.startswith(prefixes))
 
-    async def _check(self) -> dict[str, Any]:
-        output = JsonOutput()
-        outcome = await self._attempt("check", "--json", "--read-data", on_output=output.read)
-        found_damage = output.summary.get("num_errors") and find_cause(outcome.messages)[0] is CORRUPT
-        if outcome.exit_code and not found_damage:
-            raise self._build_error(outcome)
-        return output.summary
+        def read(line: str) -> None:
+            match = re.match(r"finding data that is still in use for (\d+) snapshots", line)
+            if match and int(match[1]) < snapshot_count:
+                detail = f"the listing has only {match[1]} of {snapshot_count} snapshots"
+                raise build_inconclusive_error(self._access.location, detail)
 
-    async def _repair_packs(self, pack_ids: list[str]) -> None:
-        for start in range(0, len(pack_ids), REPAIR_BATCH_SIZE):
-            with tempfile.TemporaryDirectory(prefix="cloudless-restic-", dir=self._work_dir) as copies:
-                await self._remove("repair", "packs", *pack_ids[start : start + REPAIR_BATCH_SIZE], cwd=Path(copies))
+        try:
+            await self._remove("prune", on_output=read)
+        except TargetFull:  # Repacking writes new packs before it deletes anything.
+            await self._remove("prune", "--max-repack-size=0", on_output=read)
+
+    async def check(self, subset: str = "1/1", *, repair: bool) -> CheckResult:
+        """Read all metadata and part `n/t` of the data. Raises if the check is inconclusive. See `Checker`."""
+        checker = Checker(self._access.location, self._work_dir, self._attempt, self._remove)
+        result = await checker.run(subset, repair=repair)
+        if not result.damaged_ids:
+            return result
+        damaged = await self._read_snapshots(*sorted(result.damaged_ids))
+        if len(damaged) != len(result.damaged_ids):
+            raise build_inconclusive_error(self._access.location, "two listings of the snapshots differ")
+        return replace(result, damaged_ids=frozenset(snapshot.id for snapshot in damaged))
 
     async def _accepts(self, password: str) -> bool:
         access = replace(self._access, password=password)
@@ -167,22 +186,25 @@ class Repository:
         except WrongKey:
             return False
 
-    async def _read_snapshots(self, *snapshot_ids: str) -> list[Snapshot]:
+    async def _read_snapshots(self, *snapshot_ids: str, skip_invalid: bool = True) -> list[Snapshot]:
         output = JsonOutput()
-        outcome = await self._attempt("snapshots", "--json", "--no-lock", *snapshot_ids, on_output=output.read)
+        guard = partial(self._reject_skipped_snapshot, skip_invalid=skip_invalid)
+        arguments = ("snapshots", "--json", "--no-lock", *snapshot_ids)
+        outcome = await self._attempt(*arguments, on_output=output.read, on_error=guard)
         if outcome.exit_code or output.snapshots is None:
             raise self._build_error(outcome)
-        # restic skips a snapshot that it cannot download, and still exits with code 0.
-        for message in outcome.messages:
-            is_skipped = message.startswith(("Ignoring ", "could not load snapshots"))
-            is_gone = re.search("no such file|not exist|no matching ID", message)
-            if is_skipped and not is_gone and (snapshot_ids or find_cause([message])[0] is not CORRUPT):
-                raise self._build_error(outcome)
         return output.snapshots
 
-    async def _remove(self, *arguments: str, cwd: Path | None = None) -> None:
+    def _reject_skipped_snapshot(self, message: str, *, skip_invalid: bool = True) -> None:
+        """restic skips a snapshot that it cannot download, and still exits with code 0."""
+        is_gone = re.match(rf"Ignoring .*({NOT_FOUND}$|no matching ID)", message)
+        is_invalid = skip_invalid and message.endswith("invalid data returned")
+        if message.startswith(("Ignoring ", "could not load snapshots")) and not is_gone and not is_invalid:
+            raise build_error(self._access.location, 1, [message])
+
+    async def _remove(self, *arguments: str, **settings: Any) -> None:
         """Run a command that deletes files. restic can exit with code 0 even if the target rejects the deletion."""
-        outcome = await self._attempt(*arguments, cwd=cwd)
+        outcome = await self._attempt(*arguments, **settings)
         for message in outcome.messages:
             if re.match(r"Remove\(<(?!lock).*\) failed|unable to remove", message):
                 raise NOT_REMOVED.build_error(self._access.location, message)
@@ -194,14 +216,10 @@ class Repository:
         if outcome.exit_code:
             raise self._build_error(outcome)
 
-    async def _attempt(
-        self, *arguments: str, cwd: Path | None = None, on_output: Callable[[str], None] | None = None
-    ) -> Outcome:
-        """Run a command. If the repository is locked, remove the stale locks and run the command again."""
+    async def _attempt(self, *arguments: str, **settings: Any) -> Outcome:
+        """Run a `Command` with these settings. If the repository is locked, remove the stale locks and try again."""
         timeout_s = self._timeouts.query_s if arguments[0] in _QUERIES else self._timeouts.transfer_s
-        command = Command(
-            arguments=arguments, stall_timeout_s=timeout_s, cwd=cwd, work_dir=self._work_dir, on_output=on_output
-        )
+        command = Command(arguments=arguments, stall_timeout_s=timeout_s, work_dir=self._work_dir, **settings)
         outcome = await run_restic(self._access, command)
         if outcome.exit_code == _LOCKED_EXIT_CODE:
             await self._run("unlock")

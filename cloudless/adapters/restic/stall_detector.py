@@ -36,6 +36,9 @@ class StallDetector:
         if status != self._status:
             self._status, self._progress_at_s = status, now_s
 
+    def record_wait(self, now_s: float) -> None:
+        self._progress_at_s = now_s
+
     def record_io(self, total_bytes: int, now_s: float) -> None:
         transferred_bytes = total_bytes - self._output_bytes
         if transferred_bytes >= self._transferred_bytes + TRANSFER_BYTES_MIN:

@@ -1,67 +1,97 @@
 """Check the cluster states and artifacts in a target for damage, and remove those that have expired.
 
-An artifact version is kept as long as a retained state refers to it. Damaged snapshots are removed, so that the next
-backup uploads their data again. An append-only target without pruning credentials is only checked.
+An artifact version is kept as long as a retained state refers to it. Nothing expires while a check is inconclusive or
+a snapshot is damaged. An append-only target without pruning credentials is only checked.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from cloudless.adapters.restic.failures import CORRUPT_SNAPSHOT_FILE, build_inconclusive_error
 from cloudless.adapters.restic.repository import Repository
 from cloudless.core.disaster_recovery import target_layout as layout
 from cloudless.core.disaster_recovery.state_backups import list_expired_states
+from cloudless.core.volume_backups.checks import ALL_DATA
+from cloudless.core.volume_backups.snapshot_tags import Snapshot
 from cloudless.errors import CorruptBackup, RepositoryMissing
 from cloudless.offline.target_restore import download_state
 
 
-async def maintain_target(open_path: Callable[[str], Repository], work_dir: Path, now_ms: int, *, prune: bool) -> None:
-    """Read all stored data and apply the retention policy. Raises CorruptBackup, and prunes nothing, after damage."""
+async def maintain_target(
+    open_path: Callable[[str], Repository],
+    work_dir: Path,
+    now_ms: int,
+    *,
+    prune: bool,
+    subset: str = ALL_DATA,
+    deleting_ids: Collection[str] = (),
+) -> frozenset[str]:
+    """Return the IDs of the damaged snapshots that remain. The `deleting_ids` are removed if they are still damaged.
+
+    Raises CorruptBackup for damage that cannot be repaired, and another BackupError if the check is inconclusive.
+    """
     repository = open_path(layout.STATE_REPOSITORY)
     states = layout.select_states(await repository.list_snapshots())
-    namespaces = sorted({name for state in states for name in layout.list_tag_values(state, "namespace")})
-    artifacts = {name: open_path(layout.format_artifact_repository(name)) for name in namespaces}
-    if not prune:
-        for name in (layout.STATE_REPOSITORY, *map(layout.format_artifact_repository, namespaces)):
-            await _require_intact(open_path(name), name)
-        return
-    if damaged := sum([await _discard_damaged(checked) for checked in (repository, *artifacts.values())]):
-        raise CorruptBackup(f"damaged snapshots were found and removed ({damaged}); the current data is uploaded again")
+    if not states:
+        raise build_inconclusive_error(layout.STATE_REPOSITORY, "the target lists no cluster state")
+
+    async def check(path: str) -> frozenset[str]:
+        damaged_ids = await _list_damaged(open_path(path), path, subset, repair=prune)
+        await open_path(path).forget(damaged_ids.intersection(deleting_ids))
+        return damaged_ids
+
+    damaged, artifacts = await check(layout.STATE_REPOSITORY), {}
+    for namespace in sorted({name for state in states for name in layout.list_tag_values(state, "namespace")}):
+        with suppress(RepositoryMissing):  # the next backup creates it
+            damaged |= await check(layout.format_artifact_repository(namespace))
+            artifacts[namespace] = open_path(layout.format_artifact_repository(namespace))
+    if prune and damaged.issubset(deleting_ids):
+        intact = [state for state in states if state.id not in damaged]
+        try:
+            await _remove_expired(repository, intact, artifacts, work_dir, now_ms)
+        except CorruptBackup as error:  # the damage may be in a part that was not read
+            if subset == ALL_DATA:
+                raise build_inconclusive_error(layout.STATE_REPOSITORY, error.message) from error
+            return await maintain_target(open_path, work_dir, now_ms, prune=True)
+    return damaged.difference(deleting_ids)
+
+
+async def _list_damaged(repository: Repository, path: str, subset: str, *, repair: bool) -> frozenset[str]:
+    result = await repository.check(subset, repair=repair)
+    if result.invalid_files:
+        raise CORRUPT_SNAPSHOT_FILE.build_error(path, f"snapshot {min(result.invalid_files)} is corrupted")
+    if result.is_unrepaired:
+        raise CorruptBackup(
+            f"repository {path} is damaged and was not repaired, because the target is append-only",
+            hint="add pruning credentials with `cloudless backup target add`, or repair the repository with restic",
+        )
+    return result.damaged_ids
+
+
+async def _remove_expired(
+    repository: Repository, states: Sequence[Snapshot], artifacts: Mapping[str, Repository], work_dir: Path, now_ms: int
+) -> None:
+    if set(layout.select_states(await repository.list_snapshots())) != set(states):
+        raise build_inconclusive_error(layout.STATE_REPOSITORY, "two listings of the cluster states differ")
     expired = list_expired_states(states, now_ms)
     needed: dict[str, set[str]] = {}
     for state in (state for state in states if state.id not in expired):
         path = (await download_state(repository, state, work_dir)).path.with_name(layout.ARTIFACT_LIST_FILE)
         for namespace, digests in json.loads(path.read_text()).items():
             needed.setdefault(namespace, set()).update(digests)
-    for namespace, artifact_repository in artifacts.items():
+    for namespace, artifact_repository in artifacts.items() if states else ():
         await _prune_artifacts(artifact_repository, needed.get(namespace, ()))
-    await repository.forget(expired, prune=True)  # last, because only the states name the namespaces
-
-
-async def _require_intact(repository: Repository, path: str) -> None:
-    with suppress(RepositoryMissing):
-        if not await repository.is_intact():
-            raise CorruptBackup(
-                f"repository {path} is damaged and was not repaired, because the target is append-only",
-                hint="add pruning credentials with `cloudless backup target add`, or repair the repository with restic",
-            )
-
-
-async def _discard_damaged(repository: Repository) -> int:
-    try:
-        damaged = await repository.repair()
-    except RepositoryMissing:
-        return 0
-    await repository.forget(damaged)
-    return len(damaged)
+    await repository.forget(expired)  # last, because only the states name the namespaces
+    await repository.prune(len(states) - len(expired))
 
 
 async def _prune_artifacts(repository: Repository, needed: Collection[str]) -> None:
-    with suppress(RepositoryMissing):
-        snapshots = await repository.list_snapshots()
+    if snapshots := await repository.list_snapshots():
         kept = {snapshot.id for digest, snapshot in layout.index_artifacts(snapshots).items() if digest in needed}
-        own = {snapshot.id for snapshot in snapshots if layout.list_tag_values(snapshot, "digest")}
-        await repository.forget(own - kept, prune=True)
+        expired = {snapshot.id for snapshot in snapshots if layout.list_tag_values(snapshot, "digest")} - kept
+        await repository.forget(expired)
+        await repository.prune(len(snapshots) - len(expired))

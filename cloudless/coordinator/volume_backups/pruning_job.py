@@ -6,16 +6,19 @@ a restore request, so neither a former leader nor a race can remove a backup tha
 
 from __future__ import annotations
 
+from collections.abc import Collection
+from dataclasses import replace
+
 from cloudless.adapters.restic.repository import Repository
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.coordinator.volume_backups.job_context import JobContext
+from cloudless.coordinator.volume_backups.snapshot_listing import refresh_snapshots
 from cloudless.core.model import BackupRepository
-from cloudless.core.volume_backups import catalog, transitions
+from cloudless.core.volume_backups import catalog, checks, transitions
 from cloudless.core.volume_backups.planner import plan_record_removal, select_removable
-from cloudless.core.volume_backups.schedule import is_full_check_due
 from cloudless.core.volume_backups.snapshot_list import list_incomplete
 from cloudless.core.volume_backups.snapshot_tags import parse_tags
-from cloudless.errors import RepositoryMissing
+from cloudless.errors import BackupError, CorruptBackup, RepositoryMissing
 
 
 async def prune(context: JobContext) -> None:
@@ -24,22 +27,49 @@ async def prune(context: JobContext) -> None:
         await _delete_repository(context, record)
         return
     try:
-        if record.needs_repair or is_full_check_due(record, context.now_ms()):
-            await check_repository(context, record)
-        await context.start_phase("pruning")
-        async with context.dependencies.repositories.open(record, pruning=True) as repository:
-            await _remove_backups(context, record, repository)
+        if checks.is_check_due(context.view, record, context.now_ms()):
+            await _run_due_check(context, record)
+        if catalog.can_prune(context.view, record.target):
+            await context.start_phase("pruning")
+            async with context.dependencies.repositories.open(record, pruning=True) as repository:
+                await _remove_backups(context, record, repository)
     except RepositoryMissing:
-        await context.update(record, transitions.apply_listing, (), context.now_ms())
+        await refresh_snapshots(context, record)
         raise
 
 
-async def check_repository(context: JobContext, record: BackupRepository) -> BackupRepository:
-    """Read all data, discard corrupted files, and return the record in which the affected backups are marked."""
+async def check_repository(
+    context: JobContext, record: BackupRepository, subset: str = checks.ALL_DATA, failed_ids: Collection[str] = ()
+) -> BackupRepository:
+    """Return the record in which the damaged backups are marked. `failed_ids` are backups that failed to restore."""
     await context.start_phase("checking repository")
     async with context.dependencies.repositories.open(record, pruning=True) as repository:
-        damaged_ids = await repository.repair()
-    return await context.update(record, transitions.apply_repair, damaged_ids, context.now_ms())
+        result = await repository.check(subset, repair=catalog.can_prune(context.view, record.target))
+    if result.is_unrepaired:
+        return await context.update(record, transitions.mark_unrepaired, failed_ids, context.now_ms())
+    invalid = {snapshot.id for snapshot in record.snapshots if snapshot.id.startswith(tuple(result.invalid_files))}
+    return await context.update(record, transitions.apply_repair, result.damaged_ids | invalid, context.now_ms())
+
+
+async def confirm_damage(
+    context: JobContext, record: BackupRepository, snapshot_id: str, suspicion: CorruptBackup
+) -> BackupError:
+    """Check the repository after a failed restore, and return the error to report. A node's read proves nothing."""
+    if not catalog.is_paused(context.view):
+        checked = await check_repository(context, record, failed_ids={snapshot_id})
+        if not any(snapshot.damage for snapshot in checked.snapshots if snapshot.id == snapshot_id):
+            return BackupError(
+                f"a check found backup {snapshot_id[:8]} intact, although a node reported: {suspicion.message}",
+                hint="check the node's connection to the backup target",
+            )
+    return BackupError(suspicion.message, hint=suspicion.hint)
+
+
+async def _run_due_check(context: JobContext, record: BackupRepository) -> None:
+    subset = checks.select_subset(catalog.find_target(context.view, record.target), record.check_count)
+    await check_repository(context, record, checks.ALL_DATA if checks.is_suspect(record) else subset)
+    if subset != checks.ALL_DATA:
+        await context.update(record, replace, check_count=record.check_count + 1)
 
 
 async def _remove_backups(context: JobContext, record: BackupRepository, repository: Repository) -> None:
@@ -48,14 +78,16 @@ async def _remove_backups(context: JobContext, record: BackupRepository, reposit
         return transitions.update_snapshots(current, expired, deleting=True)
 
     # Nothing may expire in favor of a backup that is no longer in the target.
-    listed = await repository.list_snapshots()
+    listed = await repository.list_snapshots(snapshot.id for snapshot in record.snapshots)
     await context.update(record, transitions.apply_listing, listed, context.now_ms())
     record = await context.update(record, mark_expired)
     marked = {snapshot.id for snapshot in record.snapshots if snapshot.deleting}
-    await repository.forget([*marked.intersection(snapshot.id for snapshot in listed), *list_incomplete(listed)])
+    incomplete = set(list_incomplete(listed)) - {snapshot.id for snapshot in record.snapshots}
+    removed = marked.intersection(snapshot.id for snapshot in listed) | incomplete
+    await repository.forget(removed)
     # restic cannot prune while a snapshot refers to lost data. The data of a missing snapshot may be recoverable.
     if all(snapshot.deleting or not snapshot.damage for snapshot in record.snapshots):
-        await repository.prune()
+        await repository.prune(len(listed) - len(removed))
     await context.update(record, transitions.drop_snapshots, marked)
 
 

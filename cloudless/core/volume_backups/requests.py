@@ -8,7 +8,8 @@ from cloudless.core.model import BackupRepository
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import catalog, placement
-from cloudless.core.volume_backups.transitions import Operation, add_request, update_snapshots
+from cloudless.core.volume_backups.snapshot_list import CORRUPTED, MISSING
+from cloudless.core.volume_backups.transitions import Operation, add_request, mark_deleted_by_user
 from cloudless.core.volumes.restore_state import find_restore
 from cloudless.core.volumes.volume_lookup import find_move
 from cloudless.errors import Conflict, NotFound
@@ -86,9 +87,28 @@ def request_deletion(
         raise NotFound(f"volume {name} has no matching backups", hint=hint)
     if len(matches) > (1 if id_prefix else DELETED_REPOSITORIES_MAX):
         raise Conflict(f"{len(matches)} backups or repositories of volume {name} match; select one by ID", hint=hint)
+    return _mark_deleted(view, matches)
+
+
+def request_damaged_deletion(view: View, namespace: str, name: str, target: str) -> tuple[list[BackupRepository], int]:
+    """Like `request_deletion`, for the backups whose damage is confirmed."""
+    require_not_paused(view, f"delete backups of volume {name}")
+    matches = [
+        (repository, ids)
+        for repository in catalog.list_repositories(view, namespace, name)
+        if target in ("", repository.target) and not catalog.is_lost(view, repository)
+        if (ids := {other.id for other in repository.snapshots if other.damage in (CORRUPTED, MISSING)})
+    ]
+    if not matches:
+        hint = f"run `cloudless backup verify {qualified(namespace, name)}` to check them"
+        raise NotFound(f"volume {name} has no backups with confirmed damage", hint=hint)
+    return _mark_deleted(view, matches[:DELETED_REPOSITORIES_MAX])
+
+
+def _mark_deleted(view: View, matches: list[tuple[BackupRepository, set[str]]]) -> tuple[list[BackupRepository], int]:
     for repository, _ in matches:
         _require_deletable(view, repository)
-    updated = [add_request(update_snapshots(*match, deleting=True), Operation.PRUNING) for match in matches]
+    updated = [add_request(mark_deleted_by_user(*match), Operation.PRUNING) for match in matches]
     return updated, sum(len(ids) for _, ids in matches)
 
 

@@ -3,7 +3,7 @@
 A policy keeps the most recent backups, and the newest backup of each of a number of days, weeks and months (in UTC).
 Only periods with a backup count, so an outage expires nothing. Doubtful backups never displace good ones: the policy
 is applied a second time without the backups that failed their check or that the leader did not create. This also
-defeats forged snapshots in an append-only target.
+defeats forged snapshots in an append-only target. A damaged backup never expires: only a user can delete it.
 """
 
 from __future__ import annotations
@@ -12,9 +12,6 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 
 from cloudless.core.model import BackupPolicy, BackupRepository, VolumeSnapshot
-
-DAMAGED_RETENTION_MS = 7 * 86_400_000
-"""How long damaged backups are kept, so that a user can salvage their intact files."""
 
 
 def has_unresolved_damage(repository: BackupRepository) -> bool:
@@ -36,8 +33,7 @@ def select_expired(repository: BackupRepository, policy: BackupPolicy, now_ms: i
     intact = [snapshot for snapshot in candidates if not snapshot.damage]
     trusted = [snapshot for snapshot in intact if not snapshot.adopted and not snapshot.check_failed]
     retained = _select_retained(intact, policy) | _select_retained(trusted, policy)
-    keeps_damaged = now_ms < repository.damaged_at_ms + DAMAGED_RETENTION_MS
-    return frozenset(snapshot.id for snapshot in (intact if keeps_damaged else candidates)) - retained
+    return frozenset(snapshot.id for snapshot in intact) - retained
 
 
 def _select_retained(newest_first: Sequence[VolumeSnapshot], policy: BackupPolicy) -> set[str]:

@@ -11,6 +11,9 @@ from cloudless.core.volume_backups.snapshot_tags import Snapshot, is_complete, p
 SNAPSHOTS_MAX = 300
 """The number of listed backups above which expired backups are no longer listed, and no snapshots are adopted."""
 MISSING = "the snapshot is missing from the target"
+CORRUPTED = "a check found that some of its data in the target is corrupted or missing"
+SUSPECTED = "some of its data in the target is corrupted or missing"
+"""The mark that versions up to 0.11 also stored after a failed read. The next check confirms or clears it."""
 CLOCK_SKEW_MAX_MS = 300_000
 _TAG_LENGTH_MAX = 64
 
@@ -34,8 +37,9 @@ def merge_listing(
 
 
 def list_incomplete(listed: Sequence[Snapshot]) -> list[str]:
-    """Return the IDs of the snapshots that failed backups have left. Snapshots that a user created are excluded."""
-    return [snapshot.id for snapshot in listed if parse_tags(snapshot) is not None and not is_complete(snapshot)]
+    """Return the IDs of the snapshots that failed backups have left, but none that a user has created or repaired."""
+    own = (snapshot for snapshot in listed if parse_tags(snapshot) is not None and "repaired" not in snapshot.tags)
+    return [snapshot.id for snapshot in own if not is_complete(snapshot)]
 
 
 def sort_snapshots(snapshots: Iterable[VolumeSnapshot]) -> tuple[VolumeSnapshot, ...]:

@@ -11,8 +11,10 @@ from cloudless.core.model import BackupOperation, BackupPolicy, BackupRepository
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.volume_backups.retention import has_unresolved_damage, select_expired
 from cloudless.core.volume_backups.snapshot_list import (
+    CORRUPTED,
     MISSING,
     SNAPSHOTS_MAX,
+    SUSPECTED,
     list_incomplete,
     merge_listing,
     sort_snapshots,
@@ -20,7 +22,6 @@ from cloudless.core.volume_backups.snapshot_list import (
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
 
 ERROR_LENGTH_MAX = 3_000
-CORRUPTED = "some of its data in the target is corrupted or missing"
 
 
 class Operation(Enum):
@@ -44,6 +45,12 @@ def update_status(repository: BackupRepository, operation: Operation, **fields: 
 def update_snapshots(repository: BackupRepository, ids: Collection[str], **fields: Any) -> BackupRepository:
     snapshots = (replace(snapshot, **fields) if snapshot.id in ids else snapshot for snapshot in repository.snapshots)
     return replace(repository, snapshots=tuple(snapshots))
+
+
+def mark_deleted_by_user(repository: BackupRepository, ids: Collection[str]) -> BackupRepository:
+    """Remove unconfirmed marks, because a check cancels the deletion of a backup that has one."""
+    suspected = {other.id for other in repository.snapshots if other.id in ids and other.damage == SUSPECTED}
+    return update_snapshots(update_snapshots(repository, suspected, damage=""), ids, deleting=True)
 
 
 def drop_snapshots(repository: BackupRepository, ids: Collection[str]) -> BackupRepository:
@@ -104,18 +111,41 @@ def mark_corrupted(repository: BackupRepository, error: str, now_ms: int) -> Bac
     return replace(repository, damage=damage, damaged_at_ms=now_ms, needs_repair=True)
 
 
-def mark_verified(repository: BackupRepository, snapshot_id: str, node_id: str, now_ms: int) -> BackupRepository:
+def request_check(repository: BackupRepository) -> BackupRepository:
+    """Record a suspicion of damage. Pruning that keeps failing does not read all data again for each attempt."""
+    return replace(repository, needs_repair=repository.needs_repair or not repository.pruning.failures)
+
+
+def mark_unrepaired(repository: BackupRepository, failed_ids: Collection[str], now_ms: int) -> BackupRepository:
+    """Record confirmed damage in an append-only target. Only a failed restore identifies an affected backup there."""
+    updated = replace(update_snapshots(repository, failed_ids, damage=CORRUPTED), needs_repair=True)
+    return replace(
+        updated, damage="a check found corrupted or missing data", damaged_at_ms=now_ms, checked_at_ms=now_ms
+    )
+
+
+def mark_verified(
+    repository: BackupRepository, snapshot_id: str, node_id: str, now_ms: int, by_reading: bool = False
+) -> BackupRepository:
     # A new backup may have uploaded the data that older backups had lost. Another repair detects that.
     if has_unresolved_damage(repository) and any(snapshot.damage == CORRUPTED for snapshot in repository.snapshots):
         repository = replace(repository, needs_repair=True)
-    return update_snapshots(repository, {snapshot_id}, verified_at_ms=now_ms, verified_on=node_id, check_failed=False)
+    if not by_reading:  # reading runs no check command
+        repository = update_snapshots(repository, {snapshot_id}, check_failed=False)
+    return update_snapshots(
+        repository, {snapshot_id}, verified_at_ms=now_ms, verified_on=node_id, verified_by_reading=by_reading
+    )
 
 
 def apply_repair(repository: BackupRepository, damaged_ids: Collection[str], now_ms: int) -> BackupRepository:
-    """Record which backups have lost data according to a check of the whole repository."""
+    """Record which backups have lost data according to a conclusive check, and clear the marks of all others."""
     present = {snapshot.id for snapshot in repository.snapshots if snapshot.damage != MISSING}
-    updated = update_snapshots(update_snapshots(repository, present, damage=""), damaged_ids, damage=CORRUPTED)
+    suspected = {snapshot.id for snapshot in repository.snapshots if snapshot.damage == SUSPECTED}
+    updated = update_snapshots(repository, suspected, deleting=repository.deleting)  # 0.11 let these backups expire
+    updated = update_snapshots(update_snapshots(updated, present, damage=""), damaged_ids, damage=CORRUPTED)
     updated = replace(updated, needs_repair=False, checked_at_ms=now_ms)
+    if has_unresolved_damage(updated) and not any(snapshot.damage for snapshot in updated.snapshots):
+        updated = replace(updated, damage="", damaged_at_ms=0)
     return _report_new_damage(repository, updated, "contain corrupted data", now_ms)
 
 

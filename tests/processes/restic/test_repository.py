@@ -117,7 +117,7 @@ async def test_damage_is_detected_and_the_backup_after_a_repair_is_good(access, 
         path.write_bytes(content[:50] if damage == "truncated" else content[:50] + bytes(8) + content[58:])
     with pytest.raises(errors.CorruptBackup):
         await repository.restore(damaged.id, tmp_path / "bad")
-    assert await repository.repair() == (set() if damage == "index" else {damaged.id})
+    assert (await repository.check(repair=True)).damaged_ids == (set() if damage == "index" else {damaged.id})
     if damage != "index":
         with pytest.raises(errors.CorruptBackup):
             await repository.prune()
@@ -131,6 +131,7 @@ async def test_a_damaged_snapshot_file_does_not_hide_the_other_snapshots(access,
     (tmp_path / "repository/snapshots" / damaged.id).unlink()
     (tmp_path / "repository/snapshots" / damaged.id).write_bytes(bytes(200))
     assert await repository.list_snapshots() == [intact]
+    assert (await repository.check(repair=True)).invalid_files == {damaged.id[:10]}
     with pytest.raises(errors.CorruptBackup):
         await repository.get_snapshot(damaged.id)
     with pytest.raises(errors.CorruptBackup, match=f"{damaged.id[:8]}.*delete its file"):

@@ -20,6 +20,8 @@ from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
 from cloudless.coordinator.volume_backups.secrets import decrypt_recovery_key, with_credentials
 from cloudless.coordinator.volume_backups.target_probe import TargetProbe
 from cloudless.core import keys
+from cloudless.core.disaster_recovery.state_backups import get_status
+from cloudless.core.disaster_recovery.state_checks import request_deletion
 from cloudless.core.identity.key_rotation import key_rotation_unchanged
 from cloudless.core.model import BackupRepository, BackupTargetRecord
 from cloudless.core.plan import Change, PutRecord
@@ -107,6 +109,7 @@ class TargetHandlers:
                 is_default=position == 0,
                 repository_count=len(_list_repositories(view, target.name)),
                 created_at_ms=target.created_at_ms,
+                deleting_count=len(get_status(view, target).deleting_ids),
             )
             for position, target in enumerate(catalog.list_targets(view))
         ]
@@ -136,6 +139,20 @@ class TargetHandlers:
             request.options, serialize_request(request), decide, context, allow_low_space=True
         )
         return pb.DeleteBackupTargetResponse(header=self._access.header(written.revision))
+
+    async def DeleteDamagedStates(
+        self, request: pb.DeleteDamagedStatesRequest, context: Any
+    ) -> pb.DeleteDamagedStatesResponse:
+        def decide(view: View) -> WriteDecision:
+            status = request_deletion(view, request.target, self._access.clock.wall_ms())
+            key = keys.state_backup(status.target)
+            reason = f"delete the damaged cluster states and images from {status.target}"
+            puts = (PutRecord(key, status), self._access.event("DamagedStatesDeleted", "cluster", reason))
+            change = Change(puts=puts, preconditions=(catalog.record_unchanged(view, key),), reason=reason)
+            return WriteDecision(change, {"snapshot_count": len(status.deleting_ids)})
+
+        written = await self._access.write(request.options, serialize_request(request), decide, context)
+        return pb.DeleteDamagedStatesResponse(header=self._access.header(written.revision), **written.answer)
 
 
 def _parse_request(

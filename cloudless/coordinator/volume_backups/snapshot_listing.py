@@ -1,0 +1,41 @@
+"""Compare a repository's record with the target. A backup is missing only if the target itself is present."""
+
+from __future__ import annotations
+
+from cloudless.coordinator.volume_backups.job_context import JobContext
+from cloudless.coordinator.volume_backups.target_probe import PROBE_PATH
+from cloudless.core.model import BackupRepository
+from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volume_backups import catalog, transitions
+from cloudless.errors import RepositoryMissing, TargetUnreachable
+
+
+async def refresh_snapshots(context: JobContext, record: BackupRepository) -> bool:
+    """Reconcile a record with the snapshots in the target. Return whether there are any snapshots."""
+    expected_ids = [snapshot.id for snapshot in record.snapshots]
+    async with context.dependencies.repositories.open(record) as repository:
+        try:
+            listed = await repository.list_snapshots(expected_ids)
+        except RepositoryMissing:
+            listed = []
+            if expected_ids:
+                await _require_target_data(context, record)
+                if await repository.exists():
+                    listed = await repository.list_snapshots(expected_ids)
+    if not catalog.can_prune(context.view, record.target):
+        await context.update(record, transitions.drop_externally_pruned, listed)
+    await context.update(record, transitions.apply_listing, listed, context.now_ms())
+    return bool(listed)
+
+
+async def _require_target_data(context: JobContext, record: BackupRepository) -> None:
+    """A server whose disk is not mounted reports every repository as missing, including that of the target's test."""
+    target = catalog.find_target(context.view, record.target)
+    if target is not None and not await context.dependencies.repositories.open_path(target, PROBE_PATH).exists():
+        name = qualified(record.namespace, record.volume)
+        command = f"delete {name} --id {record.id}"
+        command = command if catalog.can_prune(context.view, target.name) else f"target delete {target.name} --force"
+        raise TargetUnreachable(
+            f"the repositories of target {target.name} are not at {target.url}",
+            hint=f"check that the server's disk is mounted; if the data is lost, run `cloudless backup {command}`",
+        )

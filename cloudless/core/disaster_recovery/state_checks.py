@@ -1,0 +1,58 @@
+"""Update a target's status with the result of a check, or with a request to delete damaged snapshots."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from cloudless.core.disaster_recovery.state_backups import get_status, record_maintenance
+from cloudless.core.model import StateBackupStatus
+from cloudless.core.state.cluster_view import View
+from cloudless.core.volume_backups import catalog
+from cloudless.core.volume_backups.checks import can_record_checks
+from cloudless.core.volume_backups.requests import require_not_paused
+from cloudless.errors import Conflict, NotFound
+
+FIRST_RETRY_DELAY_MS = 60_000
+_UPGRADE_NEEDED = "some snapshots are damaged; to replace or delete them, run `cloudless cluster upgrade --finish`"
+
+
+def record_check(view: View, status: StateBackupStatus, damaged_ids: Collection[str], now_ms: int) -> StateBackupStatus:
+    """New damage makes a backup due, which uploads the lost data again."""
+    if not set(damaged_ids) <= set(status.damaged_ids):
+        status = replace(status, attempted_at_ms=0)
+    if not can_record_checks(view):
+        return record_maintenance(status, now_ms, _UPGRADE_NEEDED if damaged_ids else "")
+    status = replace(
+        record_maintenance(status, now_ms),
+        maintenance_failures=0,
+        check_count=status.check_count + 1,
+        damaged_ids=tuple(sorted(damaged_ids)),
+        deleting_ids=tuple(snapshot_id for snapshot_id in status.deleting_ids if snapshot_id in damaged_ids),
+    )
+    return replace(status, maintenance_due_ms=now_ms) if status.deleting_ids else status  # requested during the check
+
+
+def record_failed_check(view: View, status: StateBackupStatus, error: str, now_ms: int) -> StateBackupStatus:
+    """The first failure is retried soon, and is not reported."""
+    if can_record_checks(view):
+        status = replace(status, maintenance_failures=status.maintenance_failures + 1)
+    if status.maintenance_failures == 1:
+        return replace(status, maintenance_due_ms=now_ms + FIRST_RETRY_DELAY_MS)
+    return record_maintenance(replace(status, attempted_at_ms=0), now_ms, error)
+
+
+def request_deletion(view: View, target_name: str, now_ms: int) -> StateBackupStatus:
+    require_not_paused(view, f"delete snapshots from target {target_name}")
+    status = get_status(view, catalog.get_target(view, target_name))
+    if not status.damaged_ids:
+        raise NotFound(
+            f"no cluster state or image in target {target_name} is marked as damaged",
+            hint="to delete the damaged backups of a volume, name the volume",
+        )
+    if not catalog.can_prune(view, target_name):
+        raise Conflict(
+            f"cannot delete snapshots from the append-only target {target_name}",
+            hint="add pruning credentials with `cloudless backup target add`",
+        )
+    return replace(status, deleting_ids=status.damaged_ids, maintenance_due_ms=now_ms)
