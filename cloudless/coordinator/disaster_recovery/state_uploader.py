@@ -1,14 +1,10 @@
-"""Upload the cluster state and the artifacts that it refers to, and read everything back.
-
-The artifacts are uploaded first, so an interrupted upload never leaves a state without its images. An artifact that
-cannot be uploaded is reported, but does not keep the state out of the target.
-"""
+"""Upload the cluster state and the artifacts that it refers to, and read everything back."""
 
 from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,9 +16,10 @@ from cloudless.coordinator.maintenance.backups import BackupCreator
 from cloudless.coordinator.volume_backups.repositories import Repositories
 from cloudless.core.artifacts.replica_placement import list_reachable
 from cloudless.core.disaster_recovery import target_layout as layout
-from cloudless.core.disaster_recovery.state_backups import RetainedVersion, list_retained_versions
+from cloudless.core.disaster_recovery.state_backups import RetainedVersion, get_status, list_retained_versions
 from cloudless.core.model import BackupTargetRecord
 from cloudless.core.state import View
+from cloudless.core.volume_backups.snapshot_tags import Snapshot
 from cloudless.errors import BackupError, CloudlessError, RepositoryMissing
 from cloudless.offline.backup_verification import require_free_space
 from cloudless.offline.target_restore import download_state
@@ -36,8 +33,8 @@ class StateUploader:
     repositories: Repositories
     read_artifact: ReadArtifact
 
-    async def upload(self, target: BackupTargetRecord, work_dir: Path) -> CloudlessError | None:
-        """Return the first error of an artifact, if any. Raises CloudlessError if the state was not stored."""
+    async def upload_state(self, target: BackupTargetRecord, work_dir: Path) -> tuple[Snapshot, list[str]]:
+        """Return the new state, and the keys of its artifacts that were not found in the target."""
         repository = self.repositories.open_path(target, layout.STATE_REPOSITORY)
         await repository.initialize()
         state_dir = work_dir / layout.STATE_DIR
@@ -47,33 +44,64 @@ class StateUploader:
         retained = list_retained_versions(self.view)
         digests = {namespace: [entry.version.digest for entry in entries] for namespace, entries in retained.items()}
         (state_dir / layout.ARTIFACT_LIST_FILE).write_text(json.dumps(digests))
-        errors: list[CloudlessError] = []
-        for namespace, entries in retained.items():
-            artifacts = self.repositories.open_path(target, layout.format_artifact_repository(namespace))
-            errors += await self._upload_artifacts(artifacts, entries, work_dir)
         free_ports = self.view.cluster is not None and self.view.cluster.common_ports_freed
         tags = layout.format_state_tags(target.name, retained, free_ports=free_ports)
         snapshot = await repository.back_up(state_dir, tags, parts.manifest.created_at_ms)
         await download_state(repository, snapshot, work_dir)
-        return errors[0] if errors else None
+        missing: list[str] = []
+        for namespace, entries in retained.items():
+            stored: set[str] = set()
+            with suppress(BackupError):  # `upload_artifacts` lists the repository again and reports the error.
+                stored = await self._list_stored(target, namespace)
+            missing += (entry.key for entry in entries if entry.version.digest not in stored and self._is_needed(entry))
+        return snapshot, missing
 
-    async def _upload_artifacts(
-        self, repository: Repository, entries: Sequence[RetainedVersion], work_dir: Path
-    ) -> list[CloudlessError]:
-        """Upload the versions that the repository does not have, and return the errors."""
-        try:
-            stored = await _list_or_initialize(repository)
-        except BackupError as error:
-            return [error]
-        errors = []
-        for entry in entries:
-            if entry.version.digest not in stored and (entry.live or list_reachable(self.view, entry.version)):
-                try:
-                    await self._upload_artifact(repository, entry, work_dir)
-                    stored.add(entry.version.digest)
-                except CloudlessError as error:
-                    errors.append(error)
-        return errors
+    async def upload_artifacts(
+        self,
+        target: BackupTargetRecord,
+        keys: Collection[str],
+        work_dir: Path,
+        on_stored: Callable[[str], Awaitable[None]],
+    ) -> None:
+        """Upload these versions, starting with those in use. Raises the first error after trying all of them."""
+        retained = (entry for entries in list_retained_versions(self.view).values() for entry in entries)
+        pending = sorted((entry for entry in retained if entry.key in keys), key=lambda entry: not entry.live)
+        stored: dict[str, set[str]] = {}
+        errors: list[CloudlessError] = []
+        unreadable: set[str] = set()
+        for entry in filter(self._is_needed, pending):
+            if (namespace := entry.artifact.record.namespace) in unreadable:
+                continue
+            try:
+                if namespace not in stored:
+                    stored[namespace] = await self._list_or_initialize(target, namespace)
+                if entry.version.digest not in stored[namespace]:
+                    await self._upload_artifact(self._open_artifacts(target, namespace), entry, work_dir)
+                    stored[namespace].add(entry.version.digest)
+                await on_stored(entry.key)
+            except CloudlessError as error:
+                errors.append(error)
+                if namespace not in stored:
+                    unreadable.add(namespace)
+        if errors:
+            raise errors[0]
+
+    def _is_needed(self, entry: RetainedVersion) -> bool:
+        return entry.live or bool(list_reachable(self.view, entry.version))
+
+    def _open_artifacts(self, target: BackupTargetRecord, namespace: str) -> Repository:
+        return self.repositories.open_path(target, layout.format_artifact_repository(namespace))
+
+    async def _list_stored(self, target: BackupTargetRecord, namespace: str) -> set[str]:
+        snapshots = await self._open_artifacts(target, namespace).list_snapshots()
+        damaged_ids = get_status(self.view, target).damaged_ids
+        return set(layout.index_artifacts(snapshot for snapshot in snapshots if snapshot.id not in damaged_ids))
+
+    async def _list_or_initialize(self, target: BackupTargetRecord, namespace: str) -> set[str]:
+        with suppress(RepositoryMissing):
+            return await self._list_stored(target, namespace)
+        await self._open_artifacts(target, namespace).initialize()
+        return set()
 
     async def _upload_artifact(self, repository: Repository, entry: RetainedVersion, work_dir: Path) -> None:
         require_free_space(work_dir, 2 * entry.version.size_bytes)  # etcd needs the same disk
@@ -97,10 +125,3 @@ class StateUploader:
             f"cannot back up {entry.artifact.title} in namespace {ref.namespace}: {reason}",
             hint="bring back a node that has a copy, or push it again",
         )
-
-
-async def _list_or_initialize(repository: Repository) -> set[str]:
-    with suppress(RepositoryMissing):
-        return set(layout.index_artifacts(await repository.list_snapshots()))
-    await repository.initialize()
-    return set()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, list_artifacts
@@ -12,9 +12,15 @@ from cloudless.core.backup.retention import RetentionPolicy, plan_prune
 from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactVersion, BackupTargetRecord, StateBackupStatus
 from cloudless.core.state.cluster_view import View
+from cloudless.core.versions import has_reached
+from cloudless.core.volume_backups.catalog import list_repositories
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
 
+PROGRESS_LEVEL = "0.12"
+"""The feature level from which the status describes the stored state and its missing artifacts."""
 INTERVAL_MS = 3_600_000
+UPLOAD_LEASE_MS = 45_000
+"""How long a coordinator that uploads artifacts keeps a new leader from starting the same upload."""
 RETRY_DELAY_MS = 30_000
 MAINTENANCE_INTERVAL_MS = 7 * 86_400_000
 RETENTION = RetentionPolicy(last=12, daily=7, weekly=4)
@@ -27,6 +33,10 @@ class RetainedVersion:
     artifact: StoredArtifact
     version: ArtifactVersion
     live: bool
+
+    @property
+    def key(self) -> str:
+        return f"{self.artifact.record.namespace}/{self.version.digest}"
 
 
 def list_retained_versions(view: View) -> dict[str, list[RetainedVersion]]:
@@ -50,10 +60,41 @@ def get_status(view: View, target: BackupTargetRecord) -> StateBackupStatus:
     return StateBackupStatus(target=target.name, url=target.url)
 
 
-def is_backup_due(status: StateBackupStatus, now_ms: int) -> bool:
-    """A backup is also due if the clock has been set back."""
-    backoff_ms = RETRY_DELAY_MS << min(status.failures - 1, 10) if status.failures else INTERVAL_MS
-    return abs(now_ms - status.attempted_at_ms) >= min(backoff_ms, INTERVAL_MS)
+def records_progress(view: View) -> bool:
+    return view.cluster is not None and has_reached(view.cluster.feature_level, PROGRESS_LEVEL)
+
+
+def get_saved_at_ms(status: StateBackupStatus) -> int:
+    """Return the time of the newest stored state, or 0. Before `PROGRESS_LEVEL`, only the last attempt is recorded."""
+    return status.saved_at_ms or (0 if status.error else status.attempted_at_ms)
+
+
+def describe_missing_artifacts(status: StateBackupStatus) -> str:
+    count = len(status.missing_artifacts)
+    return f"{count} pushed {'image or folder has' if count == 1 else 'images or folders have'} not been stored yet"
+
+
+def is_backup_due(view: View, status: StateBackupStatus, now_ms: int) -> bool:
+    """A backup is also due if the clock has been set back, or if the target has a newer backup of a volume."""
+    if abs(now_ms - status.attempted_at_ms) >= _compute_delay_ms(status.failures):
+        return True
+    return not status.failures and any(
+        get_saved_at_ms(status) < repository.snapshots[-1].captured_at_ms <= now_ms
+        for repository in list_repositories(view)
+        if repository.target == status.target and repository.snapshots and not repository.backup.phase
+    )
+
+
+def are_artifacts_due(status: StateBackupStatus, now_ms: int) -> bool:
+    return bool(status.missing_artifacts) and not 0 < status.artifacts_due_ms - now_ms <= 2 * INTERVAL_MS
+
+
+def is_uploading_artifacts(status: StateBackupStatus) -> bool:
+    return bool(status.missing_artifacts) and not status.artifact_error
+
+
+def _compute_delay_ms(failures: int) -> int:
+    return min(RETRY_DELAY_MS << min(failures - 1, 10), INTERVAL_MS) if failures else INTERVAL_MS
 
 
 def is_maintenance_due(status: StateBackupStatus, now_ms: int) -> bool:
@@ -69,6 +110,43 @@ def record_backup(status: StateBackupStatus, now_ms: int, error: str = "") -> St
         error=error,
         maintenance_due_ms=status.maintenance_due_ms or now_ms + MAINTENANCE_INTERVAL_MS,
     )
+
+
+def record_state(status: StateBackupStatus, now_ms: int, state: Snapshot, missing: Iterable[str]) -> StateBackupStatus:
+    if state.time_ms < status.saved_at_ms <= now_ms:  # Another coordinator has stored a newer state.
+        return status
+    status = replace(record_backup(status, now_ms), saved_at_ms=state.time_ms, snapshot_id=state.id)
+    if status.artifact_error:  # The target accepts data, so a retry need not wait for its backoff.
+        status = replace(status, artifacts_due_ms=min(status.artifacts_due_ms, now_ms + UPLOAD_LEASE_MS))
+    return _set_missing(status, now_ms, missing)
+
+
+def record_stored_artifact(status: StateBackupStatus, now_ms: int, key: str) -> StateBackupStatus:
+    return _set_missing(status, now_ms, (other for other in status.missing_artifacts if other != key))
+
+
+def renew_upload_lease(status: StateBackupStatus, now_ms: int) -> StateBackupStatus:
+    return replace(status, artifacts_due_ms=now_ms + UPLOAD_LEASE_MS)
+
+
+def finish_artifact_upload(status: StateBackupStatus, now_ms: int, error: str) -> StateBackupStatus:
+    if not status.missing_artifacts:
+        return replace(status, artifacts_due_ms=0)
+    if not error:  # The remaining versions may no longer exist, so a new state must determine which are needed.
+        return replace(status, artifacts_due_ms=now_ms + RETRY_DELAY_MS, attempted_at_ms=0)
+    failures = status.artifact_failures + 1
+    due_ms = now_ms + _compute_delay_ms(failures)
+    return replace(status, artifact_error=error, artifact_failures=failures, artifacts_due_ms=due_ms)
+
+
+def _set_missing(status: StateBackupStatus, now_ms: int, keys: Iterable[str]) -> StateBackupStatus:
+    if missing := tuple(sorted(set(keys))):
+        return replace(status, missing_artifacts=missing, missing_since_ms=status.missing_since_ms or now_ms)
+    return replace(status, missing_artifacts=(), missing_since_ms=0, artifact_error="", artifact_failures=0)
+
+
+def request_maintenance(status: StateBackupStatus, now_ms: int) -> StateBackupStatus:
+    return status if status.maintenance_error else replace(status, maintenance_due_ms=now_ms)
 
 
 def record_maintenance(status: StateBackupStatus, now_ms: int, error: str = "") -> StateBackupStatus:

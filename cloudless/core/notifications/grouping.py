@@ -19,6 +19,8 @@ FAILED_ATTEMPTS = frozenset(
         "run-failed",
         "state-backup-check-failed",
         "state-backup-failing",
+        "state-backup-incomplete",
+        "state-backup-overdue",
         "volume-backup-failed",
         "volume-backup-overdue",
         "volume-backup-pruning-failed",

@@ -121,6 +121,10 @@ _STANDBYS = (
 _RECOVERY = (
     ProblemKind("state-backup-failing", ERROR,
         "The cluster state or a pushed image or folder could not be stored in a backup target."),
+    ProblemKind("state-backup-overdue", ERROR,
+        "A backup target has no cluster state after five minutes, or its newest state is three hours old."),
+    ProblemKind("state-backup-incomplete", ERROR,
+        "For 30 minutes, a backup target has lacked a pushed image or folder that its cluster state needs."),
     ProblemKind("state-backup-check-failed", ERROR,
         "The cluster states, images or folders in a backup target were damaged, or could not be checked or pruned."),
     ProblemKind("recovery-unfinished", ERROR, "`node add --restore` is still running, or was interrupted."),

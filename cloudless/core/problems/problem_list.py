@@ -126,7 +126,7 @@ def list_problems(
         *(problem for problem in nodes if problem.id in host_ids),
         *coordinators,
         *(problem for problem in nodes if problem.id not in host_ids),
-        *find_recovery_problems(view, restricted=restricted),
+        *find_recovery_problems(view, now_ms, restricted=restricted),
         *find_release_problems(view, may_see),
         *(problem for problem in workloads.problems if may_see(problem.subject.partition("/")[0])),
         *(() if restricted else find_notification_problems(view)),

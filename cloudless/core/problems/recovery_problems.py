@@ -5,15 +5,24 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.core.cluster_problem import ClusterProblem
-from cloudless.core.keys import Kind
-from cloudless.core.model import StateBackupStatus
+from cloudless.core.disaster_recovery import state_backups
+from cloudless.core.model import BackupTargetRecord, StateBackupStatus
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.state.cluster_view import View
+from cloudless.core.text.backup_labels import format_backup_time
+from cloudless.core.volume_backups import catalog
 
+FIRST_STATE_WITHIN_MS = 5 * 60_000
+STATE_AGE_MAX_MS = 3 * state_backups.INTERVAL_MS
+ARTIFACTS_WITHIN_MS = 30 * 60_000
+_CHECK_UPLOAD = (
+    "Run `cloudless backup status` to see the progress. Check the load of the leader's host and its connection to the "
+    "target."
+)
 _CHECK_TARGET = "Check the backup target, its free space and its credentials. The leader retries automatically."
 
 
-def find_recovery_problems(view: View, *, restricted: bool) -> Iterator[ClusterProblem]:
+def find_recovery_problems(view: View, now_ms: int, *, restricted: bool) -> Iterator[ClusterProblem]:
     """The errors of a target can name any namespace, so they are hidden from a `restricted` caller."""
     if view.cluster is not None and view.cluster.recovering:
         yield build_problem(
@@ -29,14 +38,33 @@ def find_recovery_problems(view: View, *, restricted: bool) -> Iterator[ClusterP
             "schedules, backups, pruning and notifications are paused, because the cluster was restored from a backup",
             "If the original cluster no longer exists, run `cloudless cluster resume`. Do not resume in a drill.",
         )
-    for _, entry in () if restricted else sorted(view.entries_of(Kind.STATE_BACKUP).items()):
-        if isinstance(entry.record, StateBackupStatus):
-            yield from _find_target_problems(entry.record)
+    for target in () if restricted else catalog.list_targets(view):
+        status = state_backups.get_status(view, target)
+        yield from _find_target_problems(status)
+        if not catalog.is_paused(view) and not status.error:
+            yield from _find_delays(target, status, now_ms)
+
+
+def _find_delays(target: BackupTargetRecord, status: StateBackupStatus, now_ms: int) -> Iterator[ClusterProblem]:
+    if saved_at_ms := state_backups.get_saved_at_ms(status):
+        due_ms = saved_at_ms + STATE_AGE_MAX_MS
+        message = f"the newest cluster state in target {target.name} is from {format_backup_time(saved_at_ms)}"
+    else:
+        due_ms = max(target.created_at_ms, target.updated_at_ms) + FIRST_STATE_WITHIN_MS
+        message = f"the cluster state has not been stored in target {target.name}, and a recovery needs it"
+    if due_ms <= now_ms:
+        yield build_problem("state-backup-overdue", target.name, message, _CHECK_UPLOAD, since_ms=due_ms)
+    if state_backups.is_uploading_artifacts(status) and status.missing_since_ms + ARTIFACTS_WITHIN_MS <= now_ms:
+        message = f"a recovery from target {target.name} would be incomplete: "
+        message += state_backups.describe_missing_artifacts(status)
+        yield build_problem(
+            "state-backup-incomplete", target.name, message, _CHECK_UPLOAD, since_ms=status.missing_since_ms
+        )
 
 
 def _find_target_problems(status: StateBackupStatus) -> Iterator[ClusterProblem]:
-    if status.error:
-        message = f"the backup of the cluster state and images to target {status.target} failed: {status.error}"
+    if error := status.error or status.artifact_error:
+        message = f"the backup of the cluster state and images to target {status.target} failed: {error}"
         yield build_problem("state-backup-failing", status.target, message, _CHECK_TARGET)
     if status.maintenance_error:
         message = (

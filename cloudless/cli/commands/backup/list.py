@@ -29,14 +29,22 @@ def list_(volume: str | None) -> None:
 @click.command(cls=Command)
 @click.argument("volume", type=VOLUME, required=False)
 def status(volume: str | None) -> None:
-    """Show the schedule, progress and errors of the backups of VOLUME or of all volumes."""
+    """Show what you could recover now, and the schedule, progress and errors of the backups.
+
+    RECOVERY-POINT is the time of the oldest data that a recovery from the target would restore. With VOLUME, other
+    volumes are ignored.
+    """
     from cloudless.cli.output.formats import show_list, show_plain
+    from cloudless.cli.output.recovery_status import RECOVERY, list_notes
     from cloudless.cli.output.serialization import to_plain
     from cloudless.cli.output.volume_backup_views import POLICIES, REPOSITORIES, warn_about_errors
 
-    options, response = current(), _fetch(volume)
+    options, response = current(), _fetch(volume, include_recovery=True)
     if options.output in ("json", "yaml"):
         return show_plain(options, to_plain(response))
+    if response.recovery and options.output != "name":
+        show_list(options, RECOVERY, response.recovery)
+        click.echo("\n".join((*list_notes(response.recovery), "")))
     show_list(options, REPOSITORIES, response.repositories, empty=_explain_empty(response))
     if response.policies and options.output != "name":
         click.echo()
@@ -44,13 +52,13 @@ def status(volume: str | None) -> None:
     warn_about_errors(response)
 
 
-def _fetch(volume: str | None) -> ListVolumeBackupsResponse:
+def _fetch(volume: str | None, *, include_recovery: bool = False) -> ListVolumeBackupsResponse:
     from cloudless.client.operations.volume_backups.backups import list_backups
 
     options = current()
     namespace, name = options.target(volume) if volume else (options.namespace, "")
     with options.client() as client:
-        return list_backups(client, namespace, name, read=options.read())
+        return list_backups(client, namespace, name, read=options.read(), include_recovery=include_recovery)
 
 
 def _explain_empty(response: ListVolumeBackupsResponse) -> str:

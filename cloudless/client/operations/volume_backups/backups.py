@@ -16,9 +16,11 @@ KEY_PENDING_WARNING = "the recovery key has not been saved yet; an admin must ru
 
 
 def list_backups(
-    client: Client, namespace: str, volume: str = "", *, read: ReadOptions | None = None
+    client: Client, namespace: str, volume: str = "", *, read: ReadOptions | None = None, include_recovery: bool = False
 ) -> pb.ListVolumeBackupsResponse:
-    request = pb.ListVolumeBackupsRequest(read=read, namespace=namespace, volume=volume)
+    request = pb.ListVolumeBackupsRequest(
+        read=read, namespace=namespace, volume=volume, include_recovery=include_recovery
+    )
     return client.call(rpc.LIST_VOLUME_BACKUPS, request)
 
 
@@ -57,6 +59,8 @@ def wait_for_run(
         if operation.error:
             error_type = BackupVerificationFailed if verify else BackupError
             raise error_type(f"the {noun} of volume {volume} failed: {operation.error}")
+        if matches[0].target_uploading and not verify:
+            return False, matches[0], report_transfer("storing pushed images and folders", 0, 0)
         return True, matches[0], ""
 
     with report_step(f"{noun} of volume {volume}"):

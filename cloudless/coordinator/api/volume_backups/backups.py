@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import asdict, replace
 from typing import Any
 
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
@@ -14,8 +14,8 @@ from cloudless.coordinator.api.volume_backups.recovery_key import (
     with_recovery_key,
 )
 from cloudless.coordinator.identity.caller import allowed_namespaces, is_viewer
-from cloudless.core.disaster_recovery import state_backups
-from cloudless.core.model import BackupPolicy, BackupRepository
+from cloudless.core.disaster_recovery import readiness, state_backups
+from cloudless.core.model import BackupPolicy, BackupRepository, StateBackupStatus
 from cloudless.core.state import View
 from cloudless.core.volume_backups import catalog, placement, requests
 from cloudless.core.volume_backups.planner import plan_repository_write
@@ -65,8 +65,10 @@ class VolumeBackupHandlers:
         active = placement.map_active_policies(placement.list_assignments(view, now_ms, namespace, volume))
         repositories = catalog.list_repositories(view, namespace, volume)
         repositories.sort(key=lambda repository: (repository.namespace, repository.volume, repository.created_at_ms))
+        recovery = readiness.assess_targets(view, namespace, volume) if request.include_recovery else []
         return pb.ListVolumeBackupsResponse(
             header=self._access.header(),
+            recovery=[pb.TargetRecovery(**asdict(target)) for target in recovery],
             repositories=[
                 _describe_repository(view, repository, active.get(catalog.repository_key(repository)), now_ms)
                 for repository in repositories
@@ -117,21 +119,23 @@ def _describe_repository(
         repository=codec.to_message(repository, objects_pb2.BackupRepository),
         state="ACTIVE" if policy is not None else _find_inactive_state(view, repository),
         path=catalog.format_repository_path(repository),
-        target_warning=_format_target_warning(view, repository.target),
     )
+    if (target := catalog.find_target(view, repository.target)) is not None:
+        status = state_backups.get_status(view, target)
+        info.target_warning = _format_target_warning(status, repository)
+        info.target_uploading = state_backups.is_uploading_artifacts(status)
     if policy is not None and not catalog.is_paused(view):
         info.next_backup_at_ms = compute_next_backup_ms(view, repository, policy, now_ms)
     return info
 
 
-def _format_target_warning(view: View, target_name: str) -> str:
+def _format_target_warning(status: StateBackupStatus, repository: BackupRepository) -> str:
     """The reason can name any namespace, so it is hidden from a caller that is restricted to namespaces."""
-    target = catalog.find_target(view, target_name)
-    if target is None or not (error := state_backups.get_status(view, target).error):
+    if not (error := readiness.explain_incomplete(status, repository)):
         return ""
     if allowed_namespaces():
-        error = "the cluster state, an image or a folder could not be stored (ask an admin to run `cloudless status`)"
-    return f"a recovery of the whole cluster from target {target_name} would be incomplete: {error}"
+        error = "the cluster state, an image or a folder has not been stored (ask an admin to run `cloudless status`)"
+    return f"a recovery of the whole cluster from target {status.target} would be incomplete: {error}"
 
 
 def _find_inactive_state(view: View, repository: BackupRepository) -> str:

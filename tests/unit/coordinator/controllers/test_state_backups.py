@@ -3,12 +3,14 @@
 import asyncio
 from contextlib import nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from cloudless.coordinator.disaster_recovery import state_backups
 from cloudless.core import keys
+from cloudless.core.disaster_recovery.state_backups import get_status
 from cloudless.core.model import BackupTargetRecord, ClusterRecord
 from cloudless.core.problems.recovery_problems import find_recovery_problems
 from cloudless.errors import BackupError, CorruptBackup, TargetFull
@@ -17,14 +19,27 @@ from tests.unit.coordinator.leading import CLOCK, leading
 
 
 class FakeUploader:
-    count = 0
-    error = None
+    count = artifact_uploads = 0
+    error = artifact_error = None
+    artifact_s = 600
+    missing = frozenset()
 
-    async def upload(self, target, work_dir):
+    async def upload_state(self, target, work_dir):
         self.count += 1
+        state = SimpleNamespace(id=f"state{self.count}", time_ms=CLOCK.wall_ms())
         await CLOCK.sleep(2)
         if self.error:
             raise self.error
+        return state, self.missing
+
+    async def upload_artifacts(self, target, missing, work_dir, on_stored):
+        for key in missing:
+            self.artifact_uploads += 1
+            if self.artifact_error:
+                raise self.artifact_error
+            await CLOCK.sleep(self.artifact_s)
+            self.missing = self.missing - {key}
+            await on_stored(key)
 
 
 @pytest.fixture(autouse=True)
@@ -32,22 +47,32 @@ def without_disk(monkeypatch):
     monkeypatch.setattr(state_backups, "staging_directory", nullcontext)
 
 
-async def set_up(cluster):
-    await cluster.put(keys.backup_target("offsite"), BackupTargetRecord(name="offsite", url="/backups"))
+async def set_up(cluster, level="0.12", **flags):
+    await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level, **flags))
+    target = BackupTargetRecord(name="offsite", url="/backups", created_at_ms=CLOCK.wall_ms())
+    await cluster.put(keys.backup_target("offsite"), target)
     await cluster.replica.linearize(timeout_s=5)
     uploader = FakeUploader()
-    return state_backups.StateBackups(cluster.replica, uploader, CLOCK, Path("/unused")), uploader
+    return build_controller(cluster, uploader), uploader
 
 
-def list_problems(cluster):
-    return [problem.id for problem in find_recovery_problems(cluster.replica.machine, restricted=False)]
+def build_controller(cluster, uploader):
+    return state_backups.StateBackups(cluster.replica, cluster.committer, uploader, CLOCK, Path("/unused"))
+
+
+def read_status(cluster):
+    return get_status(cluster.replica.machine, BackupTargetRecord(name="offsite", url="/backups"))
+
+
+def list_problems(cluster, after_minutes=0):
+    now_ms = CLOCK.wall_ms() + after_minutes * 60_000
+    return [problem.id for problem in find_recovery_problems(cluster.replica.machine, now_ms, restricted=False)]
 
 
 @virtually
 async def test_the_state_is_stored_hourly_unless_the_cluster_is_paused():
     async with leading() as cluster:
-        await cluster.put(keys.CLUSTER, ClusterRecord(id="c", automation_paused=True))
-        backups, uploader = await set_up(cluster)
+        backups, uploader = await set_up(cluster, automation_paused=True)
         async with running(backups.run(1, cluster.committer)):
             await CLOCK.sleep(60)
             assert uploader.count == 0
@@ -60,7 +85,9 @@ async def test_the_state_is_stored_hourly_unless_the_cluster_is_paused():
 async def test_callers_share_only_an_upload_that_started_after_their_call():
     async with leading() as cluster:
         backups, uploader = await set_up(cluster)
-        await asyncio.gather(*(backups.save("offsite", cluster.committer) for _ in range(5)))
+        first = asyncio.create_task(backups.save("offsite"))
+        await CLOCK.sleep(1)
+        await asyncio.gather(first, *(backups.save("offsite") for _ in range(5)))
         assert uploader.count == 2
 
 
@@ -70,7 +97,7 @@ async def test_a_failure_is_a_problem_until_a_retry_succeeds():
         backups, uploader = await set_up(cluster)
         uploader.error = TargetFull("the target is full")
         with pytest.raises(BackupError, match="could not be stored"):
-            await backups.save("offsite", cluster.committer)
+            await backups.save("offsite")
         assert list_problems(cluster) == ["state-backup-failing/offsite"]
         uploader.error = None
         async with running(backups.run(1, cluster.committer)):
@@ -91,10 +118,55 @@ async def test_a_damaged_upload_starts_a_check_and_another_upload(monkeypatch):
         assert (uploader.count, list_problems(cluster)) == (2, ["state-backup-check-failed/offsite"])
 
 
+@pytest.mark.parametrize("level", ["0.11", "0.12"])
 @virtually
-async def test_an_artifact_error_is_a_problem_but_does_not_fail_the_caller():
+async def test_an_artifact_error_is_a_problem_but_does_not_fail_the_caller(level):
+    async with leading() as cluster:
+        backups, uploader = await set_up(cluster, level)
+        uploader.missing, uploader.artifact_error = {"shop/a"}, BackupError("no reachable node has a copy")
+        await backups.save("offsite")
+        async with running(backups.run(1, cluster.committer)):
+            await CLOCK.sleep(10)
+            assert list_problems(cluster) == ["state-backup-failing/offsite"]
+            assert bool(read_status(cluster).missing_artifacts) == (level == "0.12")
+            uploader.artifact_error = None
+            await CLOCK.sleep(700)
+        assert (list_problems(cluster), uploader.missing) == ([], set())
+
+
+@virtually
+async def test_states_are_stored_during_a_slow_upload_of_artifacts():
     async with leading() as cluster:
         backups, uploader = await set_up(cluster)
-        uploader.upload = AsyncMock(return_value=BackupError("no reachable node has a copy"))
-        await backups.save("offsite", cluster.committer)
-        assert list_problems(cluster) == ["state-backup-failing/offsite"]
+        uploader.missing = {"shop/a"}
+        async with running(backups.run(1, cluster.committer)):
+            await CLOCK.sleep(60)
+            await backups.save("offsite")
+            assert (read_status(cluster).snapshot_id, read_status(cluster).missing_artifacts) == ("state2", ("shop/a",))
+            assert (list_problems(cluster), list_problems(cluster, 30)) == ([], ["state-backup-incomplete/offsite"])
+            await CLOCK.sleep(600)
+        assert (uploader.artifact_uploads, list_problems(cluster, 30)) == (1, [])
+
+
+@pytest.mark.parametrize(("crashes", "uploads"), [(False, 1), (True, 2)])
+@virtually
+async def test_a_new_leader_repeats_an_upload_only_if_its_coordinator_has_stopped(crashes, uploads):
+    async with leading() as cluster:
+        first, uploader = await set_up(cluster)
+        controllers = [first, build_controller(cluster, uploader)]
+        uploader.missing, uploader.artifact_s = {"shop/a"}, 120
+        for term in range(25):
+            async with running(controllers[term % 2].run(term, cluster.committer)):
+                await CLOCK.sleep(10)
+            if crashes and term == 0:
+                await first.close()
+        assert (uploader.count, uploader.artifact_uploads, read_status(cluster).missing_artifacts) == (1, uploads, ())
+
+
+@virtually
+async def test_a_missing_or_old_state_is_a_problem_without_any_error():
+    async with leading() as cluster:
+        backups, _ = await set_up(cluster)
+        assert (list_problems(cluster, 4), list_problems(cluster, 5)) == ([], ["state-backup-overdue/offsite"])
+        await backups.save("offsite")
+        assert (list_problems(cluster, 179), list_problems(cluster, 180)) == ([], ["state-backup-overdue/offsite"])

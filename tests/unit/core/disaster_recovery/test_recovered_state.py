@@ -46,7 +46,7 @@ def count_new_tasks(stage, node_id="n0"):
 
 
 def list_problems(stage):
-    return [problem.kind for problem in find_recovery_problems(stage.cluster.machine, restricted=False)]
+    return [problem.kind for problem in find_recovery_problems(stage.cluster.machine, stage.now_ms, restricted=False)]
 
 
 def add_backups(stage, *snapshots, **fields):

@@ -1,0 +1,67 @@
+"""What `backup status` reports about a recovery from each target."""
+
+import pytest
+
+from cloudless.core import keys, model
+from cloudless.core.disaster_recovery.readiness import assess_targets
+from cloudless.core.disaster_recovery.state_backups import is_backup_due
+from tests.unit.core.disaster_recovery.test_recovered_state import add_backups, build_snapshot
+from tests.unit.core.orchestration.test_volumes import DataStage
+
+GOOD = (build_snapshot(100), build_snapshot(200))
+
+
+def build_status(**fields):
+    return model.StateBackupStatus(target="offsite", url="/backups", **{"saved_at_ms": 500} | fields)
+
+
+def build_view(snapshots=GOOD, repository=None, **status):
+    stage = DataStage.holding()
+    add_backups(stage, *snapshots, **repository or {})
+    stage.cluster.put(keys.state_backup("offsite"), build_status(**status))
+    return stage.cluster.machine
+
+
+@pytest.mark.parametrize(
+    ("situation", "recoverable", "point_ms", "note"),
+    [
+        ({}, "YES", 200, ""),
+        ({"saved_at_ms": 150}, "YES", 150, ""),
+        ({"saved_at_ms": 0, "attempted_at_ms": 500}, "YES", 200, ""),
+        ({"snapshots": (GOOD[0], build_snapshot(200, damage="lost"))}, "YES", 100, ""),
+        ({"saved_at_ms": 0}, "NO", 0, "no record of a cluster state"),
+        ({"missing_artifacts": ("shop/a",)}, "PARTLY", 200, "1 pushed image or folder"),
+        ({"snapshots": ()}, "PARTLY", 500, "has no backup"),
+        ({"snapshots": (build_snapshot(200, check_failed=True),)}, "PARTLY", 200, "failed its verification"),
+        ({"snapshots": (build_snapshot(200, method="dump"),)}, "PARTLY", 500, "no restore command"),
+        ({"repository": {"created_at_ms": 501}}, "PARTLY", 500, "does not include its backups"),
+        ({"error": "cannot reach the target"}, "UNKNOWN", 200, "last upload"),
+        ({"snapshot_id": "s", "damaged_ids": ("s",)}, "UNKNOWN", 200, "is damaged"),
+    ],
+)
+def test_the_recovery_point_is_the_oldest_data_that_would_be_restored(situation, recoverable, point_ms, note):
+    (result,) = assess_targets(build_view(**situation))
+    assert (result.recoverable, result.recovery_point_ms) == (recoverable, point_ms)
+    assert [note in text for text in result.notes] == ([True] if note else [])
+
+
+def test_backups_on_a_node_do_not_survive_the_cluster():
+    stage = DataStage.holding()
+    stage.cluster.add_node("storage", agent_id="disk")
+    add_backups(stage, *GOOD, target="node:storage", storage_agent_id="disk")
+    stage.cluster.put(keys.state_backup("offsite"), build_status())
+    (result,) = assess_targets(stage.cluster.machine)
+    assert (result.recoverable, "stored on a node" in result.notes[0]) == ("PARTLY", True)
+    stage.cluster.delete(keys.backup_target("offsite"))
+    (result,) = assess_targets(stage.cluster.machine)
+    assert (result.target, result.recoverable) == ("node:storage", "NO")
+
+
+def test_the_result_names_no_other_namespace():
+    view = build_view((), missing_artifacts=("default/web",), error="cannot store image web")
+    assert "web" not in str(assess_targets(view, "other"))
+
+
+def test_a_volume_backup_that_is_newer_than_the_state_makes_a_state_due():
+    statuses = [build_status(saved_at_ms=at_ms, attempted_at_ms=300) for at_ms in (199, 200)]
+    assert [is_backup_due(build_view(), status, 400) for status in statuses] == [True, False]
