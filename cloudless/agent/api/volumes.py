@@ -30,6 +30,7 @@ from cloudless.core.volumes.names import is_claim, is_valid_name
 from cloudless.errors import Conflict, InvalidSpec, NotFound, Problem, TemporaryError, Unavailable
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_pb2 as pb
+from cloudless.rpc.v1 import objects_pb2
 
 SERVICE = pb.DESCRIPTOR.services_by_name["AgentVolumeService"]
 SPACE_CHECK_BYTES = 32 << 20
@@ -59,10 +60,21 @@ class AgentVolumes:
 
     async def MeasureVolumes(self, request: pb.MeasureVolumesRequest, context: Any) -> pb.MeasureVolumesResponse:
         self._require_ready()
+        if request.profile_timeout_s > 0:
+            return await self._profile(request)
         existing = [id for id in request.volume_ids if self._volumes.has(id) or self._trash.has(id)]
         paths = {volume_id: volume_path(self._data_dir, volume_id) for volume_id in existing}
         sizes = {volume_id: await self._measure(volume_id, path) for volume_id, path in paths.items() if path.is_dir()}
         return pb.MeasureVolumesResponse(size_bytes=sizes, free_bytes=max(0, await self._get_free_bytes()))
+
+    async def _profile(self, request: pb.MeasureVolumesRequest) -> pb.MeasureVolumesResponse:
+        from cloudless.agent.volume_backups.volume_profiles import profile_volumes
+
+        volumes = [self._volumes.get(id) for id in request.volume_ids if self._volumes.has(id)]
+        timeout_s = request.profile_timeout_s
+        profiles = await asyncio.to_thread(profile_volumes, self._data_dir, self._reserve_bytes, volumes, timeout_s)
+        messages = {id: codec.to_message(profile, objects_pb2.VolumeProfile) for id, profile in profiles.items()}
+        return pb.MeasureVolumesResponse(profiles=messages)
 
     async def _measure(self, volume_id: str, path: Path) -> int:
         """Measure a volume in a background task, and return the volume's size in bytes.

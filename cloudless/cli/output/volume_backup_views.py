@@ -16,9 +16,10 @@ from cloudless.core.text.backup_labels import SHORT_ID_LENGTH, format_backup_tim
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.quantities import format_size
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
-from cloudless.rpc.v1.objects_pb2 import BackupOperation, BackupPolicy, BackupRepository
+from cloudless.rpc.v1.objects_pb2 import BackupOperation, BackupPolicy, BackupRepository, VolumeSnapshot
 
 COMMAND_LENGTH_MAX = 60
+READ_ONLY_VERIFICATION = "all data was read, but no node had room for a test restore, so no check ran"
 
 
 def warn_about_errors(response: pb.ListVolumeBackupsResponse) -> None:
@@ -27,6 +28,9 @@ def warn_about_errors(response: pb.ListVolumeBackupsResponse) -> None:
         subject = f"volume {qualified(repository.namespace, repository.volume)} in target {repository.target}"
         if _is_damaged(repository):
             warn(f"the backups of {subject} are damaged: {repository.damage}")
+        verified = [snapshot for snapshot in repository.snapshots if snapshot.verified_at_ms]
+        if verified and verified[-1].verified_by_reading:
+            warn(f"the last verification of {subject} was limited: {READ_ONLY_VERIFICATION}")
         for noun, operation in _get_operations(info).items():
             if operation.error:
                 warn(f"the last {noun} of {subject} failed: {operation.error}")
@@ -47,13 +51,48 @@ def describe_enabled(response: pb.EnableVolumeBackupsResponse) -> list[str]:
     subject = f"volume {qualified(policy.namespace, policy.volume)}" if policy.volume else scope
     lines = [f"Backups are enabled for {subject}."]
     lines += [f"Schedule:  {_format_schedule(policy)}", f"Retention: {_format_retention(policy)}"]
+    lines += _describe_download(response.volumes)
     if response.volumes:
         lines.append("Covered:")
-        lines += [f"  {qualified(volume.namespace, volume.name)} (to {volume.target})" for volume in response.volumes]
+        lines += [line for volume in response.volumes for line in _describe_covered(volume)]
     if response.uncovered:
         lines.append("Not covered:")
         lines += [f"  {data.subject} in namespace {data.namespace}: {data.reason}" for data in response.uncovered]
     return lines
+
+
+def describe_test_restore(volume: pb.CoveredVolume, verified: VolumeSnapshot | None) -> str:
+    name = qualified(volume.namespace, volume.name)
+    if verified is None:
+        return f"The dump of {name} has not been tested yet. `cloudless backup status {name}` shows the result."
+    if verified.verified_by_reading:
+        return f"The dump of {name} is stored, but has not been restored: {READ_ONLY_VERIFICATION}."
+    return f"The dump of {name} was restored and checked on node {verified.verified_on}."
+
+
+def _describe_covered(volume: pb.CoveredVolume) -> list[str]:
+    line = f"  {qualified(volume.namespace, volume.name)} (to {volume.target})"
+    if not volume.method:  # an older coordinator
+        return [line]
+    size = format_size(volume.size_bytes) if volume.HasField("size_bytes") else "unknown size"
+    interval = f"every {format_duration(volume.verify_interval_s)}" if volume.verify_interval_s else "after each backup"
+    return [f"{line}: method {volume.method}, {size}, verified {interval}", *(f"    {note}" for note in volume.notes)]
+
+
+def _describe_download(volumes: Sequence[pb.CoveredVolume]) -> list[str]:
+    external = [volume for volume in volumes if volume.method and not volume.target.startswith("node:")]
+    known = [volume.monthly_download_bytes for volume in external if volume.HasField("size_bytes")]
+    if not known:
+        return ["Download:  unknown, because no volume could be measured"] if external else []
+    unknown = ", plus the volumes of unknown size" if len(known) < len(external) else ""
+    return [
+        f"Download:  about {format_size(sum(known))} per month for verifications and checks{unknown}",
+        "           Compression and a longer --verify-every reduce this estimate, and changing data increases it.",
+    ]
+
+
+def _format_verify_interval(policy: BackupPolicy) -> str:
+    return "as target" if policy.uses_target_verify_interval else format_duration(policy.verify_interval_s)
 
 
 def _format_schedule(policy: BackupPolicy) -> str:
@@ -104,8 +143,12 @@ def _format_newest(info: pb.BackupRepositoryInfo, time_field: str, *states: str)
 
 def _format_next(info: pb.BackupRepositoryInfo) -> str:
     if not info.next_backup_at_ms:
-        return "-"
+        return "suspended" if info.state == "ACTIVE" and info.repository.freeze_timeouts else "-"
     return format_backup_time(info.next_backup_at_ms) if info.next_backup_at_ms > now_ms() else "due"
+
+
+def _format_state(row: BackupRow) -> str:
+    return "VERIFIED (read only)" if row.state == "VERIFIED" and row.snapshot.verified_by_reading else row.state
 
 
 def _to_document(row: BackupRow) -> dict[str, Any]:
@@ -130,7 +173,7 @@ BACKUPS: Listing[BackupRow] = Listing(
         Column("ID", lambda row: row.snapshot.id[:SHORT_ID_LENGTH]),
         Column("TIME", lambda row: format_backup_time(row.snapshot.captured_at_ms)),
         Column("SIZE", lambda row: format_size(row.snapshot.size_bytes)),
-        Column("STATE", lambda row: row.state),
+        Column("STATE", _format_state),
         Column("METHOD", lambda row: row.snapshot.method),
         Column("FROZEN", lambda row: f"{row.snapshot.freeze_s:.2f}s" if row.snapshot.freeze_s else "-"),
         Column("TARGET", lambda row: row.repository.target),
@@ -168,7 +211,8 @@ POLICIES: Listing[BackupPolicy] = Listing(
         Column("ENABLED", lambda policy: "yes" if policy.enabled else "no"),
         Column("SCHEDULE", _format_schedule),
         Column("RETENTION", _format_retention),
-        Column("VERIFY-EVERY", lambda policy: format_duration(policy.verify_interval_s), wide=True),
+        Column("METHOD", lambda policy: "dump" if policy.dump_command else policy.method or "auto"),
+        Column("VERIFY-EVERY", _format_verify_interval, wide=True),
         Column("FREEZE-TIMEOUT", lambda policy: format_duration(policy.freeze_timeout_s), wide=True),
         Column("DUMP", lambda policy: _format_command(policy.dump_command), wide=True),
         Column("RESTORE", lambda policy: _format_command(policy.restore_command), wide=True),

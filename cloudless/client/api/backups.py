@@ -26,6 +26,7 @@ class Backup:
         current: False if the volume was deleted, replaced or restored after the backup, or if the backup is lost.
         target: The name of the backup target, or `node:NAME` if a node stores the backup.
         target_warning: The reason why a recovery of the whole cluster from the target would be incomplete, or `None`.
+        method: `snapshot`, `reflink`, `freeze`, `live`, `postgresql`, `mysql` or `dump`.
         size_bytes: The total size of the files.
         captured_at: The time at which the data was captured.
         verified_at: The time of the last successful verification, or `None`.
@@ -41,6 +42,7 @@ class Backup:
     size_bytes: int
     captured_at: datetime
     verified_at: datetime | None
+    method: str = ""
 
 
 class Backups(SessionBound):
@@ -138,6 +140,7 @@ def _to_backup(row: BackupRow) -> Backup:
         current=row.data == "current",
         target=row.repository.target,
         target_warning=row.target_warning or None,
+        method=row.snapshot.method,
         size_bytes=row.snapshot.size_bytes,
         captured_at=to_datetime(row.snapshot.captured_at_ms),
         verified_at=to_datetime(row.snapshot.verified_at_ms) if row.snapshot.verified_at_ms else None,

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from cloudless.core.cluster_problem import ERROR, WARNING, ClusterProblem
 from cloudless.core.model import BackupOperation, BackupPolicy, BackupRepository
+from cloudless.core.problems.backup_method_problems import find_method_problems
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.backup_labels import format_backup_time
@@ -31,6 +32,7 @@ def find_volume_backup_problems(view: View, now_ms: int, may_see: Callable[[str]
     problems = [*_find_unsaved_key(view)]
     problems += [_report_no_destination(view, a) for a in assignments if a.policy.enabled and a.repository is None]
     problems += [problem for entry in assignments for problem in _find_blocking_deletion(view, entry)]
+    problems += find_method_problems(view, assignments)
     for repository in sorted(catalog.list_repositories(view), key=lambda other: other.created_at_ms):
         if not may_see(repository.namespace):
             continue
@@ -141,10 +143,10 @@ class _RepositoryAnalysis:
         run = f"`cloudless backup run {self._name}`"
         if self._has_failed(status):
             message = f"the backup of volume {self._name} to {self.repository.target} failed: {status.error}"
-            yield self._build("failed", message, f"{last} {self._advise_retry(status, run)}", volume.node_id)
+            yield self._build("failed", message, f"{last} {self._advise_backup_retry(run)}", volume.node_id)
         elif self.policy is not None:
             due_ms = schedule.compute_next_backup_ms(self.view, self.repository, self.policy, self.now_ms)
-            if self._is_overdue(status, due_ms):
+            if due_ms is not None and self._is_overdue(status, due_ms):
                 message = f"the backup of volume {self._name} is overdue"
                 yield self._build("overdue", message, f"{last} Run {run} to see the cause.", volume.node_id)
 
@@ -188,11 +190,25 @@ class _RepositoryAnalysis:
             message = f"old backups of volume {self._name} in {target} cannot be checked or removed: {error}"
             yield self._build("pruning-failed", message, "Fix the reported error. The leader retries automatically.")
 
-    def _advise_retry(self, status: BackupOperation, command: str) -> str:
-        advice = f"Fix the reported error, and run {command}."
-        retry_ms = schedule.compute_retry_ms(self.view, self.repository, status)
+    def _advise_backup_retry(self, command: str) -> str:
+        repository = self.repository
+        # The advice for a limit is part of the error, and a second command would compete with it.
+        has_command = "`cloudless backup " in repository.backup.error
+        advice = "Follow the advice in the error." if has_command else f"Fix the reported error, and run {command}."
+        if self.policy is None:
+            return advice
+        retry_ms = schedule.compute_next_backup_ms(self.view, repository, self.policy, self.now_ms)
+        if retry_ms is None:
+            return f"{advice} Until then, scheduled backups are suspended, because each attempt would pause the tasks."
+        return advice + self._describe_retry(retry_ms)
+
+    def _describe_retry(self, retry_ms: int) -> str:
         is_pending = self.policy is not None and retry_ms > self.now_ms
-        return f"{advice} Otherwise, the leader retries by {format_backup_time(retry_ms)}." if is_pending else advice
+        return f" Otherwise, the leader retries by {format_backup_time(retry_ms)}." if is_pending else ""
+
+    def _advise_retry(self, status: BackupOperation, command: str) -> str:
+        retry_ms = schedule.compute_retry_ms(self.view, self.repository, status)
+        return f"Fix the reported error, and run {command}.{self._describe_retry(retry_ms)}"
 
     def _has_failed(self, status: BackupOperation) -> bool:
         if self.policy is not None or not status.error:

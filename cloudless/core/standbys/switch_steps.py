@@ -27,6 +27,7 @@ from cloudless.core.standbys.switch_records import (
     update_switch,
 )
 from cloudless.core.state.cluster_view import View
+from cloudless.core.volume_backups.pool_conversion import needs_pool
 from cloudless.core.volumes.volume_fencing import NodeOutage, find_fence_wait
 
 
@@ -66,7 +67,8 @@ def plan_switch_step(view: View, group: VolumeGroup, facts: SwitchFacts) -> Swit
 def _check_request(view: View, group: VolumeGroup, facts: SwitchFacts) -> str:
     switch = get_switch(group.records[0])
     if group.protection is None and switch.phase is SwitchPhase.PREPARING:
-        return "the volume is no longer protected"
+        is_for_backups = switch.kind is SwitchKind.CONVERT and any(needs_pool(view, record) for record in group.records)
+        return "" if is_for_backups else "the volume is no longer protected"
     if switch.kind is not SwitchKind.FAILOVER:
         return ""
     if not check_primary(view, group):

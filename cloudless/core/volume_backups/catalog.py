@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import TypeVar
 
 from cloudless.core import keys
@@ -51,15 +52,22 @@ def list_targets(view: View) -> list[BackupTargetRecord]:
 
 
 def list_policies(view: View) -> list[BackupPolicy]:
-    return _list(view, Kind.BACKUP_POLICY, BackupPolicy)
+    return [_inherit_settings(view, policy) for policy in _list(view, Kind.BACKUP_POLICY, BackupPolicy)]
 
 
 def resolve_policy(view: View, namespace: str, volume: str) -> BackupPolicy:
     """Return the most specific policy for a volume name, or a disabled policy with the default settings."""
     for scope in ((namespace, volume), (namespace, ""), ("", "")):
         if (policy := _find(view, Kind.BACKUP_POLICY, BackupPolicy, *scope)) is not None:
-            return policy
+            return _inherit_settings(view, policy)
     return BackupPolicy()
+
+
+def _inherit_settings(view: View, policy: BackupPolicy) -> BackupPolicy:
+    if not (policy.inherits and policy.volume):
+        return policy
+    inherited = replace(resolve_policy(view, policy.namespace, ""), namespace=policy.namespace, volume=policy.volume)
+    return replace(inherited, method=policy.method, workload=policy.workload, inherits=True)
 
 
 def find_repository(view: View, namespace: str, repository_id: str) -> BackupRepository | None:

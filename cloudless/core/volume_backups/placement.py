@@ -33,7 +33,7 @@ def list_assignments(view: View, now_ms: int, namespace: str = "", name: str = "
         if namespace in ("", volume.namespace) and name in ("", volume.name):
             policy = catalog.resolve_policy(view, volume.namespace, volume.name)
             existing = index.get((volume.namespace, volume.id), [])
-            assignments.append(Assignment(volume, policy, _select_repository(view, volume, policy, existing, now_ms)))
+            assignments.append(Assignment(volume, policy, select_repository(view, volume, policy, existing, now_ms)))
     return assignments
 
 
@@ -46,7 +46,7 @@ def map_active_policies(assignments: Sequence[Assignment]) -> dict[str, BackupPo
     }
 
 
-def _select_repository(
+def select_repository(
     view: View, volume: VolumeRecord, policy: BackupPolicy, existing: Sequence[BackupRepository], now_ms: int
 ) -> BackupRepository | None:
     target, agent_id = policy.target or next((target.name for target in catalog.list_targets(view)), ""), ""

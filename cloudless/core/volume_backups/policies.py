@@ -8,7 +8,7 @@ from typing import NamedTuple
 from cloudless.core.cron import parse_cron, parse_time_zone
 from cloudless.core.model import BackupPolicy, Volume
 from cloudless.core.state.cluster_view import View
-from cloudless.core.volume_backups import placement
+from cloudless.core.volume_backups import methods, placement
 from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.core.volumes.names import parse_name
 from cloudless.core.volumes.status import list_volumes
@@ -43,11 +43,15 @@ def validate_policy(policy: BackupPolicy) -> Iterator[Problem]:
         yield Problem("freeze_timeout_s", f"must be more than 0 and at most {FREEZE_TIMEOUT_MAX_S} seconds")
     if not 0 <= policy.verify_interval_s <= VERIFY_INTERVAL_MAX_S:
         yield Problem("verify_interval_s", "must be between 0 and one year")
+    if policy.method not in ("", *methods.SELECTABLE):
+        yield Problem("method", f"must be one of {', '.join(methods.SELECTABLE)}")
+    elif policy.method and policy.dump_command:
+        yield Problem("method", "cannot be combined with a dump command; remove the command with --dump-command ''")
     yield from _validate_commands(policy)
 
 
 def _validate_commands(policy: BackupPolicy) -> Iterator[Problem]:
-    for name in (*COMMAND_FIELDS, "workload"):
+    for name in (*COMMAND_FIELDS, "workload", "method"):
         if getattr(policy, name) and not policy.volume:
             yield Problem(name, "can be set only for a single volume")
     for name in COMMAND_FIELDS:

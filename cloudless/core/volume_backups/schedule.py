@@ -11,6 +11,7 @@ import functools
 from cloudless.core.cron import parse_cron
 from cloudless.core.model import BackupOperation, BackupPolicy, BackupRepository, VolumeSnapshot
 from cloudless.core.state.cluster_view import View
+from cloudless.core.volume_backups import freeze_timeouts
 from cloudless.core.volume_backups.catalog import find_storage_node, find_target, list_restorable, resolve_policy
 from cloudless.core.volume_backups.retention import has_unresolved_damage
 from cloudless.core.volume_backups.snapshot_list import CLOCK_SKEW_MAX_MS
@@ -47,13 +48,17 @@ def compute_retry_ms(view: View, repository: BackupRepository, operation: Backup
     return min([backoff_end_ms, *(at_ms for at_ms in changes_ms if at_ms > operation.finished_at_ms)])
 
 
-def compute_next_backup_ms(view: View, repository: BackupRepository, policy: BackupPolicy, now_ms: int) -> int:
-    """Return when the next scheduled backup is due. The time is in the past until that backup has finished."""
+def compute_next_backup_ms(view: View, repository: BackupRepository, policy: BackupPolicy, now_ms: int) -> int | None:
+    """Return when the next backup is due, or None if backups are suspended. It stays due until it has finished."""
+    if (timeouts := freeze_timeouts.count_timeouts(view, repository)) >= freeze_timeouts.SUSPENSION_COUNT:
+        return None
     last = repository.backup
     if not last.finished_at_ms:
         return min(repository.created_at_ms, now_ms)
     if last.finished_at_ms > now_ms + CLOCK_SKEW_MAX_MS:  # the clock was set back
         return now_ms
+    if timeouts:
+        return last.finished_at_ms + 1000 * freeze_timeouts.RETRY_DELAYS_S[timeouts - 1]
     due_ms = _compute_cron_due_ms(policy.schedule, policy.time_zone, last.finished_at_ms)
     if last.failures:
         return min(due_ms, compute_retry_ms(view, repository, last))
@@ -69,6 +74,11 @@ def find_snapshot_to_verify(view: View, repository: BackupRepository, now_ms: in
     )
 
 
+def resolve_verify_interval_s(view: View, repository: BackupRepository, policy: BackupPolicy) -> float:
+    target = find_target(view, repository.target) if policy.uses_target_verify_interval else None
+    return policy.verify_interval_s if target is None else target.verify_interval_s
+
+
 def compute_next_verification_ms(
     view: View, repository: BackupRepository, policy: BackupPolicy, now_ms: int
 ) -> int | None:
@@ -82,10 +92,12 @@ def compute_next_verification_ms(
         return compute_retry_ms(view, repository, last)
     if has_unresolved_damage(repository):
         return repository.damaged_at_ms
-    interval_ms = int(policy.verify_interval_s * 1000)
+    interval_ms = int(resolve_verify_interval_s(view, repository, policy) * 1000)
     if snapshot.verified_at_ms:
         return last.finished_at_ms + max(interval_ms, REVERIFY_INTERVAL_MS)
-    has_verified = any(other.verified_at_ms for other in repository.snapshots)
+    # The first backup with another method is verified immediately.
+    verified_methods = [other.method for other in repository.snapshots if other.verified_at_ms]
+    has_verified = verified_methods[-1:] == [snapshot.method]
     return max(snapshot.captured_at_ms, last.finished_at_ms + interval_ms if has_verified else 0)
 
 

@@ -21,7 +21,7 @@ from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import Conflict
 
 _ACTIVITIES = {
-    SwitchKind.CONVERT: "is being moved into the pool for protected volumes",
+    SwitchKind.CONVERT: "is being moved into its node's pool",
     SwitchKind.FAILOVER: "is failing over to its standby",
     SwitchKind.REVERT: "is being reverted to a snapshot",
 }

@@ -1245,16 +1245,20 @@ class MeasureVolumesRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     VOLUME_IDS_FIELD_NUMBER: _builtins.int
+    PROFILE_TIMEOUT_S_FIELD_NUMBER: _builtins.int
+    profile_timeout_s: _builtins.float
+    """If set, the agent returns only `profiles`, and reads directories for at most this long. Since 0.12."""
     @_builtins.property
     def volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
         volume_ids: _abc.Iterable[_builtins.str] | None = ...,
+        profile_timeout_s: _builtins.float = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["volume_ids", b"volume_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["profile_timeout_s", b"profile_timeout_s", "volume_ids", b"volume_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1284,23 +1288,50 @@ class MeasureVolumesResponse(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class ProfilesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> _objects_pb2.VolumeProfile: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _objects_pb2.VolumeProfile | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     FREE_BYTES_FIELD_NUMBER: _builtins.int
+    PROFILES_FIELD_NUMBER: _builtins.int
     free_bytes: _builtins.int
     """The disk space that is still available for volumes."""
     @_builtins.property
     def size_bytes(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """The size of each volume, by ID. Volumes that are not on this node are omitted."""
 
+    @_builtins.property
+    def profiles(self) -> _containers.MessageMap[_builtins.str, _objects_pb2.VolumeProfile]:
+        """By volume ID. Since 0.12."""
+
     def __init__(
         self,
         *,
         size_bytes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         free_bytes: _builtins.int = ...,
+        profiles: _abc.Mapping[_builtins.str, _objects_pb2.VolumeProfile] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["free_bytes", b"free_bytes", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["free_bytes", b"free_bytes", "profiles", b"profiles", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3,6 +3,7 @@
 import { get } from "../api.js";
 import { ask, showInfo } from "../dialog.js";
 import { h } from "../dom.js";
+import { bytes } from "../format.js";
 import { factList, stack, warnings } from "../operations/elements.js";
 import { concurrentEdit, createWriter } from "../operations/requests.js";
 import { prepare } from "../operations/steps.js";
@@ -14,7 +15,14 @@ import { describeRetention, describeSchedule, joinNames } from "./status.js";
 
 const DEFAULTS = {
   target: "", schedule: "0 3 * * *", timeZone: "", keepLast: "3", keepDaily: "7", keepWeekly: "4", keepMonthly: "6",
+  method: "",
 };
+const METHODS = {
+  "": "Automatic", snapshot: "Snapshots in the pool", live: "Live copy of plain files",
+  postgresql: "PostgreSQL dump", mysql: "MySQL or MariaDB dump",
+};
+const CONVERSION_NOTICE = "Unless the volume is already in the node's Btrfs pool, it moves there and its tasks restart "
+  + "once. The pool never shrinks, and databases write more slowly in it.";
 const PERIODS = { keepLast: "Newest", keepDaily: "Daily", keepWeekly: "Weekly", keepMonthly: "Monthly" };
 
 const describeScope = ({ namespace, name }) => (name ? `${namespace}/${name}` : `project ${namespace}`);
@@ -26,14 +34,14 @@ export function openPolicy(context, subject) {
   const readTargets = () => (context.access.may("GET /v1/backup-targets") ? get("/v1/backup-targets") : {});
   prepare(title, () => Promise.all([readPolicy(subject), readTargets()]), ([policy, { targets }]) => ask({
     title,
-    fields: buildFields(policy, targets).map((field) => ({ ...field, value: policy[field.name] })),
+    fields: buildFields(subject, policy, targets).map((field) => ({ ...field, value: policy[field.name] })),
     verb: "Review changes",
     run: (settings) => confirmPolicy(context, subject, title, policy, settings),
   }));
 }
 
 // A user who is bound to namespaces cannot list the targets, but can enter a name.
-function buildFields(policy, targets) {
+function buildFields(subject, policy, targets) {
   const names = new Set([policy.target, ...(targets ?? []).map((target) => target.name)].filter(Boolean));
   return [
     { name: "schedule", label: "Schedule", hint: "A cron expression. For example, 0 3 * * * is every day at 03:00." },
@@ -42,6 +50,8 @@ function buildFields(policy, targets) {
       name: "target", label: "Target", type: targets ? "select" : "text", options: [["", "Default"], ...names],
       required: false, hint: "The default is the oldest target, or another node if there is no target.",
     },
+    ...(subject.name && !policy.dumpCommand?.length
+      ? [{ name: "method", label: "Method", type: "select", options: Object.entries(METHODS), required: false }] : []),
     ...Object.entries(PERIODS).map(([name, period]) =>
       ({ name, label: `${period} backups to keep`, type: "number", min: 0, max: 10_000 })),
   ];
@@ -58,7 +68,9 @@ function confirmPolicy(context, subject, title, policy, settings) {
       ["Volumes", subject.name || "All current and future volumes without their own settings"],
       ["Schedule", compare(describeSchedule)],
       ["Target", compare(({ target }) => target || "Default")],
+      ...("method" in settings ? [["Method", compare(({ method }) => METHODS[method] ?? method)]] : []),
       ["Retention", compare(describeRetention)]),
+    changes.method === "snapshot" && notice("odd", CONVERSION_NOTICE),
     (keepsFewer || !policy.enabled) && notice("odd", "Backups beyond this retention will be deleted permanently."));
   async function check() {
     if ((await readPolicy(subject)).updatedAtMs !== policy.updatedAtMs) throw concurrentEdit("The backup settings");
@@ -69,10 +81,19 @@ function confirmPolicy(context, subject, title, policy, settings) {
   ask({ title, content, verb: policy.enabled ? "Save" : "Enable backups", danger: keepsFewer, run });
 }
 
+function describeCovered({ name, target, method, notes = [], monthlyDownloadBytes, needsTestRestore }) {
+  const downloadBytes = Number(monthlyDownloadBytes);
+  return [
+    `Volume ${name} will be backed up to ${target}.`, method && `Method: ${method}.`, ...notes,
+    needsTestRestore && "The dump has not been tested yet. The volume's page shows the result of the test restore.",
+    downloadBytes && `Verifications and checks download about ${bytes(downloadBytes)} per month before compression.`,
+  ].filter(Boolean).join(" ");
+}
+
 function showEnabled(context, title, response) {
   showInfo(title, stack(
     notice("good", "Backups are enabled."),
-    response.volumes.map(({ name, target }) => h("p", {}, `Volume ${name} will be backed up to ${target}.`)),
+    response.volumes.map((volume) => h("p", {}, describeCovered(volume))),
     warnings(response.uncovered.map(({ subject, reason }) => `${subject} is not covered: ${reason}`)),
     warnings(response.warnings),
     response.recoveryKeyPending && pendingKeyNotice(context)));

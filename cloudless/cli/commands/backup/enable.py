@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +31,13 @@ _all_option = click.option(
     metavar="NAME",
     help="Target that stores the backups. Default: the oldest target, or another node if there is no target.",
 )
+@click.option(
+    "--method",
+    type=click.Choice(["auto", "snapshot", "live", "postgresql", "mysql"]),
+    help="How VOLUME is captured. auto copies the files consistently. snapshot moves the volume into the Btrfs pool, "
+    "which restarts its tasks once. live reads plain files without a pause. postgresql and mysql store a dump. "
+    "Default: auto, or a dump if a database is too large to copy.",
+)
 @click.option("--schedule", metavar="CRON", help="Cron expression. Default: '0 3 * * *'.")
 @click.option("--time-zone", metavar="ZONE", help="Time zone of the schedule, such as Europe/Berlin. Default: UTC.")
 @click.option("--keep-last", type=_COUNT, metavar="N", help="Keep the N newest backups. Default: 3.")
@@ -40,7 +48,7 @@ _all_option = click.option(
     "--verify-every",
     "verify_interval_s",
     type=Duration(),
-    help="Minimum time between two verifications. Default: 0, which verifies every backup.",
+    help="Minimum time between two verifications. 0 verifies every backup. Default: the setting of the target.",
 )
 @click.option(
     "--freeze-timeout",
@@ -79,7 +87,8 @@ def enable(volume: str | None, all_volumes: bool, save_key: Path | None, **setti
     """
     from cloudless.cli.interaction.recovery_key import show_result_with_key
     from cloudless.cli.output.serialization import to_plain
-    from cloudless.cli.output.volume_backup_views import describe_enabled, format_scope
+    from cloudless.cli.output.volume_backup_views import describe_enabled, describe_test_restore, format_scope
+    from cloudless.client.operations.volume_backups.first_verification import wait_for_first_verification
     from cloudless.client.operations.volume_backups.policies import enable_backups
 
     options = current()
@@ -90,6 +99,11 @@ def enable(volume: str | None, all_volumes: bool, save_key: Path | None, **setti
         lines = [f"backup-policy/{format_scope(namespace, name)}"] if is_name_only else describe_enabled(response)
         document = {key: to_plain(response)[key] for key in ("policy", "volumes", "uncovered")}
         show_result_with_key(client, options, lines, document, save_key, is_pending=response.recovery_key_pending)
+        for covered in (covered for covered in response.volumes if covered.needs_test_restore):
+            click.echo(describe_test_restore(covered, None), err=True)
+            if _is_interactive():
+                click.echo("Waiting for the test. It continues if you press Ctrl-C.", err=True)
+                click.echo(describe_test_restore(covered, wait_for_first_verification(client, covered)), err=True)
 
 
 @click.command(cls=Command)
@@ -107,6 +121,10 @@ def disable(volume: str | None, all_volumes: bool) -> None:
     with options.client() as client:
         disable_backups(client, namespace, name)
     show_done(options, "backup-policy", format_scope(namespace, name), "disabled")
+
+
+def _is_interactive() -> bool:
+    return sys.stdout.isatty() and current().output in ("table", "wide")
 
 
 def _select_volumes(volume: str | None, all_volumes: bool) -> tuple[str, str]:

@@ -1,0 +1,45 @@
+"""Wait until the first backup with a new method has been verified."""
+
+from __future__ import annotations
+
+from cloudless.client.operations.polling import wait_for
+from cloudless.client.operations.volume_backups.backups import list_backups
+from cloudless.client.operations.volume_backups.transfer_progress import report_transfer
+from cloudless.client.progress import report_step
+from cloudless.client.transport.sync_client import Client
+from cloudless.core.text.qualified_names import qualified
+from cloudless.errors import BackupError, BackupVerificationFailed
+from cloudless.rpc.v1.objects_pb2 import BackupRepository, VolumeSnapshot
+from cloudless.rpc.v1.volume_backup_pb2 import CoveredVolume
+
+TIMEOUT_S = 86_400.0
+
+
+def wait_for_first_verification(client: Client, volume: CoveredVolume) -> VolumeSnapshot:
+    """Return the verified backup. Raises BackupError or WaitTimeout."""
+    name = qualified(volume.namespace, volume.name)
+
+    def poll() -> tuple[bool, VolumeSnapshot, str]:
+        listed = (info.repository for info in list_backups(client, volume.namespace, volume.name).repositories)
+        repository = next((other for other in listed if other.id == volume.repository_id), BackupRepository())
+        if (verified := _find_verified(repository, volume.method, name)) is not None:
+            return True, verified, ""
+        operation = repository.backup if repository.backup.phase else repository.verification
+        action = operation.phase or "waiting for the leader to start the next step"
+        return False, VolumeSnapshot(), report_transfer(action, operation.done_bytes, operation.total_bytes)
+
+    with report_step(f"first backup and verification of volume {name}"):
+        return wait_for(poll, TIMEOUT_S, f"verified: the first dump of volume {name}")
+
+
+def _find_verified(repository: BackupRepository, method: str, name: str) -> VolumeSnapshot | None:
+    backup, verification = repository.backup, repository.verification
+    if backup.completed < backup.requested:  # the stored results are from before the change
+        return None
+    if backup.error:
+        raise BackupError(f"the first dump of volume {name} failed: {backup.error}")
+    if not repository.snapshots or (newest := repository.snapshots[-1]).method != method:
+        return None
+    if verification.error and verification.finished_at_ms >= newest.captured_at_ms:
+        raise BackupVerificationFailed(f"the first dump of volume {name} could not be restored: {verification.error}")
+    return newest if newest.verified_at_ms else None

@@ -1,0 +1,98 @@
+"""Select the one command that keeps the backups of a volume working when its copy reaches a limit.
+
+Consistent methods come first: a dump that loses no data, then snapshots, and then a live copy of plain files.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+
+from cloudless.core.model import BackupPolicy, VolumeProfile, VolumeRecord, WorkloadRecord
+from cloudless.core.state.cluster_view import View
+from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volume_backups import catalog, copy_limits, methods
+from cloudless.core.volume_backups.commands import get_command_workload
+from cloudless.core.volume_backups.copy_limits import Limit
+from cloudless.core.volume_backups.policies import FREEZE_TIMEOUT_MAX_S
+from cloudless.core.volume_backups.pool_conversion import find_conversion_error
+from cloudless.core.volume_backups.presets import MYSQL
+from cloudless.core.volumes.database_detection import SQLITE
+from cloudless.errors import Conflict
+
+Profiles = Mapping[str, VolumeProfile]
+"""Profiles by volume ID. A volume is missing if its node has not responded."""
+
+_HIDDEN_ROOT_PASSWORD = {"MYSQL_RANDOM_ROOT_PASSWORD", "MARIADB_RANDOM_ROOT_PASSWORD", "MARIADB_ROOT_PASSWORD_HASH"}
+_EFFECTS = {
+    methods.SNAPSHOT: "back up from snapshots, which restarts the volume's tasks once",
+    methods.LIVE: "back up the files while they are in use",
+}
+
+
+def select_profiles(volumes: Sequence[VolumeRecord], profiles: Profiles) -> list[VolumeProfile]:
+    return [profiles.get(volume.id, VolumeProfile()) for volume in volumes]
+
+
+def get_freeze_timeout_s(view: View, volumes: Sequence[VolumeRecord]) -> float:
+    return max(catalog.resolve_policy(view, volume.namespace, volume.name).freeze_timeout_s for volume in volumes)
+
+
+def find_database_workload(view: View, volume: VolumeRecord) -> WorkloadRecord | None:
+    """Return the workload in which a preset would run, or None if there is none or the user must select it."""
+    workload = catalog.resolve_policy(view, volume.namespace, volume.name).workload
+    policy = BackupPolicy(namespace=volume.namespace, volume=volume.name, workload=workload, privileged=True)
+    with suppress(Conflict):
+        return get_command_workload(view, policy)
+    return None
+
+
+def lacks_root_login(view: View, volume: VolumeRecord, preset: str) -> bool:
+    """Return whether a preset can dump only the databases of the application's user."""
+    workload = find_database_workload(view, volume) if preset == MYSQL.name else None
+    names = {*workload.spec.env, *(secret.env for secret in workload.spec.secrets)} if workload else set()
+    return bool(names & _HIDDEN_ROOT_PASSWORD)
+
+
+def find_lossless_preset(view: View, volume: VolumeRecord, profile: VolumeProfile) -> str:
+    """Return the preset that covers all data in a volume, or ""."""
+    preset = methods.PRESET_BY_DATABASE.get(profile.database, "")
+    if not preset or profile.has_other_data or lacks_root_login(view, volume, preset):
+        return ""
+    return preset if methods.can_select_method(view, volume) and find_database_workload(view, volume) else ""
+
+
+def advise(view: View, volumes: Sequence[VolumeRecord], profiles: Profiles, limit: Limit) -> str:
+    """Return an instruction with exactly one command for volumes that are copied together."""
+    largest = max(volumes, key=lambda volume: _measure_demand(select_profiles([volume], profiles), limit))
+    name, timeout_s = qualified(largest.namespace, largest.name), get_freeze_timeout_s(view, volumes)
+    if method := _select_method(view, largest, volumes, profiles):
+        effect = _EFFECTS.get(method, "back up a dump of the database")
+        return f"run `cloudless backup enable {name} --method {method}` to {effect}"
+    if limit is Limit.FREEZE and timeout_s < FREEZE_TIMEOUT_MAX_S:
+        expected_s = max(timeout_s, copy_limits.estimate_freeze_s(select_profiles(volumes, profiles)))
+        raised_s = min(FREEZE_TIMEOUT_MAX_S, max(10, math.ceil(3 * expected_s)))
+        return f"run `cloudless backup enable {name} --freeze-timeout {raised_s}s` to allow a longer pause"
+    remedy = "free up or add disk space" if limit is Limit.SPACE else "reduce the load"
+    return f"{remedy} on node {largest.node_id}, and run `cloudless backup run {name}`"
+
+
+def _measure_demand(profiles: Sequence[VolumeProfile], limit: Limit) -> tuple[float, int]:
+    freeze_s = copy_limits.estimate_freeze_s(profiles) if limit is Limit.FREEZE else 0.0
+    return freeze_s, sum(profile.disk_bytes for profile in profiles)
+
+
+def _select_method(view: View, largest: VolumeRecord, volumes: Sequence[VolumeRecord], profiles: Profiles) -> str:
+    measured = select_profiles(volumes, profiles)
+    if not all(profile.method for profile in measured) or not methods.can_select_method(view, largest):
+        return ""
+    if all(profile.method == methods.SNAPSHOT for profile in measured):
+        return ""
+    if preset := find_lossless_preset(view, largest, profiles[largest.id]):
+        return preset
+    if not copy_limits.check_pool_space(measured) and not find_conversion_error(view, largest):
+        return methods.SNAPSHOT
+    # A volume next to a database server may contain its write-ahead log or a tablespace.
+    has_server = any(profile.database not in ("", SQLITE) for profile in measured)
+    return "" if has_server or profiles[largest.id].database else methods.LIVE
