@@ -17,7 +17,7 @@ FIRST_RETRY_DELAY_MS = 60_000
 _UPGRADE_NEEDED = "some snapshots are damaged; to replace or delete them, run `cloudless cluster upgrade --finish`"
 
 
-def record_check(view: View, status: StateBackupStatus, damaged_ids: Collection[str], now_ms: int) -> StateBackupStatus:
+def record_check(view: View, status: StateBackupStatus, now_ms: int, damaged_ids: Collection[str]) -> StateBackupStatus:
     """New damage makes a backup due, which uploads the lost data again."""
     if not set(damaged_ids) <= set(status.damaged_ids):
         status = replace(status, attempted_at_ms=0)
@@ -33,7 +33,7 @@ def record_check(view: View, status: StateBackupStatus, damaged_ids: Collection[
     return replace(status, maintenance_due_ms=now_ms) if status.deleting_ids else status  # requested during the check
 
 
-def record_failed_check(view: View, status: StateBackupStatus, error: str, now_ms: int) -> StateBackupStatus:
+def record_failed_check(view: View, status: StateBackupStatus, now_ms: int, error: str) -> StateBackupStatus:
     """The first failure is retried soon, and is not reported."""
     if can_record_checks(view):
         status = replace(status, maintenance_failures=status.maintenance_failures + 1)
