@@ -14,6 +14,7 @@ from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.durations import format_age
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import catalog, placement, schedule
+from cloudless.core.volume_backups.checks import is_check_due
 from cloudless.core.volume_backups.retention import has_unresolved_damage
 
 START_GRACE_MS = 3_600_000
@@ -164,9 +165,13 @@ class _RepositoryAnalysis:
 
     def _check_damage(self) -> Iterator[ClusterProblem]:
         repository, is_unresolved = self.repository, has_unresolved_damage(self.repository)
-        if not is_unresolved and not (repository.damage and self.now_ms < repository.damaged_at_ms + NOTICE_MS):
+        is_kept = any(snapshot.damage and not snapshot.deleting for snapshot in repository.snapshots)
+        is_recent = repository.damage and self.now_ms < repository.damaged_at_ms + NOTICE_MS
+        if not (is_unresolved or is_kept or is_recent):
             return
-        if not is_unresolved:
+        if is_kept and catalog.can_prune(self.view, repository.target):
+            advice = f"The repository frees no space until you run `cloudless backup delete {self._name} --damaged`."
+        elif not is_unresolved and not is_kept:
             advice = "A backup has been verified since then. This warning clears a day after the damage was found."
         elif not catalog.can_prune(self.view, repository.target):
             advice = "Add pruning credentials with `cloudless backup target add`, so that the leader can repair it."
@@ -186,7 +191,8 @@ class _RepositoryAnalysis:
 
     def _check_pruning(self) -> Iterator[ClusterProblem]:
         target, error = self.repository.target, self.repository.pruning.error
-        if error and catalog.can_prune(self.view, target):
+        is_retried = catalog.can_prune(self.view, target) or is_check_due(self.view, self.repository, self.now_ms)
+        if self.repository.pruning.failures > 1 and is_retried:
             message = f"old backups of volume {self._name} in {target} cannot be checked or removed: {error}"
             yield self._build("pruning-failed", message, "Fix the reported error. The leader retries automatically.")
 
