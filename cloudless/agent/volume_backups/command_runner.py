@@ -22,13 +22,16 @@ from cloudless.agent.volume_backups.process_command import run_in_sandbox
 from cloudless.agent.volume_backups.space_monitor import abort_if_disk_fills
 from cloudless.core.model import ContainerSettings, ImagePullPolicy, SecurityContext, TaskSpec, Volume
 from cloudless.core.tasks.environment import find_unknown_port
+from cloudless.core.volume_backups.commands import list_mounts
 from cloudless.core.volumes.names import IMAGE_VOLUME, is_claim, parse_name
 from cloudless.errors import BackupError
 from cloudless.ports import StartRequest
 
-__all__ = ["CommandRequest", "CommandResult", "CommandRunner"]
+__all__ = ["STDIN_PIPE", "TIMEOUT_S", "CommandRequest", "CommandResult", "CommandRunner"]
 
 TIMEOUT_S = 3600.0
+STDIN_PIPE = "stdin"
+"""The name of the pipe that the agent feeds. A pipe from a snapshot has no writer, and would block forever."""
 
 
 class CommandRunner:
@@ -67,12 +70,16 @@ class CommandRunner:
 def _prepare_files(request: CommandRequest) -> Path:
     """Return the directory that tasks would mount. Restored files are untrusted, so symlinks are rejected."""
     top = request.directory / CLAIM_DATA if is_claim(request.volume_name) else request.directory
-    if top.is_symlink() or (request.stdin and (request.stdin.is_symlink() or not request.stdin.is_file())):
+    if top.is_symlink() or (request.stdin and not _is_file_or_pipe(request.stdin)):
         raise BackupError(f"the backup of volume {request.volume_name} does not contain the expected files")
     top.mkdir(mode=EMPTY_MODE, exist_ok=True)
     if request.stdin is not None:
         request.stdin.chmod(0o444)  # the command may run as any user
     return top
+
+
+def _is_file_or_pipe(path: Path) -> bool:
+    return not path.is_symlink() and (path.is_file() or (path.name == STDIN_PIPE and path.is_fifo()))
 
 
 def _build_start_request(request: CommandRequest, top: Path) -> StartRequest:
@@ -92,8 +99,7 @@ def _select_mounts(request: CommandRequest) -> tuple[Volume, ...]:
     name = parse_name(request.volume_name)
     mounts = tuple(
         Volume(name=m.name, mount_path=m.mount_path, sub_path=m.sub_path, no_copy=m.no_copy, persistent=True)
-        for m in request.spec.volumes
-        if m.persistent and (m.claim == request.volume_name if name is None else m.name == name.volume)
+        for m in list_mounts(request.spec, request.volume_name)
     )
     if not mounts and not (name is not None and name.volume == IMAGE_VOLUME):
         raise BackupError(

@@ -20,8 +20,8 @@ _BUFFER_BYTES = 16 * OUTPUT_LENGTH_MAX
 class CommandRequest:
     """A command to run on `directory`, which is empty or has the layout of the volume `volume_name`.
 
-    `spec` belongs to a workload that mounts that volume. `stdin` is a private file outside of `directory`. A timeout
-    of 0 selects the default.
+    `spec` belongs to a workload that mounts that volume. `stdin` is a private file or pipe outside of `directory`. A
+    timeout of 0 selects the default.
     """
 
     namespace: str
@@ -32,6 +32,8 @@ class CommandRequest:
     stdin: Path | None = None
     login: ImageLogin | None = None
     timeout_s: float = 0.0
+    owns_directory: bool = False
+    """Give the mounted directories to a container's numeric user, instead of to their owner in the image."""
 
 
 @dataclass(frozen=True, slots=True)

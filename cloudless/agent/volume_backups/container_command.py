@@ -6,6 +6,7 @@ The Docker executor runs the container like a task. After a crash, the next agen
 from __future__ import annotations
 
 import asyncio
+import os
 import shutil
 import tempfile
 from contextlib import aclosing, suppress
@@ -108,7 +109,11 @@ class _ContainerMounts:
         # A new volume for a dump is initialized like any other. A check must not mistake image files for restored data.
         if from_image and self._request.stdin is not None and await asyncio.to_thread(tree_copy.is_empty, top, path):
             await self._fill_from_image(mount_path, top, path)
-        self._add(mount_path, await asyncio.to_thread(resolve_source, top, path))
+        source, security = await asyncio.to_thread(resolve_source, top, path), self._start.spec.security_context
+        if self._request.owns_directory and security.run_as_user:
+            with suppress(PermissionError):  # the agent does not run as root
+                await asyncio.to_thread(os.chown, source, security.run_as_user, security.run_as_group or -1)
+        self._add(mount_path, source)
 
     async def _fill_from_image(self, mount_path: str, top: Path, path: str) -> None:
         parent = self._request.directory.parent

@@ -7,10 +7,10 @@ when it starts.
 from __future__ import annotations
 
 import asyncio
-import os
-from collections.abc import AsyncIterator, Awaitable, Sequence
-from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from collections.abc import AsyncIterator, Awaitable
+from contextlib import aclosing, asynccontextmanager
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from loguru import logger
@@ -18,31 +18,30 @@ from loguru import logger
 from cloudless.adapters.host.durable_files import sync_filesystem
 from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
-from cloudless.adapters.volume_backups.tree_sync import COPY_NAME, remove_tree
-from cloudless.agent.state.registry_logins import to_login
+from cloudless.adapters.volume_backups.tree_sync import remove_tree
 from cloudless.agent.state.volumes import VolumeStore
-from cloudless.agent.volume_backups.capture import DUMP_FILE
-from cloudless.agent.volume_backups.command_runner import CommandRequest, CommandResult, CommandRunner
+from cloudless.agent.volume_backups.command_runner import CommandRunner
 from cloudless.agent.volume_backups.operations import Connect, Progress
 from cloudless.agent.volume_backups.restored_tree import create_empty, move_tree, require_layout
-from cloudless.agent.volume_backups.space_monitor import abort_if_disk_fills
-from cloudless.core.model import HeldVolume, TaskSpec
+from cloudless.agent.volume_backups.snapshot_commands import Dump, SnapshotCommands
+from cloudless.agent.volume_backups.snapshot_reader import SnapshotReader
+from cloudless.core.model import HeldVolume
+from cloudless.core.volume_backups.presets import PRESETS, is_dump
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
-from cloudless.core.volume_backups.snapshot_tags import DUMP_METHOD, SnapshotTags, require_complete
+from cloudless.core.volume_backups.snapshot_tags import DUMP_FILE, SnapshotTags
 from cloudless.core.volumes.names import is_claim
-from cloudless.errors import BackupError, BackupVerificationFailed
+from cloudless.errors import BackupError
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 
+LOADED_SIZE_FACTOR = 2
+"""The expected size of a loaded database with its indexes, relative to its dump."""
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+
+@dataclass(frozen=True, slots=True)
 class _Restored:
-    """The staged data. If `is_dump` is set, `tree` contains only the dump file."""
-
     tree: Path
     is_claim: bool
-    is_dump: bool
-    contents: pb.RestoredSnapshot
 
 
 class SnapshotDownloader:
@@ -55,22 +54,34 @@ class SnapshotDownloader:
         self._connect = connect
 
     async def verify(self, request: pb.VerifySnapshotRequest, progress: Progress) -> pb.RestoredSnapshot:
-        async with self._open_staging("verify") as staging:
-            restored = await self._stage(request.source, staging, progress, allow_dump_file=True)
-            if request.check_command:
-                progress.update("checking")
-                await self._check(request, restored, staging / "checked")
-            return restored.contents
+        source = request.source
+        async with self._open_staging("verify") as staging, self._open_reader(source, staging, progress) as reader:
+            if not (request.read_only or source.HasField("spec")):
+                reader.start_download()
+            tags = await reader.read_tags()
+            if request.read_only:
+                await reader.read_all(tags)
+            elif request.check_command:
+                await self._check(request, reader, tags, progress)
+            else:
+                await self._stage(source, reader, tags, progress, is_test=True)
+            return pb.RestoredSnapshot(file_count=tags.file_count, size_bytes=tags.size_bytes)
 
     async def restore(self, request: pb.RestoreSnapshotRequest, progress: Progress) -> pb.RestoredSnapshot:
-        volume = codec.from_message(request.volume, HeldVolume)
+        source, volume = request.source, codec.from_message(request.volume, HeldVolume)
         if self._volumes.has(volume.id):
             return pb.RestoredSnapshot()
         async with self._open_staging(volume.id) as staging:
             with self._volumes.reserve():
-                restored = await self._stage(request.source, staging, progress, allow_dump_file=request.allow_dump_file)
+                async with self._open_reader(source, staging, progress) as reader:
+                    if not source.HasField("spec"):
+                        reader.start_download()
+                    tags = await reader.read_tags()
+                    if is_dump(tags.method) and not (request.allow_dump_file or _can_load(source, tags)):
+                        raise _build_load_error(tags)
+                    restored = await self._stage(source, reader, tags, progress, is_test=False)
             await _finish(self._install(volume, restored, staging.with_name(f"{staging.name}.complete")))
-            return restored.contents
+            return pb.RestoredSnapshot(file_count=tags.file_count, size_bytes=tags.size_bytes)
 
     @asynccontextmanager
     async def _open_staging(self, name: str) -> AsyncIterator[Path]:
@@ -80,96 +91,47 @@ class SnapshotDownloader:
         finally:
             await _finish(_remove(staging))
 
+    @asynccontextmanager
+    async def _open_reader(
+        self, source: pb.SnapshotSource, staging: Path, progress: Progress
+    ) -> AsyncIterator[SnapshotReader]:
+        async with self._connect(codec.from_message(source.repository, RepositoryAccess)) as access:
+            repository, space = Repository(access, work_dir=staging), StagingSpace(staging, self._reserve_bytes)
+            async with aclosing(SnapshotReader(repository, source.snapshot_id, space, progress)) as reader:
+                yield reader
+
     async def _stage(
-        self, source: pb.SnapshotSource, staging: Path, progress: Progress, *, allow_dump_file: bool
+        self,
+        source: pb.SnapshotSource,
+        reader: SnapshotReader,
+        tags: SnapshotTags,
+        progress: Progress,
+        *,
+        is_test: bool,
     ) -> _Restored:
-        tags = await self._download(
-            source, staging, progress, allow_dump=allow_dump_file or bool(source.restore_command)
-        )
-        is_dump = tags.method == DUMP_METHOD
-        restored = _Restored(
-            tree=staging / "snapshot" / COPY_NAME,
-            is_claim=is_claim(tags.volume_name) and not is_dump,
-            is_dump=is_dump,
-            contents=pb.RestoredSnapshot(file_count=tags.file_count, size_bytes=tags.size_bytes),
-        )
-        await asyncio.to_thread(require_layout, restored.tree, is_claim=restored.is_claim)
-        if is_dump and source.restore_command:
-            progress.update("loading")
-            return await self._load_dump(source, restored, staging / "loaded")
-        return restored
-
-    async def _download(
-        self, source: pb.SnapshotSource, staging: Path, progress: Progress, *, allow_dump: bool
-    ) -> SnapshotTags:
-        """Download a snapshot. Its tags and size are checked while the download is still opening the repository."""
-        space = StagingSpace(staging, self._reserve_bytes)
-        await asyncio.to_thread(space.require)
-
-        def report(done_bytes: int) -> None:
-            progress.update("downloading", done_bytes, progress.total_bytes)
-
-        connection = self._connect(codec.from_message(source.repository, RepositoryAccess))
-        async with connection as access, abort_if_disk_fills(space):
-            repository = Repository(access, work_dir=staging)
-            download = asyncio.create_task(repository.restore(source.snapshot_id, staging / "snapshot", report))
-            try:
-                tags = require_complete(await repository.get_snapshot(source.snapshot_id))
-                if tags.method == DUMP_METHOD and not allow_dump:
-                    raise BackupError(
-                        f"the backup of volume {tags.volume_name} is a dump, and no restore command is configured",
-                        hint="set --restore-command in `backup enable`, or restore the dump as a file with --as",
-                    )
-                await asyncio.to_thread(space.require, max(0, tags.disk_bytes - progress.done_bytes))
-                progress.update("downloading", progress.done_bytes, tags.size_bytes)
-                await download
-                report(tags.size_bytes)
-                return tags
-            finally:
-                download.cancel()
-                await asyncio.gather(download, return_exceptions=True)
-
-    async def _load_dump(self, source: pb.SnapshotSource, dump: _Restored, tree: Path) -> _Restored:
-        loaded = replace(dump, tree=tree, is_claim=is_claim(source.volume_name), is_dump=False)
-        mounted = await asyncio.to_thread(create_empty, tree, is_claim=loaded.is_claim)
-        result = await self._run_command(source, source.restore_command, tree, dump.tree / DUMP_FILE)
-        _require_success(result, "restore command")
-        if not await asyncio.to_thread(lambda: any(files for _, _, files in os.walk(mounted))):
-            raise BackupVerificationFailed(
-                f"the restore command succeeded, but wrote nothing to volume {source.volume_name}",
-                hint="the command must read the dump from stdin and write to the volume's mount path",
-            )
+        if not _can_load(source, tags):
+            return await _download(reader, tags)
+        if is_test:  # The size is only an estimate, which must not prevent a real restore.
+            await asyncio.to_thread(reader.space.require, min(tags.disk_bytes, LOADED_SIZE_FACTOR * tags.size_bytes))
+        loaded = _Restored(reader.space.path / "loaded", is_claim(source.volume_name))
+        dump = await _open_dump(reader, tags, "loading")
+        progress.update("loading", progress.done_bytes, tags.size_bytes)
+        await SnapshotCommands(self._commands, source, tags).load(dump, loaded.tree, check=is_test)
         return loaded
 
-    async def _check(self, request: pb.VerifySnapshotRequest, restored: _Restored, tree: Path) -> None:
-        to_claim = is_claim(request.source.volume_name)
-        if restored.is_dump:
+    async def _check(
+        self, request: pb.VerifySnapshotRequest, reader: SnapshotReader, tags: SnapshotTags, progress: Progress
+    ) -> None:
+        source, tree, dump = request.source, reader.space.path / "checked", None
+        to_claim = is_claim(source.volume_name)
+        if is_dump(tags.method) and not _can_load(source, tags):
+            dump = await _open_dump(reader, tags, "checking")
             await asyncio.to_thread(create_empty, tree, is_claim=to_claim)
         else:
+            restored = await self._stage(source, reader, tags, progress, is_test=True)
             await asyncio.to_thread(move_tree, restored.tree, tree, from_claim=restored.is_claim, to_claim=to_claim)
-        stdin = restored.tree / DUMP_FILE if restored.is_dump else None
-        result = await self._run_command(request.source, request.check_command, tree, stdin)
-        _require_success(result, "check command")
-
-    async def _run_command(
-        self, source: pb.SnapshotSource, command: Sequence[str], tree: Path, stdin: Path | None
-    ) -> CommandResult:
-        if not source.HasField("spec"):
-            raise BackupError(
-                f"cannot run the check or restore command, because no workload mounts volume {source.volume_name}",
-                hint="deploy the workload first; the command runs with its image",
-            )
-        request = CommandRequest(
-            namespace=source.namespace,
-            volume_name=source.volume_name,
-            spec=codec.from_message(source.spec, TaskSpec),
-            command=tuple(command),
-            directory=tree,
-            stdin=stdin,
-            login=to_login(source.login) if source.HasField("login") else None,
-            timeout_s=source.command_timeout_s,
-        )
-        return await self._commands.run(request)
+        progress.update("checking")
+        await SnapshotCommands(self._commands, source, tags).check(request.check_command, tree, dump)
 
     async def _install(self, volume: HeldVolume, restored: _Restored, tree: Path) -> None:
         try:
@@ -181,11 +143,33 @@ class SnapshotDownloader:
             await _remove(tree)
 
 
-def _require_success(result: CommandResult, subject: str) -> None:
-    try:
-        result.require_success(subject)
-    except BackupError as error:
-        raise BackupVerificationFailed(error.message, hint=error.hint) from error
+def _can_load(source: pb.SnapshotSource, tags: SnapshotTags) -> bool:
+    if tags.method in PRESETS:
+        return source.HasField("spec")
+    return is_dump(tags.method) and bool(source.restore_command)
+
+
+def _build_load_error(tags: SnapshotTags) -> BackupError:
+    cause, fix = "no restore command is configured", "set --restore-command in `backup enable`"
+    if tags.method in PRESETS:
+        cause, fix = "no workload is available to load it", "deploy the database's workload"
+    return BackupError(
+        f"the backup of volume {tags.volume_name} is a dump, and {cause}",
+        hint=f"{fix}, or restore the dump as a file with --as",
+    )
+
+
+async def _download(reader: SnapshotReader, tags: SnapshotTags) -> _Restored:
+    restored = _Restored(await reader.download(tags), is_claim(tags.volume_name) and not is_dump(tags.method))
+    await asyncio.to_thread(require_layout, restored.tree, is_claim=restored.is_claim)
+    return restored
+
+
+async def _open_dump(reader: SnapshotReader, tags: SnapshotTags, phase: str) -> Dump:
+    """A user's command gets a file if there is room, because it may seek in its input or read it twice."""
+    if tags.method not in PRESETS and await reader.has_room((1 + LOADED_SIZE_FACTOR) * tags.size_bytes):
+        return (await _download(reader, tags)).tree / DUMP_FILE
+    return partial(reader.stream_dump, tags, phase)
 
 
 async def _remove(staging: Path) -> None:

@@ -9,12 +9,29 @@ from functools import partial
 
 from cloudless.adapters.host.tar_stream import measure
 from cloudless.adapters.restic.repository import Repository
-from cloudless.agent.volume_backups.capture import Capture, VolumeCapture
+from cloudless.adapters.restic.streams import back_up_stream
+from cloudless.adapters.volume_backups.pipes import Write
+from cloudless.agent.tasks.probes import ProbeTarget
+from cloudless.agent.volume_backups.capture import DUMP_TIMEOUT_S, Capture, VolumeCapture
+from cloudless.agent.volume_backups.dump_command import run_dump
 from cloudless.agent.volume_backups.operations import Connect, Progress
+from cloudless.agent.volume_backups.presets import build_dump_command
+from cloudless.core.volume_backups.commands import list_mounts
+from cloudless.core.volume_backups.presets import PRESETS
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
-from cloudless.core.volume_backups.snapshot_tags import SnapshotTags, format_tags, require_complete
+from cloudless.core.volume_backups.snapshot_tags import (
+    DUMP_FILE,
+    DUMP_METHOD,
+    Snapshot,
+    SnapshotTags,
+    format_tags,
+    require_complete,
+)
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
+
+DUMP_BYTES_PER_HOUR_MIN = 10**10
+"""Extends the default timeout of a dump according to the size of the volume."""
 
 
 class VolumeUploader:
@@ -25,6 +42,8 @@ class VolumeUploader:
         self._connect = connect
 
     async def back_up(self, request: pb.BackUpVolumesRequest, progress: Progress) -> pb.BackUpVolumesResponse.Result:
+        if request.method in PRESETS or (request.dump_command and request.stream_dump):
+            return await self._stream_dump(request, progress)
         async with self._open_capture(request, progress) as capture:
             started_s = time.monotonic()
             total_bytes = sum(volume.size_bytes for volume in capture.volumes.values())
@@ -44,6 +63,31 @@ class VolumeUploader:
                 staging_s=capture.staging_s,
                 upload_s=time.monotonic() - started_s,
             )
+
+    async def _stream_dump(
+        self, request: pb.BackUpVolumesRequest, progress: Progress
+    ) -> pb.BackUpVolumesResponse.Result:
+        source, started_s = request.volumes[0], time.monotonic()
+        async with (
+            self._capture.open_dump_source(source.volume_id, request.dump_workload) as (target, volume, work_dir),
+            self._connect(codec.from_message(source.repository, RepositoryAccess)) as access,
+        ):
+            tags = SnapshotTags(
+                volume_name=source.volume_name,
+                run_id=request.run_id,
+                method=request.method if request.method in PRESETS else DUMP_METHOD,
+                captured_at_ms=time.time_ns() // 1_000_000,
+                disk_bytes=await measure(volume),
+                streamed=True,
+            )
+            repository, dump = Repository(access, work_dir=work_dir), partial(_dump, request, target, tags, progress)
+            snapshot = await back_up_stream(repository, dump, DUMP_FILE, format_tags(tags), tags.captured_at_ms)
+        return pb.BackUpVolumesResponse.Result(
+            snapshots=[_build_saved(source.volume_id, snapshot)],
+            method=tags.method,
+            captured_at_ms=tags.captured_at_ms,
+            upload_s=time.monotonic() - started_s,
+        )
 
     def _open_capture(
         self, request: pb.BackUpVolumesRequest, progress: Progress
@@ -72,10 +116,30 @@ class VolumeUploader:
             repository = Repository(access, work_dir=volume.path.parent)
             snapshot = await repository.back_up(volume.path, format_tags(tags), capture.captured_at_ms, report)
         require_complete(snapshot)
-        return pb.BackUpVolumesResponse.Saved(
-            volume_id=source.volume_id,
-            snapshot_id=snapshot.id,
-            file_count=snapshot.file_count,
-            size_bytes=snapshot.size_bytes,
-            added_bytes=snapshot.added_bytes,
-        )
+        return _build_saved(source.volume_id, snapshot)
+
+
+async def _dump(
+    request: pb.BackUpVolumesRequest, target: ProbeTarget, tags: SnapshotTags, progress: Progress, write: Write
+) -> None:
+    async def forward(data: bytes) -> None:
+        await write(data)
+        progress.update("uploading", progress.done_bytes + len(data))
+
+    command = tuple(request.dump_command)
+    if preset := PRESETS.get(tags.method):
+        mounts = list_mounts(target.request.spec, tags.volume_name)
+        command = build_dump_command(preset, (mount.mount_path for mount in mounts))
+    timeout_s = request.dump_timeout_s or DUMP_TIMEOUT_S + 3600 * tags.disk_bytes / DUMP_BYTES_PER_HOUR_MIN
+    progress.update("capturing")
+    await run_dump(target, command, timeout_s, forward)
+
+
+def _build_saved(volume_id: str, snapshot: Snapshot) -> pb.BackUpVolumesResponse.Saved:
+    return pb.BackUpVolumesResponse.Saved(
+        volume_id=volume_id,
+        snapshot_id=snapshot.id,
+        file_count=snapshot.file_count,
+        size_bytes=snapshot.size_bytes,
+        added_bytes=snapshot.added_bytes,
+    )

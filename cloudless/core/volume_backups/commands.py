@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cloudless.core.identity.privileges import find_privileges, is_privileged
-from cloudless.core.model import BackupPolicy, WorkloadRecord
+from cloudless.core.model import BackupPolicy, TaskSpec, Volume, WorkloadRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.names import parse_name
@@ -25,6 +25,15 @@ def get_command_workload(view: View, policy: BackupPolicy) -> WorkloadRecord:
     raise Conflict(
         f"{failure}: no workload{selection} writes to it", hint=f"deploy the workload, or select another with {select}"
     )
+
+
+def list_mounts(spec: TaskSpec, volume_name: str) -> list[Volume]:
+    name = parse_name(volume_name)
+    return [
+        mount
+        for mount in spec.volumes
+        if mount.persistent and (mount.claim == volume_name if name is None else mount.name == name.volume)
+    ]
 
 
 def _require_authorized(view: View, policy: BackupPolicy, workload: WorkloadRecord) -> None:

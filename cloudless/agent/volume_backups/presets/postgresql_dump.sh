@@ -1,0 +1,73 @@
+# Dump the PostgreSQL server that runs on the volume. The arguments are the volume's mount paths.
+PATH=$PATH:/usr/sbin:/sbin
+
+find_server() {
+  [ "$#" != 0 ] || set -- "${PGDATA:-/var/lib/postgresql}"
+  pid_file=$(for path; do find "$path/" -maxdepth 4 -name postmaster.pid 2>/dev/null || :; done)
+  case $pid_file in
+    '') fail "no PostgreSQL server is running on a data directory in $*" ;;
+    *"$newline"*) fail "the volume contains several PostgreSQL servers; remove any stale file among these: $pid_file" ;;
+  esac
+  data_dir=$(dirname "$pid_file")
+  cd "$data_dir"
+  owner=$(stat -c %U PG_VERSION)
+  programs=$(sed -n '1s|/post[a-z]*\( ".*\)\{0,1\}$||p' postmaster.opts)
+  PATH=${programs:-/usr/bin}:$PATH
+  PGPORT=$(sed -n 4p postmaster.pid)
+  PGHOST=$(sed -n 5p postmaster.pid)
+  unset PGHOSTADDR PGSERVICE PGCLIENTENCODING
+  export PGPORT PGHOST="${PGHOST:-127.0.0.1}"
+}
+
+query() { as_owner psql -XAtqw -c "$1"; }
+
+log_in() {
+  PGPASSWORD=$(read_variable POSTGRES_PASSWORD PGPASSWORD)
+  export PGPASSWORD PGUSER PGDATABASE
+  errors=
+  for PGUSER in "$(read_variable POSTGRES_USER)" "${PGUSER:-}" postgres "$owner"; do
+    [ -n "$PGUSER" ] || continue
+    for PGDATABASE in postgres template1; do
+      answer=$(query "SELECT 'superuser=' || current_setting('is_superuser')" 2>&1) || :
+      case $answer in *superuser=on*) return ;; esac
+    done
+    errors=${errors:-$answer}
+  done
+  fail "cannot log in to PostgreSQL as a superuser ($errors); set POSTGRES_USER and POSTGRES_PASSWORD in the workload"
+}
+
+describe_server() {
+  write_header data_dir "$data_dir"
+  if [ "$data_dir" -ef "${PGDATA:-}" ]; then write_header uses_pgdata yes; fi
+  write_header owner "$owner"
+  write_header programs "$programs"
+  write_header version "$(cat PG_VERSION)"
+  # The locale columns differ between versions, so they are read from JSON.
+  query "
+    SELECT '-- cloudless ' || line FROM pg_roles r, pg_database d, to_jsonb(d) j, unnest(ARRAY[
+      'superuser ' || rolname,
+      'quoted_superuser ' || quote_ident(rolname),
+      'initdb --encoding=' || pg_encoding_to_char(encoding),
+      'initdb --lc-collate=' || datcollate,
+      'initdb --lc-ctype=' || datctype,
+      'initdb --locale-provider=' || CASE j->>'datlocprovider' WHEN 'i' THEN 'icu' WHEN 'b' THEN 'builtin' END,
+      'initdb --' || CASE j->>'datlocprovider' WHEN 'i' THEN 'icu' WHEN 'b' THEN 'builtin' END
+        || '-locale=' || coalesce(j->>'datlocale', j->>'daticulocale'),
+      'initdb --wal-segsize=' || nullif(pg_size_bytes(current_setting('wal_segment_size')) >> 20, 16),
+      CASE current_setting('data_checksums') WHEN 'on' THEN 'initdb --data-checksums' END
+    ]) line WHERE r.oid = 10 AND datname = 'template0' AND line IS NOT NULL
+    UNION ALL
+    SELECT format('-- cloudless setting %s = %s', name, ltrim(quote_literal(translate(setting, chr(10), ' ')), 'E'))
+    FROM pg_settings WHERE source IN ('configuration file', 'command line')
+      AND (name LIKE '%.%' OR name IN ('shared_preload_libraries', 'max_locks_per_transaction'))"
+  write_files *.conf conf.d/* *.crt *.crl *.key *.pem
+  write_header end
+}
+
+find_server "$@"
+log_in
+skipped=$(query "SELECT datname FROM pg_database WHERE NOT datallowconn AND datname <> 'template0'")
+[ -z "$skipped" ] || fail "cannot dump databases that accept no connections: $skipped; set their ALLOW_CONNECTIONS"
+describe_server
+# Without --clean, the dump lacks the privileges and settings of the databases postgres and template1.
+as_owner pg_dumpall --no-password --clean --if-exists --no-tablespaces
