@@ -11,7 +11,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Collection, Coroutine
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -26,10 +26,12 @@ from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
 from cloudless.core.disaster_recovery import state_backups as schedule
+from cloudless.core.disaster_recovery.state_checks import record_check, record_failed_check
 from cloudless.core.keys import Kind
 from cloudless.core.model import BackupTargetRecord, StateBackupStatus
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.volume_backups import catalog
+from cloudless.core.volume_backups.checks import ALL_DATA, select_subset
 from cloudless.errors import BackupError, CloudlessError, CorruptBackup, NotFound, Unavailable
 from cloudless.ports import Clock
 
@@ -178,17 +180,20 @@ class StateBackups:
         return str(error)[:ERROR_LENGTH_MAX]
 
     async def _maintain(self, target: BackupTargetRecord) -> None:
-        view, message = self._replica.machine, ""
+        view, now_ms = self._replica.machine, self._clock.wall_ms()
+        status, prune = schedule.get_status(view, target), catalog.can_prune(view, target.name)
+        subset = ALL_DATA if status.error or status.artifact_error else select_subset(target, status.check_count)
         open_path = partial(self._uploader.repositories.open_path, target, pruning=True)
         try:
             async with staging_directory(self._spool / f".target-{target.name}") as work_dir:
-                prune = catalog.can_prune(view, target.name)
-                await maintain_target(open_path, work_dir, self._clock.wall_ms(), prune=prune)
+                damaged_ids = await maintain_target(
+                    open_path, work_dir, now_ms, prune=prune, subset=subset, deleting_ids=status.deleting_ids
+                )
         except CloudlessError as error:
             logger.warning("cannot check and prune the cluster state in target {}: {}", target.name, error)
-            message = str(error)[:ERROR_LENGTH_MAX]
-            await self._update(target, lambda status, _: replace(status, attempted_at_ms=0))  # replace any lost data
-        await self._update(target, schedule.record_maintenance, message)
+            await self._update(target, partial(record_failed_check, view), str(error)[:ERROR_LENGTH_MAX])
+        else:
+            await self._update(target, partial(record_check, view), damaged_ids)
 
     async def _update(
         self, target: BackupTargetRecord, transition: Callable[..., StateBackupStatus], *args: Any

@@ -101,7 +101,7 @@ _VOLUME_BACKUPS = (
     ProblemKind("volume-backup-unverified", ERROR, "The verification of a volume's backup failed or is overdue."),
     ProblemKind("volume-backup-damaged", ERROR,
         "Backups in the target are corrupted or missing. Once another backup has been verified, this is a warning "
-        "until a day has passed."),
+        "until you have deleted them and a day has passed."),
     ProblemKind("volume-backup-pruning-failed", WARNING, "Old backups in the target cannot be checked or removed."),
     ProblemKind("volume-restore-failed", ERROR,
         "The restore of a volume has failed or cannot find a node. This is a warning if the volume still has its "
@@ -125,8 +125,9 @@ _RECOVERY = (
         "A backup target has no cluster state after five minutes, or its newest state is three hours old."),
     ProblemKind("state-backup-incomplete", ERROR,
         "For 30 minutes, a backup target has lacked a pushed image or folder that its cluster state needs."),
+    ProblemKind("state-backup-damaged", ERROR, "A target contains damaged cluster states, images or folders."),
     ProblemKind("state-backup-check-failed", ERROR,
-        "The cluster states, images or folders in a backup target were damaged, or could not be checked or pruned."),
+        "The cluster states, images or folders in a backup target could not be checked, repaired or pruned."),
     ProblemKind("recovery-unfinished", ERROR, "`node add --restore` is still running, or was interrupted."),
     ProblemKind("automation-paused", WARNING,
         "The cluster was restored from a backup target, and `cluster resume` has not been run yet.", True),

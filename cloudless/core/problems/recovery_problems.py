@@ -66,6 +66,14 @@ def _find_target_problems(status: StateBackupStatus) -> Iterator[ClusterProblem]
     if error := status.error or status.artifact_error:
         message = f"the backup of the cluster state and images to target {status.target} failed: {error}"
         yield build_problem("state-backup-failing", status.target, message, _CHECK_TARGET)
+    if status.damaged_ids:
+        yield build_problem(
+            "state-backup-damaged",
+            status.target,
+            f"target {status.target} contains damaged cluster states, images or folders ({len(status.damaged_ids)})",
+            "Check the target's storage. The current data is uploaded again, but no old state or image is removed "
+            f"until you run `cloudless backup delete --damaged --target {status.target}`.",
+        )
     if status.maintenance_error:
         message = (
             f"checking and pruning the cluster state and images in target {status.target} failed: "

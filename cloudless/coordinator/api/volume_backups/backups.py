@@ -85,11 +85,14 @@ class VolumeBackupHandlers:
     ) -> pb.DeleteVolumeBackupsResponse:
         namespace, volume = request.namespace or "default", request.volume
         require_valid_names(namespace, volume)
-        if bool(request.id) == request.all:
-            raise InvalidSpec([Problem("id", "exactly one of `id` and `all` must be set")])
+        if bool(request.id) + request.all + request.damaged != 1:
+            raise InvalidSpec([Problem("id", "exactly one of `id`, `all` and `damaged` must be set")])
 
         def decide(view: View) -> WriteDecision:
-            repositories, count = requests.request_deletion(view, namespace, volume, request.id, request.target)
+            if request.damaged:
+                repositories, count = requests.request_damaged_deletion(view, namespace, volume, request.target)
+            else:
+                repositories, count = requests.request_deletion(view, namespace, volume, request.id, request.target)
             targets = ", ".join(sorted({repository.target for repository in repositories}))
             reason = f"delete {count} backup{'' if count == 1 else 's'} of volume {volume} from {targets}"
             event = self._access.event("VolumeBackupsDeleted", f"volume/{namespace}/{volume}", reason)

@@ -107,7 +107,7 @@ async def test_a_failure_is_a_problem_until_a_retry_succeeds():
 
 @virtually
 async def test_a_damaged_upload_starts_a_check_and_another_upload(monkeypatch):
-    monkeypatch.setattr(state_backups, "maintain_target", AsyncMock(side_effect=CorruptBackup("damaged")))
+    monkeypatch.setattr(state_backups, "maintain_target", AsyncMock(return_value=frozenset({"state1"})))
     async with leading() as cluster:
         backups, uploader = await set_up(cluster)
         uploader.error, uploader.repositories = CorruptBackup("damaged"), Mock()
@@ -115,7 +115,7 @@ async def test_a_damaged_upload_starts_a_check_and_another_upload(monkeypatch):
             await CLOCK.sleep(3)
             uploader.error = None
             await CLOCK.sleep(60)
-        assert (uploader.count, list_problems(cluster)) == (2, ["state-backup-check-failed/offsite"])
+        assert (uploader.count, list_problems(cluster)) == (2, ["state-backup-damaged/offsite"])
 
 
 @pytest.mark.parametrize("level", ["0.11", "0.12"])
