@@ -437,6 +437,12 @@ class InsufficientDiskSpace(BackupError):
     code = "no-room"
 
 
+class FreezeTimeout(BackupError):
+    """A volume cannot be copied within the time for which its tasks may be frozen."""
+
+    code = "freeze-timeout"
+
+
 class DataDirInUse(BackupError):
     """The data directory contains data that must not be overwritten, or its coordinator is still running."""
 

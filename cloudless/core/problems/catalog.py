@@ -102,6 +102,8 @@ _VOLUME_BACKUPS = (
     ProblemKind("volume-backup-damaged", ERROR,
         "Backups in the target are corrupted or missing. Once another backup has been verified, this is a warning "
         "until you have deleted them and a day has passed."),
+    ProblemKind("volume-backup-at-risk", WARNING,
+        "A volume is outgrowing its backup method, or the method does not suit the volume's data."),
     ProblemKind("volume-backup-pruning-failed", WARNING, "Old backups in the target cannot be checked or removed."),
     ProblemKind("volume-restore-failed", ERROR,
         "The restore of a volume has failed or cannot find a node. This is a warning if the volume still has its "

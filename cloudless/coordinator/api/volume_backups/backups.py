@@ -128,7 +128,7 @@ def _describe_repository(
         info.target_warning = _format_target_warning(status, repository)
         info.target_uploading = state_backups.is_uploading_artifacts(status)
     if policy is not None and not catalog.is_paused(view):
-        info.next_backup_at_ms = compute_next_backup_ms(view, repository, policy, now_ms)
+        info.next_backup_at_ms = compute_next_backup_ms(view, repository, policy, now_ms) or 0
     return info
 
 
