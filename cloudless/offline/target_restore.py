@@ -18,6 +18,7 @@ from cloudless.core.disaster_recovery import target_layout as layout
 from cloudless.core.disaster_recovery.outcomes import format_time
 from cloudless.core.disaster_recovery.state_rewrite import StateRewrite, rewrite_record
 from cloudless.core.model import BackupTargetRecord
+from cloudless.core.text.recovery_keys import explain_malformed_key
 from cloudless.core.versions import has_reached, level_of
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
 from cloudless.core.volume_backups.targets import TargetCredentials, build_access
@@ -63,7 +64,7 @@ async def download_newest_state(
     """Download the newest cluster state that is intact. Nothing is written to the target. Raises BackupError."""
     access = build_access(source.target, source.credentials, layout.STATE_REPOSITORY, source.recovery_key)
     repository = Repository(access)
-    for snapshot in await _list_states(repository, source.target.url):
+    for snapshot in await _list_states(repository, source):
         try:
             state = await download_state(repository, snapshot, directory)
         except CorruptBackup as error:
@@ -77,12 +78,14 @@ async def download_newest_state(
     )
 
 
-async def _list_states(repository: Repository, url: str) -> list[Snapshot]:
+async def _list_states(repository: Repository, source: RecoverySource) -> list[Snapshot]:
+    url = source.target.url
     try:
         return layout.select_states(await repository.list_snapshots())
     except WrongKey as error:
+        cause = explain_malformed_key(source.recovery_key) or "it has a typing error, or belongs to another cluster"
         raise WrongKey(
-            f"the key does not open the backups in {url}",
+            f"the key does not open the backups in {url}: {cause}",
             hint="the key file must contain the recovery key that was shown when backups were set up",
         ) from error
     except RepositoryMissing as error:

@@ -61,6 +61,10 @@ def test_a_volume_is_restored_on_its_storage_node_and_then_backed_up_to_a_third_
     source, storage = get_volume().node_id, get_volume().backup_target.removeprefix("node:")
     (third,) = set(AGENTS) - {source, storage}
     assert "cloudless backup restore" in lose_node(source)
+    for address in cluster.api_addresses():
+        download = cluster.root / f"rows-{address}"
+        must(run_cli(cluster, "backup", "download", VOLUME, "rows", "-f", download, COORDINATORS=address))
+        assert download.read_bytes() == rows
     run("backup", "restore", VOLUME, "--node", storage, "--yes", "--wait")
     assert get_file().read_bytes() == rows
     run("backup", "run", VOLUME, "--wait")

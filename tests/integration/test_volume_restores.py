@@ -50,6 +50,10 @@ class Database:
         with tarfile.open(self.cluster.root / "data.tar.gz") as archive:
             return archive.extractfile(f"./{member}").read().decode().replace("\n", "")
 
+    def download(self, arguments):
+        self.run(f"backup download {arguments} -y -f {self.cluster.root}/download")
+        return (self.cluster.root / "download").read_text()
+
     def add_target(self):
         (self.cluster.root / "target").mkdir()
         assert "Recovery key: " in self.run(f"backup target add disk {self.cluster.root}/target")
@@ -79,12 +83,21 @@ def test_a_backup_is_restored_and_the_previous_data_can_be_exported_and_imported
     database.deploy("3")
     database.expect("123")
     previous_id = database.get_volume()["id"]
-    assert f"volume adopt data --id {previous_id}" in database.run("backup restore data -y --wait")
+    assert "rows" in database.run("backup files data")
+    assert database.download("data rows") == "1\n"
+    assert "backup restore data --undo --wait" in database.run("backup restore data -y --wait")
     database.expect("13")
     assert "nothing was changed" in database.run("backup restore data -y --wait")
     assert database.export("data") == "13"
     assert database.export(f"data --id {previous_id}") == "123"
     database.run(f"volume import imported -f {database.cluster.root}/data.tar.gz")
+    restored_id = database.get_volume()["id"]
+    assert f"--id {restored_id}" in database.run("backup restore data --undo -y --wait")
+    database.expect("1233")
+    assert "already uses" in database.run("backup restore data --undo --wait")
+    assert database.export(f"data --id {restored_id}") == "13"
+    database.run("backup run data --wait")
+    assert database.download("data rows").split() == list("1233")
     database.deploy("4", claim="imported")
     database.expect("1234")
 
@@ -123,6 +136,7 @@ def test_a_dump_restores_a_deleted_volume_only_through_a_successful_command(data
     backup_id = database.run("backup list data -o name").split()[0]
     database.run("workload scale db 0 --wait")
     database.run("volume delete data --purge -y")
+    assert database.download("data") == "1\n"
     failed = run_cli(database.cluster, "backup", "restore", "data", "--id", backup_id, "-y", "--wait")
     assert (failed.code != 0, "broken" in failed.text) == (True, True)
     database.deploy("2")

@@ -13,12 +13,14 @@ from cloudless.client.operations.volume_backups.backup_rows import list_backup_r
 from cloudless.client.operations.volumes.volume_lookup import get_volume
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.text.backup_labels import describe_backup
+from cloudless.core.text.backup_labels import describe_backup, format_backup_time
 from cloudless.core.text.qualified_names import qualified
 from cloudless.errors import NotFound
 from cloudless.rpc.v1.volume_backup_pb2 import ListVolumeBackupsResponse
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.volume_restore_pb2 import RestoreVolumeBackupResponse
+
+_WAIT_ADVICE = "repeat the command with --wait to follow the progress, or run `cloudless volume list`"
 
 
 def confirm_restore(plan: RestoreVolumeBackupResponse) -> None:
@@ -29,8 +31,7 @@ def confirm_restore(plan: RestoreVolumeBackupResponse) -> None:
         return
     lines = [f"Cluster:   {describe_cluster()}", f"Namespace: {plan.volumes[0].namespace}"]
     lines += [f"  {volume.name}: {_describe_source(volume)}" for volume in plan.volumes]
-    if task_ids := sorted({task_id for volume in plan.volumes for task_id in volume.task_ids}):
-        lines.append(f"These tasks will be replaced: {', '.join(task_ids)}.")
+    lines += _describe_tasks(plan.volumes)
     if any(volume.state in ("IN_USE", "FREE") for volume in plan.volumes):
         lines.append("The current data is kept as a copy until you delete it.")
     subject = "this volume" if len(plan.volumes) == 1 else f"these {len(plan.volumes)} volumes"
@@ -46,13 +47,53 @@ def show_restore(client: Client, options: Options, volumes: Sequence[PersistentV
         completed = "was already restored" if is_repeated else "was restored"
         verb = "is being restored" if volume.state == "RESTORING" else completed
         show_done(options, "volume", name, f"{verb} from {_describe_source(volume)}")
-        for copy in get_volume(client, volume.namespace, volume.name).copies if volume.restore.displaced_id else ():
-            if copy.id == volume.restore.displaced_id:
-                report(f"note: the previous data of {name} remains on node {copy.node_id}")
-                report(f"  to use it again, stop the tasks and run `cloudless volume adopt {name} --id {copy.id}`")
-                report(f"  to delete it, run `cloudless volume delete {name} --id {copy.id}`")
+    has_copies = [_report_copy(client, volume, "previous") for volume in volumes]
+    if is_active := volumes[0].state == "RESTORING":
+        report(_WAIT_ADVICE)
+    if all(volume.id for volume in volumes) if is_active else all(has_copies):
+        command = f"cloudless backup restore {qualified(volumes[0].namespace, volumes[0].name)} --undo --wait"
+        report(f"to undo the {'completed ' * is_active}restore, run `{command}`")
+
+
+def confirm_undo(volumes: Sequence[PersistentVolume]) -> None:
+    """Show the volumes whose restore would be undone. Raises Abort unless the user confirms."""
+    lines = [f"Cluster:   {describe_cluster()}", f"Namespace: {volumes[0].namespace}"]
+    for volume in volumes:
+        lines.append(f"  {volume.name}: restored at {format_backup_time(volume.restore.ordered_at_ms)}")
+    lines += _describe_tasks(volumes)
+    lines.append("The current data, with all writes since the restore, is kept as a copy until you delete it.")
+    confirm("\n".join([*lines, "Return to the data from before the restore?"]))
+
+
+def show_undo(client: Client, options: Options, volumes: Sequence[PersistentVolume], *, is_repeated: bool) -> None:
+    if options.output in ("json", "yaml", "name"):
+        return show_list(options, VOLUMES, volumes)
+    for volume in volumes:
+        is_active = volume.state == "RESTORING"
+        verb = "is returning to" if is_active else "already uses" if is_repeated else "now uses"
+        show_done(
+            options, "volume", qualified(volume.namespace, volume.name), f"{verb} its data from before the restore"
+        )
+        if not is_active:
+            _report_copy(client, volume, "restored")
     if volumes[0].state == "RESTORING":
-        report("repeat the command with --wait to follow the progress, or run `cloudless volume list`")
+        report(_WAIT_ADVICE)
+
+
+def _report_copy(client: Client, volume: PersistentVolume, adjective: str) -> bool:
+    """Print where the displaced data of a volume is, and return whether it exists."""
+    name = qualified(volume.namespace, volume.name)
+    for copy in get_volume(client, volume.namespace, volume.name).copies if volume.restore.displaced_id else ():
+        if copy.id == volume.restore.displaced_id:
+            report(f"note: the {adjective} data of {name} remains on node {copy.node_id}")
+            report(f"  to delete it, run `cloudless volume delete {name} --id {copy.id}`")
+            return True
+    return False
+
+
+def _describe_tasks(volumes: Sequence[PersistentVolume]) -> list[str]:
+    task_ids = sorted({task_id for volume in volumes for task_id in volume.task_ids})
+    return [f"These tasks will be replaced: {', '.join(task_ids)}."] if task_ids else []
 
 
 def confirm_deletion(response: ListVolumeBackupsResponse, name: str, id_prefix: str, target: str) -> None:

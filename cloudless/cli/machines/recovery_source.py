@@ -14,6 +14,7 @@ from cloudless.adapters.restic.binary_lookup import find_restic
 from cloudless.adapters.restic.ssh import scan_host_keys
 from cloudless.cli.local_admin.state_restore import fetch_state
 from cloudless.core.text.encodings import decode_key_file
+from cloudless.core.text.recovery_keys import explain_malformed_key, normalize_recovery_key
 from cloudless.core.volume_backups.targets import find_ssh_server, is_directory, is_s3, parse_target, validate_target
 from cloudless.errors import InvalidSpec, Problem, ToolMissing
 from cloudless.etcd.progress import report_to_stderr
@@ -25,9 +26,10 @@ SSH_KEY_VARIABLE, CA_VARIABLE = "SFTP_KEY_FILE", "AWS_CA_BUNDLE"
 def read_source(url: str, key_file: Path, environ: Mapping[str, str]) -> RecoverySource:
     """Combine the options with the endpoint and the credentials in the environment. Raises InvalidSpec."""
     target, credentials = parse_target(url, environ)
-    words = _read_text(key_file, "--key-file").split()
-    if len(words) != 1:
-        raise InvalidSpec([Problem("--key-file", f"{key_file} must contain the recovery key and nothing else")])
+    key = normalize_recovery_key(_read_text(key_file, "--key-file"))
+    if len(key.split()) != 1:
+        message = f"{key_file} must contain the recovery key and nothing else: {explain_malformed_key(key)}"
+        raise InvalidSpec([Problem("--key-file", message)])
     server = find_ssh_server(target.url)
     if server and (path := environ.get(SSH_KEY_VARIABLE)):
         credentials = replace(credentials, ssh_private_key=_read_text(Path(path), SSH_KEY_VARIABLE))
@@ -38,7 +40,7 @@ def read_source(url: str, key_file: Path, environ: Mapping[str, str]) -> Recover
         raise InvalidSpec(problems, hint=f"check {variables} in the environment")
     if server:  # The recovery key authenticates the data, so another server could not forge a backup.
         target = replace(target, ssh_known_hosts=asyncio.run(scan_host_keys(*server)))
-    return RecoverySource(target, credentials, words[0])
+    return RecoverySource(target, credentials, key)
 
 
 def check_source(source: RecoverySource) -> None:

@@ -98,7 +98,9 @@ NAMESPACES: Listing[Namespace] = Listing(
 def _describe_restore(volume: PersistentVolume) -> str:
     restore = volume.restore
     if volume.state != "RESTORING":
-        return f"failed: {restore.message}" if restore.message else "-"
+        return f"{'undo failed' if restore.displaced_id else 'failed'}: {restore.message}" if restore.message else "-"
+    if restore.displaced_id:
+        return "undoing"
     return restore.message or f"{100 * restore.restored_bytes // max(1, restore.source.size_bytes)}%"
 
 

@@ -35,16 +35,19 @@ def list_volumes(client: Client, namespace: str) -> dict[str, PersistentVolume]:
     return {volume.name: volume for volume in volumes if volume.state != COPY}
 
 
+def list_volume_copies(client: Client, namespace: str) -> list[PersistentVolume]:
+    volumes = client.call(LIST_VOLUMES, ListVolumesRequest(namespace=namespace)).volumes
+    return [volume for volume in volumes if volume.state == COPY]
+
+
 def list_image_volume_copies(client: Client, namespace: str) -> list[PersistentVolume]:
     """Return the leftover copies of the volumes that were created automatically for `VOLUME` paths. These copies remain
     on nodes that previously ran a service.
     """
     from cloudless.core.volumes.names import IMAGE_VOLUME
 
-    volumes = client.call(LIST_VOLUMES, ListVolumesRequest(namespace=namespace)).volumes
-    return [
-        volume for volume in volumes if volume.state == COPY and strip_slot(volume.name).endswith(f".{IMAGE_VOLUME}")
-    ]
+    copies = list_volume_copies(client, namespace)
+    return [copy for copy in copies if strip_slot(copy.name).endswith(f".{IMAGE_VOLUME}")]
 
 
 def list_taken_volumes(client: Client, deployed: DeployedProject) -> set[str]:

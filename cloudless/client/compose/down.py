@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from cloudless.client.compose.conversion_inputs import collect_file_facts
-from cloudless.client.compose.deployed_project import list_volumes
+from cloudless.client.compose.deployed_project import list_volume_copies, list_volumes
 from cloudless.client.compose.hooks import Confirmation, Hooks
 from cloudless.client.compose.identity.project_metadata import update_record
 from cloudless.client.compose.identity.project_name_conflicts import describe_unknown_origin, open_project
@@ -66,6 +66,8 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
     if options.volumes and not options.services and (count := delete_releases(client, namespace)):
         report(f"deleted the project's history of {count} release{'' if count == 1 else 's'}")
     _report_leftovers(namespace, plan)
+    if options.volumes:
+        _report_copies(client, namespace, volumes.keys() - set(plan.deletions))
     return [
         *(("service", get_service_name(workload)) for workload in plan.removals),
         *(("volume", name) for name in plan.deletions),
@@ -113,3 +115,13 @@ def _report_leftovers(namespace: str, plan: DownPlan[Workload]) -> None:
         )
     if skipped := ", ".join(plan.skipped_services):
         warn(f"service {skipped} was not removed; enable its profile or add --remove-orphans")
+
+
+def _report_copies(client: Client, namespace: str, remaining_volumes: set[str]) -> None:
+    """Report the copies that a failover, restore or revert has left of volumes that are now deleted."""
+    for copy in list_volume_copies(client, namespace):
+        if copy.name not in remaining_volumes:
+            report(
+                f"kept a copy of volume {copy.name} on node {copy.node_id}; to delete it, run "
+                f"`cloudless volume delete {namespace}/{copy.name} --id {copy.id}`"
+            )

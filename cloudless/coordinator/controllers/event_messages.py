@@ -28,7 +28,7 @@ from cloudless.core.model import (
 from cloudless.core.model.node_condition import SHUTTING_DOWN
 from cloudless.core.state import Task, Transition
 from cloudless.core.state.releases import find_rolled_back
-from cloudless.core.volumes.restore_state import find_restore
+from cloudless.core.volumes.restore_state import find_restore, is_undoing, is_undone
 from cloudless.core.volumes.volume_lookup import find_move
 
 EventMessage = tuple[str, str, str, Severity]
@@ -170,7 +170,10 @@ def _describe_restore(before: VolumeRecord, after: VolumeRecord) -> Iterator[Eve
     subject, restore = f"volume/{after.namespace}/{after.name}", after.restore
     if restore is None or find_restore(before) is None or find_restore(after) is not None:
         return
-    if after.id != restore.id:
+    if is_undoing(before):
+        if not is_undone(after):
+            yield "VolumeRestoreFailed", subject, f"the restore was not undone: {restore.message}", Severity.WARNING
+    elif after.id != restore.id:
         yield "VolumeRestoreFailed", subject, f"the volume was not restored: {restore.message}", Severity.WARNING
     elif not before.node_id:
         message = f"created from backup {restore.source.snapshot_id[:8]} on node {after.node_id}"

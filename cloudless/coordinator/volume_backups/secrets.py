@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import json
 import os
-import textwrap
 from dataclasses import asdict, replace
 
 from cloudless.coordinator.identity.certificate_issuer import Issuer
@@ -13,6 +12,7 @@ from cloudless.coordinator.identity.secret_encryption import decrypt_value, encr
 from cloudless.core import keys
 from cloudless.core.model import BackupTargetRecord, RecoveryKeyRecord
 from cloudless.core.state import View
+from cloudless.core.text.recovery_keys import format_recovery_key
 from cloudless.core.volume_backups.catalog import find_recovery_key
 from cloudless.core.volume_backups.targets import TargetCredentials
 from cloudless.errors import WrongKey
@@ -22,7 +22,7 @@ RECOVERY_KEY_BYTES = 30
 
 
 def generate_recovery_key(issuer: Issuer) -> RecoveryKeyRecord:
-    key = "-".join(textwrap.wrap(base64.b32encode(os.urandom(RECOVERY_KEY_BYTES)).decode(), 6))
+    key = format_recovery_key(base64.b32encode(os.urandom(RECOVERY_KEY_BYTES)).decode())
     return RecoveryKeyRecord(secret=encrypt_private_key(issuer.get_cluster_key(), key.encode(), keys.RECOVERY_KEY))
 
 

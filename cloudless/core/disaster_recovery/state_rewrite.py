@@ -23,7 +23,13 @@ from cloudless.core.model import (
 )
 from cloudless.core.model.run import Run, RunHistory, RunState
 from cloudless.core.volumes.recovery_state import LOST_NODE_PREFIX, is_lost_node
-from cloudless.core.volumes.restore_state import find_restore, has_unfinished_restore, mark_failed
+from cloudless.core.volumes.restore_state import (
+    find_restore,
+    has_unfinished_restore,
+    is_undoing,
+    is_undone,
+    mark_failed,
+)
 
 DISCARDED_KINDS = frozenset(
     {Kind.NODE_INFO, Kind.NODE_STATUS, Kind.JOIN, Kind.REPLACEMENT, Kind.AUTOPILOT_STATUS, Kind.TOKEN}
@@ -69,7 +75,9 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
             return _detach_volume(record)
         case BackupRepository():
             operations = (record.backup, record.verification, record.pruning)
-            backup, verification, pruning = (replace(op, phase="", completed=op.requested) for op in operations)
+            backup, verification, pruning = (
+                replace(op, phase="", completed=op.requested, attempt=None, restarts=0) for op in operations
+            )
             return replace(record, backup=backup, verification=verification, pruning=pruning)
         case RunHistory():
             return replace(record, runs=tuple(map(_stop_pending_run, record.runs)))
@@ -80,7 +88,8 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
 
 def _detach_volume(record: VolumeRecord) -> VolumeRecord:
     if record.node_id:
-        restore = record.restore if not has_unfinished_restore(record) else None
+        record = mark_failed(record, "") if is_undoing(record) else record
+        restore = None if has_unfinished_restore(record) or is_undone(record) else record.restore
         return replace(record, node_id=_mark_lost(record.node_id), move=None, restore=restore, switch=None)
     if (restore := find_restore(record)) is None:
         return record

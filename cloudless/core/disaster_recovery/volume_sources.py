@@ -15,7 +15,7 @@ from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import catalog
 from cloudless.core.volume_backups.snapshot_tags import DUMP_METHOD
 from cloudless.core.volumes.recovery_state import is_lost_node
-from cloudless.core.volumes.restore_state import find_restore, has_unfinished_restore
+from cloudless.core.volumes.restore_state import find_restore, has_unfinished_restore, is_undone
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import Conflict
 
@@ -79,7 +79,7 @@ def select_backup(view: View, volume: VolumeRecord, excluded_ids: Collection[str
 
 def find_restored_backup(view: View, volume: VolumeRecord) -> Backup | None:
     """Return the backup of the volume's last restore request, if that backup is still usable."""
-    source = volume.restore.source if volume.restore is not None else None
+    source = volume.restore.source if volume.restore is not None and not is_undone(volume) else None
     if source is None or (repository := catalog.find_repository(view, volume.namespace, source.repository_id)) is None:
         return None
     snapshots = catalog.list_restorable(view, repository)

@@ -19,6 +19,7 @@ DATA_LOSS_EVENTS = frozenset(
         "VolumeReleased",
         "VolumeReplaced",
         "VolumeRestored",
+        "VolumeRestoreUndone",
         "VolumeReverted",
         "VolumeStandbyKept",
     }

@@ -9,6 +9,7 @@ from cloudless.core.model import EventRecord, Severity, SwitchKind, VolumeRecord
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.backup_labels import format_backup_time
+from cloudless.core.volumes.restore_state import is_undoing, is_undone
 from cloudless.core.volumes.volume_lookup import find_volume
 
 
@@ -43,6 +44,9 @@ def _build_event(view: View, volume: VolumeRecord, now_ms: int) -> EventRecord |
 def _describe(before: VolumeRecord, after: VolumeRecord) -> tuple[str, str, Severity] | None:
     if not before.node_id:
         return None
+    if is_undoing(before) and is_undone(after):
+        message = f"the restore was undone; the restored data remains in copy {before.id} on node {before.node_id}"
+        return "VolumeRestoreUndone", message, Severity.INFO
     if after.restore is not None and after.restore.id == after.id:
         message = f"restored from backup {after.restore.source.snapshot_id[:8]} on node {after.node_id}"
         previous = f"; the previous data on node {before.node_id} was not deleted"

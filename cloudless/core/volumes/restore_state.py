@@ -15,7 +15,8 @@ from cloudless.core.text.quantities import format_mb
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_volume, list_stale_nodes
 from cloudless.errors import Conflict
 
-_ACTIVE_PHASES = (RestorePhase.DOWNLOADING, RestorePhase.SWITCHING)
+_ACTIVE_PHASES = (RestorePhase.DOWNLOADING, RestorePhase.SWITCHING, RestorePhase.UNDOING)
+_UNFINISHED_PHASES = (RestorePhase.DOWNLOADING, RestorePhase.SWITCHING, RestorePhase.FAILED)
 
 
 def find_restore(record: VolumeRecord) -> VolumeRestore | None:
@@ -25,11 +26,23 @@ def find_restore(record: VolumeRecord) -> VolumeRestore | None:
 
 def has_unfinished_restore(record: VolumeRecord) -> bool:
     """Return whether a restore is active or has failed. Such a volume is never replaced by an empty volume."""
-    return record.restore is not None and record.restore.phase is not RestorePhase.COMPLETED
+    return record.restore is not None and record.restore.phase in _UNFINISHED_PHASES
 
 
 def is_switching(record: VolumeRecord) -> bool:
-    return record.restore is not None and record.restore.phase is RestorePhase.SWITCHING
+    return record.restore is not None and record.restore.phase in (RestorePhase.SWITCHING, RestorePhase.UNDOING)
+
+
+def is_undoing(record: VolumeRecord) -> bool:
+    return record.restore is not None and record.restore.phase is RestorePhase.UNDOING
+
+
+def is_undone(record: VolumeRecord) -> bool:
+    return record.restore is not None and record.restore.phase is RestorePhase.UNDONE
+
+
+def describe_restore_action(record: VolumeRecord) -> str:
+    return "returned to its data from before a restore" if is_undoing(record) else "restored from a backup"
 
 
 def is_waiting_for_restore(view: View, record: VolumeRecord) -> bool:
@@ -44,8 +57,10 @@ def is_data_available(view: View, record: VolumeRecord) -> bool:
 
 
 def mark_failed(record: VolumeRecord, message: str) -> VolumeRecord:
+    """End an active restore or undo. After a failed undo, the restore is still complete and can be undone again."""
     assert record.restore is not None, "cannot mark the restore as failed: the volume has no restore request"
-    return replace(record, restore=replace(record.restore, phase=RestorePhase.FAILED, message=message))
+    phase = RestorePhase.COMPLETED if is_undoing(record) else RestorePhase.FAILED
+    return replace(record, restore=replace(record.restore, phase=phase, message=message))
 
 
 def format_retry_command(record: VolumeRecord) -> str:
@@ -61,7 +76,8 @@ def require_not_restoring(stored: StoredVolume | None, action: str) -> None:
     if stored is not None and find_restore(stored.record) is not None:
         full_name = qualified(stored.record.namespace, stored.record.name)
         raise Conflict(
-            f"volume {stored.record.name} cannot be {action} while it is being restored from a backup",
+            f"volume {stored.record.name} cannot be {action} while it is being "
+            f"{describe_restore_action(stored.record)}",
             hint=f"wait for the restore, or run `cloudless backup restore {full_name} --cancel`",
         )
 
@@ -76,6 +92,8 @@ def _describe_wait(view: View, record: VolumeRecord) -> str:
     restore = record.restore
     if restore is None:
         return ""
+    if is_undoing(record):
+        return f"the restore of volume {record.name} is being undone"
     if is_waiting_for_restore(view, record):
         progress = f"{format_mb(restore.restored_bytes >> 20)} of {format_mb(restore.source.size_bytes >> 20)}"
         return f"volume {record.name} is being restored from a backup ({restore.message or progress})"

@@ -57,7 +57,12 @@ from cloudless.core.volumes.claims import (
 )
 from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name, is_claim
 from cloudless.core.volumes.protection_declarations import apply_declarations
-from cloudless.core.volumes.restore_state import describe_restore_wait, find_restore, is_switching
+from cloudless.core.volumes.restore_state import (
+    describe_restore_action,
+    describe_restore_wait,
+    find_restore,
+    is_switching,
+)
 from cloudless.core.volumes.standby_state import combine_protections, describe_switch_stop, find_standby, find_switch
 from cloudless.core.volumes.task_fences import build_fence
 from cloudless.core.volumes.volume_lookup import (
@@ -281,7 +286,7 @@ def find_stop_reason(view: View, task: Task) -> str:
             elif (move := find_blocking_move(stored.record)) is not None:
                 return f"the task's volume {name} is being moved to node {move.node_id}"
             elif is_switching(stored.record):
-                return f"the task's volume {name} is being restored from a backup"
+                return f"the task's volume {name} is being {describe_restore_action(stored.record)}"
             elif switch := describe_switch_stop(stored.record):
                 return f"the task's {switch}"
             elif stored.record.protection is not None and (newer := describe_newer_copy(view, stored.record)):

@@ -164,6 +164,200 @@ class CancelVolumeRestoreResponse(_message.Message):
 Global___CancelVolumeRestoreResponse: _TypeAlias = CancelVolumeRestoreResponse  # noqa: Y015
 
 @_typing.final
+class UndoVolumeRestoreRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    ONLY_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    name: _builtins.str
+    only: _builtins.bool
+    """Do not change the other volumes that were restored together with this volume."""
+    dry_run: _builtins.bool
+    """Return the response without changing anything."""
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        namespace: _builtins.str = ...,
+        name: _builtins.str = ...,
+        only: _builtins.bool = ...,
+        dry_run: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "name", b"name", "namespace", b"namespace", "only", b"only", "options", b"options"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UndoVolumeRestoreRequest: _TypeAlias = UndoVolumeRestoreRequest  # noqa: Y015
+
+@_typing.final
+class BackupPathRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    AT_MS_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    name: _builtins.str
+    """The name of the volume that was backed up. The volume does not have to exist any longer."""
+    at_ms: _builtins.int
+    """Selects the newest backup that was captured at or before this time. Default: the newest backup."""
+    id: _builtins.str
+    """Selects a backup by its ID, or by a unique prefix of the ID. The backup may be damaged."""
+    path: _builtins.str
+    """A path in the form of `BackedUpFile.path`. Default: the root of the volume, or the dump if the backup is one."""
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        name: _builtins.str = ...,
+        at_ms: _builtins.int = ...,
+        id: _builtins.str = ...,
+        path: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "id", b"id", "name", b"name", "namespace", b"namespace", "path", b"path"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupPathRequest: _TypeAlias = BackupPathRequest  # noqa: Y015
+
+@_typing.final
+class BackupPathSummary(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BACKUP_ID_FIELD_NUMBER: _builtins.int
+    CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
+    IS_DIRECTORY_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
+    backup_id: _builtins.str
+    captured_at_ms: _builtins.int
+    is_directory: _builtins.bool
+    size_bytes: _builtins.int
+    """The size of the file, or the total size of the files in a downloaded directory."""
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        backup_id: _builtins.str = ...,
+        captured_at_ms: _builtins.int = ...,
+        is_directory: _builtins.bool = ...,
+        size_bytes: _builtins.int = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_id", b"backup_id", "captured_at_ms", b"captured_at_ms", "is_directory", b"is_directory", "size_bytes", b"size_bytes", "warnings", b"warnings"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupPathSummary: _TypeAlias = BackupPathSummary  # noqa: Y015
+
+@_typing.final
+class BackedUpFile(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATH_FIELD_NUMBER: _builtins.int
+    TYPE_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    MODIFIED_AT_MS_FIELD_NUMBER: _builtins.int
+    LINK_TARGET_FIELD_NUMBER: _builtins.int
+    path: _builtins.str
+    """Relative to the root of the volume. A backslash is doubled. An unprintable byte is written as a backslash, `x` and
+    two lowercase hexadecimal digits.
+    """
+    type: _builtins.str
+    """`file`, `dir`, `symlink`, `fifo`, `dev` or `chardev`."""
+    size_bytes: _builtins.int
+    modified_at_ms: _builtins.int
+    link_target: _builtins.str
+    def __init__(
+        self,
+        *,
+        path: _builtins.str = ...,
+        type: _builtins.str = ...,
+        size_bytes: _builtins.int = ...,
+        modified_at_ms: _builtins.int = ...,
+        link_target: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["link_target", b"link_target", "modified_at_ms", b"modified_at_ms", "path", b"path", "size_bytes", b"size_bytes", "type", b"type"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackedUpFile: _TypeAlias = BackedUpFile  # noqa: Y015
+
+@_typing.final
+class ListBackupFilesResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SUMMARY_FIELD_NUMBER: _builtins.int
+    FILES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def summary(self) -> Global___BackupPathSummary:
+        """Set in the first message, which has no files."""
+
+    @_builtins.property
+    def files(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackedUpFile]: ...
+    def __init__(
+        self,
+        *,
+        summary: Global___BackupPathSummary | None = ...,
+        files: _abc.Iterable[Global___BackedUpFile] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["summary", b"summary"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["files", b"files", "summary", b"summary"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListBackupFilesResponse: _TypeAlias = ListBackupFilesResponse  # noqa: Y015
+
+@_typing.final
+class DownloadBackupFileResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SUMMARY_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    SHA256_FIELD_NUMBER: _builtins.int
+    data: _builtins.bytes
+    sha256: _builtins.bytes
+    """The last message, with the SHA-256 checksum of all data. The download is incomplete without this message."""
+    @_builtins.property
+    def summary(self) -> Global___BackupPathSummary:
+        """The first message."""
+
+    def __init__(
+        self,
+        *,
+        summary: Global___BackupPathSummary | None = ...,
+        data: _builtins.bytes = ...,
+        sha256: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "data", b"data", "sha256", b"sha256", "summary", b"summary"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "data", b"data", "sha256", b"sha256", "summary", b"summary"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["summary", "data", "sha256"]  # noqa: Y015
+    _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
+
+Global___DownloadBackupFileResponse: _TypeAlias = DownloadBackupFileResponse  # noqa: Y015
+
+@_typing.final
 class ExportVolumeRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -44,6 +44,21 @@ class VolumeRestoreServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.CancelVolumeRestoreRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.CancelVolumeRestoreResponse.FromString,
                 _registered_method=True)
+        self.UndoVolumeRestore = channel.unary_unary(
+                '/cloudless.rpc.v1.VolumeRestoreService/UndoVolumeRestore',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.UndoVolumeRestoreRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.RestoreVolumeBackupResponse.FromString,
+                _registered_method=True)
+        self.ListBackupFiles = channel.unary_stream(
+                '/cloudless.rpc.v1.VolumeRestoreService/ListBackupFiles',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.BackupPathRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.ListBackupFilesResponse.FromString,
+                _registered_method=True)
+        self.DownloadBackupFile = channel.unary_stream(
+                '/cloudless.rpc.v1.VolumeRestoreService/DownloadBackupFile',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.BackupPathRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.DownloadBackupFileResponse.FromString,
+                _registered_method=True)
         self.ExportVolume = channel.unary_stream(
                 '/cloudless.rpc.v1.VolumeRestoreService/ExportVolume',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.ExportVolumeRequest.SerializeToString,
@@ -69,6 +84,28 @@ class VolumeRestoreServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def UndoVolumeRestore(self, request, context):
+        """Return the volumes of a completed restore to their previous data, and restart their tasks. The restored data is
+        kept as a copy. GetVolume reports the result. Since 0.12.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListBackupFiles(self, request, context):
+        """List a directory of a backup, sorted by name. Since 0.12.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DownloadBackupFile(self, request, context):
+        """Stream a file of a backup, or a directory as a tar archive. Since 0.12.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ExportVolume(self, request, context):
         """Stream a consistent tar archive of a volume, which ImportVolume accepts. The volume's tasks may be frozen briefly.
         """
@@ -88,6 +125,21 @@ def add_VolumeRestoreServiceServicer_to_server(servicer, server):
                     servicer.CancelVolumeRestore,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.CancelVolumeRestoreRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.CancelVolumeRestoreResponse.SerializeToString,
+            ),
+            'UndoVolumeRestore': grpc.unary_unary_rpc_method_handler(
+                    servicer.UndoVolumeRestore,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.UndoVolumeRestoreRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.RestoreVolumeBackupResponse.SerializeToString,
+            ),
+            'ListBackupFiles': grpc.unary_stream_rpc_method_handler(
+                    servicer.ListBackupFiles,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.BackupPathRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.ListBackupFilesResponse.SerializeToString,
+            ),
+            'DownloadBackupFile': grpc.unary_stream_rpc_method_handler(
+                    servicer.DownloadBackupFile,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.BackupPathRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.DownloadBackupFileResponse.SerializeToString,
             ),
             'ExportVolume': grpc.unary_stream_rpc_method_handler(
                     servicer.ExportVolume,
@@ -149,6 +201,87 @@ class VolumeRestoreService:
             '/cloudless.rpc.v1.VolumeRestoreService/CancelVolumeRestore',
             cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.CancelVolumeRestoreRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.CancelVolumeRestoreResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UndoVolumeRestore(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.VolumeRestoreService/UndoVolumeRestore',
+            cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.UndoVolumeRestoreRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.RestoreVolumeBackupResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListBackupFiles(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/cloudless.rpc.v1.VolumeRestoreService/ListBackupFiles',
+            cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.BackupPathRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.ListBackupFilesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DownloadBackupFile(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/cloudless.rpc.v1.VolumeRestoreService/DownloadBackupFile',
+            cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.BackupPathRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_volume__restore__pb2.DownloadBackupFileResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -39,13 +39,14 @@ export function volumePage(context, { namespace, name }) {
 function summary(volume, offer) {
   const { restore, taskIds } = volume;
   const isRestored = restore?.phase === "RESTORE_PHASE_COMPLETED";
+  const isUndone = restore?.phase === "RESTORE_PHASE_UNDONE";
   return [
     h("div", { class: "card" }, factList(
       ["State", status.volumeBadge(volume)],
       ["Location", volume.drive || (volume.nodeId && link(volume.nodeId, "nodes", volume.nodeId))],
       ["Used by", taskIds.length ? taskIds.map((id) => h("div", {}, link(id, "tasks", id))) : "No task"],
       ["Last restore", isRestored && `From the backup of ${moment(restore.source.capturedAtMs)}`])),
-    restore && !isRestored && restoreNotice(restore, offer),
+    restore && !isRestored && !isUndone && restoreNotice(restore, offer),
     volume.switch && switchNotice(volume.switch),
     volume.move && moveNotice(volume.move),
     volume.failovers.length > 0 && notice("odd", stack(
@@ -150,6 +151,9 @@ function describeCopy(volume, { id, createdAtMs }) {
       detail(`Only this copy has the writes after ${moment(failover.capturedAtMs)}.`)];
   }
   if (id === volume?.restore?.displacedId) {
+    if (volume.restore.phase === "RESTORE_PHASE_UNDONE") {
+      return ["The data of a restore that was undone", detail("It has the writes between the restore and its undo.")];
+    }
     return [`The data until the restore that started at ${moment(volume.restore.orderedAtMs)}`,
       detail("It has the writes that the restore has undone.")];
   }

@@ -8,7 +8,7 @@ const VOLUME_TONES = {
   IN_USE: "good", MOVING: "busy", RESTORING: "busy", OFFLINE: "bad", LOST: "bad", RESTORE_FAILED: "bad",
 };
 const STANDBY_TONES = { READY: "good", PREPARING: "busy", FAILING_OVER: "busy", LAGGING: "odd" };
-const BACKUP_TONES = { verified: "good", "read, not restored": "idle", unverified: "idle", deleting: "busy" };
+const BACKUP_TONES = { verified: "good", "read, not restored": "idle", "read, not restored": "idle", unverified: "idle", deleting: "busy" };
 
 export const volumeBadge = ({ state }) => badge(word(state), VOLUME_TONES[state] ?? "idle");
 export const standbyBadge = ({ state }) => badge(word(state), STANDBY_TONES[state] ?? "bad");
@@ -59,6 +59,7 @@ export function operationProgress(noun, { phase, nodeId, doneBytes, totalBytes }
 
 export function restoreProgress(restores) {
   const [{ phase, nodeId }] = restores;
+  if (phase === "RESTORE_PHASE_UNDOING") return progressNotice("stopping the tasks to undo the restore");
   if (phase === "RESTORE_PHASE_SWITCHING") return progressNotice("stopping the tasks to switch to the restored data");
   const waiting = restores.find((restore) => restore.message);
   if (waiting || !nodeId) return progressNotice(waiting?.message ?? "choosing a node for the restore");

@@ -26,7 +26,7 @@ NOT_RUN = {
     "compose down", "compose exec", "compose pull", "compose restart", "compose run", "compose start", "compose stop",
     "compose up", "folder push", "image push", "login", "task exec", "volume import", "workload exec",
     "workload port-forward",
-    "cluster free-ports", "backup key", "volume export",
+    "cluster free-ports", "backup key", "backup files", "backup download", "volume export",
     "cluster maintenance status", "compose logs", "compose cp", "compose port", "compose stats",
 }  # fmt: skip
 ARGUMENTS = {

@@ -20,6 +20,7 @@ METHODS = {value.path: value for value in vars(rpc_catalog).values() if isinstan
 STREAMS = {
     rpc_catalog.WATCH.path, rpc_catalog.READ_LOGS.path, rpc_catalog.SAVE_BACKUP.path, rpc_catalog.FETCH_BACKUP.path,
     rpc_catalog.WATCH_ENDPOINTS.path, rpc_catalog.INSPECT_ARTIFACT.path, rpc_catalog.EXPORT_VOLUME.path,
+    rpc_catalog.DOWNLOAD_BACKUP_FILE.path,
 }  # fmt: skip
 Answer = Callable[[Any], Any]
 

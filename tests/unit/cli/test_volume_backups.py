@@ -42,7 +42,7 @@ def answer(coordinator, method, **fields):
 
 def restoring(phase="DOWNLOADING", **fields):
     restore = {"order": "o", "phase": f"RESTORE_PHASE_{phase}", "source": {"snapshot_id": "abc"}, **fields}
-    state = "RESTORING" if phase == "DOWNLOADING" else "IN_USE"
+    state = "RESTORING" if phase in ("DOWNLOADING", "UNDOING") else "IN_USE"
     return {"namespace": "default", "name": "data", "state": state, "restore": restore}
 
 
@@ -99,6 +99,10 @@ def test_enable_sends_only_the_given_settings_and_lists_uncovered_data(coordinat
         "restore data --at 1h --id abc",
         "restore data --as other/data",
         "restore data --cancel --as copy",
+        "restore data --undo --cancel",
+        "restore data --undo --id abc",
+        "files data --at 1h --id abc",
+        "download data --id '' -f file",
     ],
 )
 def test_invalid_arguments_send_no_request(coordinator, run, line):
@@ -139,7 +143,7 @@ def test_restore_uses_exactly_the_confirmed_backup(coordinator, run):
 @pytest.mark.parametrize(
     ("volumes", "succeeds", "message"),
     [
-        ([restoring("COMPLETED", displaced_id="old")], True, "volume adopt data --id old"),
+        ([restoring("COMPLETED", displaced_id="old")], True, "backup restore data --undo --wait"),
         ([restoring("FAILED", message="bad pack")], False, "bad pack"),
         ([restoring("COMPLETED", order="another")], False, "was canceled"),
     ],
@@ -150,6 +154,31 @@ def test_restore_reports_its_outcome(coordinator, run, volumes, succeeds, messag
     answer(coordinator, rpc.GET_VOLUME, copies=[{"id": "old"}])
     result = run("backup restore data -y --wait")
     assert (result.exit_code == 0, message in result.stderr) == (succeeds, True)
+
+
+def test_an_undo_is_confirmed_and_reports_its_outcome(coordinator, run):
+    answer(coordinator, rpc.UNDO_VOLUME_RESTORE, volumes=[restoring("UNDOING")], order="o")
+    assert run("backup restore data --undo", "n\n").exit_code == 130
+    assert [request.dry_run for request in coordinator.requests] == [True]
+    answer(coordinator, rpc.LIST_VOLUMES, volumes=[restoring("UNDONE")])
+    assert "now uses its data from before" in run("backup restore data --undo --wait", "y\n").stdout
+    answer(coordinator, rpc.LIST_VOLUMES, volumes=[restoring("COMPLETED", message="offline")])
+    assert "was not undone: offline" in run("backup restore data --undo --wait -y").stderr
+
+
+def test_a_download_compresses_only_directories_and_is_kept_only_if_complete(coordinator, run, tmp_path):
+    part = rpc.DOWNLOAD_BACKUP_FILE.response
+    content = [part(data=b"rows"), part(sha256=hashlib.sha256(b"rows").digest())]
+    for is_directory, decode in ((True, gzip.decompress), (False, bytes)):
+        coordinator.answer(rpc.DOWNLOAD_BACKUP_FILE, [part(summary={"is_directory": is_directory}), *content])
+        assert run("backup download data caf\udce9 -f out.gz -y").exit_code == 0
+        assert decode((tmp_path / "out.gz").read_bytes()) == b"rows"
+    assert coordinator.requests[0].path == r"caf\xe9"
+    assert run("backup download data -f out.gz").exit_code == 130
+    coordinator.answer(rpc.DOWNLOAD_BACKUP_FILE, [part(summary={}), part(data=b"a"), part(data=b"b")])
+    for name in ("out.gz", "out.new"):
+        assert "incomplete" in run(f"backup download data -f {name} -y").stderr
+    assert [path.read_bytes() for path in tmp_path.glob("*out*")] == [b"rows"]
 
 
 def test_an_incomplete_export_never_replaces_a_file(coordinator, run, tmp_path):

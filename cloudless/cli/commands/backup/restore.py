@@ -6,24 +6,21 @@ from typing import Any
 
 import click
 
+from cloudless.cli.commands.backup.selection import parse_selection, selection_options
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE, VOLUME
-from cloudless.cli.options.volume_backups import parse_time_ms, request_id_option, wait_options
+from cloudless.cli.options.volume_backups import request_id_option, wait_options
 
 
 @click.command(cls=Command)
 @click.argument("volume", type=VOLUME)
-@click.option(
-    "--at",
-    metavar="TIME",
-    help="Restore the newest backup up to TIME, such as '2026-03-01 14:30' (UTC), or 2h for two hours ago.",
-)
-@click.option("--id", metavar="ID", help="Restore the backup with this ID from `backup list`.")
+@selection_options
 @click.option("--as", "new_name", metavar="NAME", help="Restore as a new volume, and leave VOLUME unchanged.")
 @click.option("--node", "node_id", type=NODE, metavar="NODE", help="Node to restore on. Default: chosen automatically.")
-@click.option("--only", is_flag=True, help="Do not restore the volumes that were backed up together with VOLUME.")
+@click.option("--only", is_flag=True, help="Do not change the volumes that were backed up together with VOLUME.")
 @click.option("--again", is_flag=True, help="Restore even if VOLUME was last restored from the same backup.")
 @click.option("--cancel", is_flag=True, help="Cancel a restore in progress, or dismiss a failed restore.")
+@click.option("--undo", is_flag=True, help="Return to the data from before the last restore, and restart the tasks.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @wait_options
 @request_id_option
@@ -33,7 +30,7 @@ def restore(
     """Restore VOLUME from a backup. By default, the newest backup is used.
 
     The backup is restored next to the current data while the tasks keep running. The tasks then restart with the
-    restored data. The previous data is kept as a copy until you delete it.
+    restored data. The previous data is kept as a copy until you delete it, and --undo returns to it.
 
     You can also restore a volume that was deleted, or whose node is lost.
     """
@@ -45,6 +42,8 @@ def restore(
     namespace, name = options.target(volume)
     if cancel:
         return _cancel(namespace, name, flags, request_id)
+    if flags.pop("undo"):
+        return _undo(namespace, name, flags, yes, wait_timeout if wait else None, request_id)
     selection = _parse_selection(namespace, flags, request_id)
     with options.client() as client:
         if yes or selection["new_name"] not in ("", name):
@@ -67,20 +66,39 @@ def restore(
 
 
 def _parse_selection(namespace: str, flags: dict[str, Any], request_id: str) -> dict[str, Any]:
-    from cloudless.cli.output.object_views import now_ms
-
     at, new_name = flags.pop("at"), flags["new_name"]
-    if "" in (at, flags["id"], new_name) or new_name == f"{namespace}/" or flags["id"] == "backup/":
-        raise click.UsageError("--at, --id and --as must not be empty")
-    if at and flags["id"]:
-        raise click.UsageError("--at cannot be combined with --id")
+    if new_name in ("", f"{namespace}/"):
+        raise click.UsageError("--as must not be empty")
     if at and request_id and "-" not in at:
         raise click.UsageError("--request-id requires an absolute time in --at, so that a retry is the same request")
     new_name = (new_name or "").removeprefix(f"{namespace}/")
     if "/" in new_name:
         raise click.UsageError(f"--as cannot restore the backup outside namespace {namespace}; specify only the name")
-    backup_id = (flags["id"] or "").removeprefix("backup/")
-    return flags | {"id": backup_id, "new_name": new_name, "at_ms": parse_time_ms(at, now_ms()) if at else 0}
+    return flags | parse_selection(at, flags["id"]) | {"new_name": new_name}
+
+
+def _undo(
+    namespace: str, name: str, flags: dict[str, Any], yes: bool, wait_timeout_s: float | None, request_id: str
+) -> None:
+    from cloudless.cli.interaction.backup_prompts import confirm_undo, show_undo
+    from cloudless.client.operations.volume_backups.restores import undo_restore, wait_undone
+    from cloudless.client.progress import warn
+
+    options, only = current(), flags.pop("only")
+    if any(value not in (None, False) for value in flags.values()):
+        raise click.UsageError("--undo cannot be combined with --at, --id, --as, --node or --again")
+    with options.client() as client:
+        response = undo_restore(client, namespace, name, only=only, dry_run=not yes, request_id=request_id)
+        for warning in response.warnings:
+            warn(warning)
+        if not yes and not response.unchanged:
+            confirm_undo(response.volumes)
+            response = undo_restore(client, namespace, name, only=only, request_id=request_id)
+        volumes = list(response.volumes)
+        is_repeated = response.unchanged and volumes[0].state != "RESTORING"
+        if wait_timeout_s is not None and volumes[0].state == "RESTORING":
+            volumes = wait_undone(client, namespace, name, response.order, wait_timeout_s)
+        show_undo(client, options, volumes, is_repeated=is_repeated)
 
 
 def _cancel(namespace: str, name: str, flags: dict[str, Any], request_id: str) -> None:

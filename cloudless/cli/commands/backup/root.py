@@ -14,7 +14,9 @@ _COMMANDS = {
     "verify": ("run:verify", "Test the newest backup of a volume by restoring it."),
     "list": ("list:list_", "List backups."),
     "status": ("list:status", "Show the schedule, progress and errors of each volume's backups."),
-    "restore": ("restore:restore", "Restore a volume from a backup."),
+    "restore": ("restore:restore", "Restore a volume from a backup, or undo a restore."),
+    "files": ("files:files", "List the files in a backup."),
+    "download": ("files:download", "Download a file, a directory or a dump from a backup."),
     "delete": ("delete:delete", "Permanently delete backups of a volume."),
     "key": ("key:key", "Show the recovery key, if it has not been shown before."),
 }

@@ -19,6 +19,7 @@ from cloudless.core import keys
 from cloudless.core.identity.key_rotation import key_rotation_unchanged
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
+from cloudless.core.text.recovery_keys import explain_malformed_key, normalize_recovery_key
 from cloudless.core.volume_backups.catalog import LEVEL, find_recovery_key, record_unchanged
 from cloudless.errors import InvalidSpec, Problem
 from cloudless.rpc.v1 import common_pb2
@@ -41,9 +42,10 @@ class RecoveryKeyHandlers:
         self, request: pb.ConfirmRecoveryKeyRequest, context: Any
     ) -> pb.ConfirmRecoveryKeyResponse:
         def decide(view: View) -> WriteDecision:
-            record, received = find_recovery_key(view), request.recovery_key.encode()
+            record, received = find_recovery_key(view), normalize_recovery_key(request.recovery_key).encode()
             if record is None or not hmac.compare_digest(received, decrypt_recovery_key(view, self._issuer).encode()):
-                raise InvalidSpec([Problem("recovery_key", "is not the recovery key of this cluster")])
+                cause = explain_malformed_key(request.recovery_key) or "check it for typing errors"
+                raise InvalidSpec([Problem("recovery_key", f"is not the recovery key of this cluster: {cause}")])
             reason = "an admin has received the recovery key"
             event = self._access.event("RecoveryKeyReceived", "cluster", reason)
             change = Change(

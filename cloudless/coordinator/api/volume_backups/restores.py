@@ -1,9 +1,10 @@
-"""Handlers that start and cancel the restore of a volume from a backup. The leader carries out the restore."""
+"""Handlers that start, cancel and undo the restore of a volume from a backup. The leader carries out the restore."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
@@ -12,7 +13,13 @@ from cloudless.coordinator.api.storage.volumes import check_volume_revision, par
 from cloudless.coordinator.api.volume_backups.free_space import measure_free_space
 from cloudless.core.model import VolumeRecord
 from cloudless.core.orchestration.restores.requests import cancel_restore
-from cloudless.core.orchestration.restores.user_requests import RestoreOptions, decide_restore, has_choice_of_nodes
+from cloudless.core.orchestration.restores.undo_requests import decide_undo
+from cloudless.core.orchestration.restores.user_requests import (
+    RestoreDecision,
+    RestoreOptions,
+    decide_restore,
+    has_choice_of_nodes,
+)
 from cloudless.core.plan import Change
 from cloudless.core.state import View
 from cloudless.core.volumes.names import is_valid_name
@@ -24,7 +31,7 @@ from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 
 class RestoreHandlers:
-    """Handle the RPCs of VolumeRestoreService that start and cancel restores."""
+    """Handle the RPCs of VolumeRestoreService that start, cancel and undo restores."""
 
     def __init__(self, context: HandlerContext) -> None:
         self._access = context.access
@@ -37,13 +44,33 @@ class RestoreHandlers:
         has_choice = has_choice_of_nodes(self._access.view, options)
         free_bytes = await measure_free_space(self._access.view, self._dialer) if has_choice else {}
 
+        def plan(view: View) -> RestoreDecision:
+            return decide_restore(view, options, order_id, self._access.clock.wall_ms(), free_bytes)
+
+        return await self._submit(request, options.namespace, options.new_name, plan, context)
+
+    async def UndoVolumeRestore(
+        self, request: pb.UndoVolumeRestoreRequest, context: Any
+    ) -> pb.RestoreVolumeBackupResponse:
+        namespace, name = parse_volume_ref(request)
+        plan = partial(decide_undo, namespace=namespace, name=name, only=request.only)
+        return await self._submit(request, namespace, name, plan, context)
+
+    async def _submit(
+        self,
+        request: pb.RestoreVolumeBackupRequest | pb.UndoVolumeRestoreRequest,
+        namespace: str,
+        name: str,
+        plan: Callable[[View], RestoreDecision],
+        context: Any,
+    ) -> pb.RestoreVolumeBackupResponse:
         def decide(view: View) -> WriteDecision:
-            check_volume_revision(view, options.namespace, options.new_name, request)
-            decision = decide_restore(view, options, order_id, self._access.clock.wall_ms(), free_bytes)
+            check_volume_revision(view, namespace, name, request)
+            decision = plan(view)
             change = decision.change
             answer = {"order": decision.order, "unchanged": change is None, "warnings": list(decision.warnings)}
             if change is not None and not request.dry_run:
-                change = self._add_event(change, "VolumeRestoring", options.namespace, options.new_name)
+                change = self._add_event(change, "VolumeRestoring", namespace, name)
             return WriteDecision(change, answer)
 
         if request.dry_run:
@@ -52,10 +79,11 @@ class RestoreHandlers:
             header, answer = self._access.header(), planned.answer
             volumes = _preview(view, planned.change) if planned.change is not None else list_volumes(view)
         else:
-            written = await self._access.write(request.options, serialize_request(request), decide, context)
+            prefix = b"undo restore\0" if isinstance(request, pb.UndoVolumeRestoreRequest) else b""
+            written = await self._access.write(request.options, prefix + serialize_request(request), decide, context)
             header, answer = self._access.header(written.revision), written.answer
             volumes = list_volumes(self._access.view)
-        messages = _select_volumes(volumes, options, answer["order"])
+        messages = _select_volumes(volumes, namespace, name, answer["order"])
         return pb.RestoreVolumeBackupResponse(header=header, volumes=messages, **answer)
 
     async def CancelVolumeRestore(
@@ -105,10 +133,10 @@ def _preview(view: View, change: Change) -> list[VolumeStatus]:
     return [replace(describe_volume(view, replace(new, restore=None), 0), restore=new.restore) for new in records]
 
 
-def _select_volumes(volumes: Iterable[VolumeStatus], options: RestoreOptions, order: str) -> list[PersistentVolume]:
+def _select_volumes(volumes: Iterable[VolumeStatus], namespace: str, name: str, order: str) -> list[PersistentVolume]:
     selected = (
         volume
         for volume in volumes
-        if volume.namespace == options.namespace and volume.restore is not None and volume.restore.order == order
+        if volume.namespace == namespace and volume.restore is not None and volume.restore.order == order
     )
-    return [to_volume_message(volume) for volume in sorted(selected, key=lambda v: v.name != options.new_name)]
+    return [to_volume_message(volume) for volume in sorted(selected, key=lambda v: v.name != name)]

@@ -99,14 +99,35 @@ def _list_missing_companions(view: View, backup: Backup) -> list[str]:
 
 def select_by_id(view: View, namespace: str, name: str, id_prefix: str) -> Backup:
     """Return the backup of a volume whose ID starts with `id_prefix`. Raises NotFound or Conflict."""
+    backup = _get_by_id(view, namespace, name, id_prefix)
+    if reason := explain_unusable(view, backup):
+        hint = _format_list_hint(namespace, name)
+        if backup.snapshot.damage:
+            hint += ", or get the intact files with `cloudless backup download`"
+        raise Conflict(f"cannot restore {backup.label} of volume {name}: {reason}", hint=hint)
+    return backup
+
+
+def select_readable(view: View, namespace: str, name: str, id_prefix: str, at_ms: int) -> tuple[Backup, list[str]]:
+    """Select a backup to read files from, and return warnings. Unlike in a restore, an ID can select a damaged one."""
+    if not id_prefix:
+        return select_newest(view, namespace, name, at_ms)
+    backup = _get_by_id(view, namespace, name, id_prefix)
+    if backup.snapshot.damage:
+        return backup, [f"{backup.label} is damaged, so some of its files cannot be read"]
+    if reason := explain_unusable(view, backup):
+        hint = _format_list_hint(namespace, name)
+        raise Conflict(f"cannot read {backup.label} of volume {name}: {reason}", hint=hint)
+    return backup, [f"{backup.label} failed its verification"] * backup.snapshot.check_failed
+
+
+def _get_by_id(view: View, namespace: str, name: str, id_prefix: str) -> Backup:
     matches = [backup for backup in list_backups(view, namespace, name) if backup.snapshot.id.startswith(id_prefix)]
     hint = _format_list_hint(namespace, name)
     if not matches:
         raise NotFound(f"volume {name} has no backup with the ID {id_prefix[:64]!r}", hint=hint)
     if len(matches) > 1:
         raise Conflict(f"the ID {id_prefix} matches {len(matches)} backups of volume {name}", hint=hint)
-    if reason := explain_unusable(view, matches[0]):
-        raise Conflict(f"cannot restore {matches[0].label} of volume {name}: {reason}", hint=hint)
     return matches[0]
 
 
@@ -138,11 +159,13 @@ def _select_history(view: View, namespace: str, name: str, backups: Sequence[Bac
     """Return the backups of the data that a volume name refers to. Raises Conflict if that is ambiguous."""
     stored = find_volume(view, namespace, name)
     restore = stored.record.restore if stored is not None else None
-    if stored is not None and restore is not None and restore.phase is RestorePhase.COMPLETED:
-        # The user has already chosen this data, so it is not an empty replacement.
+    if stored is not None and restore is not None and restore.phase in (RestorePhase.COMPLETED, RestorePhase.UNDONE):
+        # The user has already chosen this data, so it is not an empty replacement. After an undo, that is certain
+        # only if the restored backup was taken from the current data.
         origin = find_repository(view, namespace, restore.source.repository_id)
         volume_ids = (stored.record.id, origin.volume_id if origin is not None else "")
-        if history := [backup for backup in backups if backup.repository.volume_id in volume_ids]:
+        history = [backup for backup in backups if backup.repository.volume_id in volume_ids]
+        if history and (restore.phase is RestorePhase.COMPLETED or volume_ids[0] == volume_ids[1]):
             return history
     newest = list({backup.repository.volume_id: backup for backup in backups}.values())
     if len(newest) == 1:

@@ -21,6 +21,7 @@ from cloudless.core.volumes.restore_state import (
     find_restore,
     has_unfinished_restore,
     is_data_available,
+    is_undoing,
     require_not_restoring,
 )
 from cloudless.core.volumes.standby_state import require_no_switch
@@ -46,7 +47,7 @@ def plan_restore(
             f"volumes cannot be restored until the cluster is upgraded to feature level {LEVEL}",
             hint="run `cloudless cluster upgrade --finish`",
         )
-    _require_restorable(view, namespace, list(sources))
+    require_restorable(view, namespace, list(sources))
     volumes = []
     for name, source in sources.items():
         stored = find_volume(view, namespace, name) or StoredVolume(VolumeRecord(namespace=namespace, name=name), 0)
@@ -79,7 +80,10 @@ def cancel_restore(view: View, namespace: str, name: str) -> Change | None:
     if stored is None:
         raise NotFound(f"volume {name} does not exist", hint="run `cloudless volume list` to see all volumes")
     if (restore := find_restore(stored.record)) is not None:
-        change = abort_restore(view, find_active_restores(view)[namespace, restore.order], "the restore was canceled")
+        volumes = find_active_restores(view)[namespace, restore.order]
+        if is_undoing(stored.record):
+            return abort_restore(view, volumes, "the undo was canceled")
+        change = abort_restore(view, volumes, "the restore was canceled")
     elif has_unfinished_restore(stored.record):
         change = write_records([stored], f"dismiss the failed restore of volume {name}")
     else:
@@ -101,7 +105,7 @@ def _is_unused_placeholder(view: View, record: VolumeRecord) -> bool:
     return not record.id and not find_dependent_workloads(view, record.namespace, [record.name])
 
 
-def _require_restorable(view: View, namespace: str, names: list[str]) -> None:
+def require_restorable(view: View, namespace: str, names: list[str]) -> None:
     for name in names:
         require_not_restoring(find_volume(view, namespace, name), "restored again")
         if keys.volume(namespace, name) in view.quarantined or find_drive_volume(view, namespace, name) is not None:

@@ -8,6 +8,8 @@
 An agent reports a directory only when it is complete, so a bad backup never stops a task. The previous directory is
 never deleted and becomes a copy. Tasks on an unreachable node do not delay the switch, because they can write only to
 that copy. They stop when their node returns.
+
+An undo repeats the last two steps with the previous directories. It deletes nothing, even if it is aborted.
 """
 
 from __future__ import annotations
@@ -21,10 +23,11 @@ from cloudless.core.keys import Kind
 from cloudless.core.model import RestorePhase, VolumeRecord, VolumeRestore
 from cloudless.core.orchestration.restores.destination import choose_destination
 from cloudless.core.orchestration.restores.disk_space import UNMEASURED
+from cloudless.core.orchestration.restores.previous_data import get_previous_data
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.deletions import schedule_deletion
-from cloudless.core.volumes.restore_state import find_restore, is_data_available, mark_failed
+from cloudless.core.volumes.restore_state import find_restore, is_data_available, is_undoing, mark_failed
 from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_copies, monotonic_timestamp_ms
 from cloudless.errors import Conflict
@@ -66,7 +69,9 @@ def plan_restores(view: View, free_bytes: Mapping[str, int] = UNMEASURED) -> Res
     for volumes in find_active_restores(view).values():
         restore = get_restore(volumes[0])
         missing = [volume for volume in volumes if not _is_downloaded(view, volume)]
-        if not restore.node_id:
+        if restore.phase is RestorePhase.UNDOING:
+            changes += filter(None, [_plan_undo(view, volumes)])
+        elif not restore.node_id:
             assignment = assignment or _assign_node(view, volumes, free_bytes)  # Each choice affects the next choice.
         elif error := _check_destination(view, restore, is_complete=not missing):
             changes.append(abort_restore(view, volumes, error))
@@ -82,13 +87,15 @@ def plan_restores(view: View, free_bytes: Mapping[str, int] = UNMEASURED) -> Res
 def abort_restore(view: View, volumes: Sequence[StoredVolume], error: str) -> Change:
     """Return the change that marks a restore as failed and deletes its new directories, which no task has used."""
     failed = [replace(volume, record=mark_failed(volume.record, error)) for volume in volumes]
+    if is_undoing(volumes[0].record):
+        return write_records(failed, f"the restore of volume {_join_names(volumes)} was not undone: {error}")
     change = write_records(failed, f"volume {_join_names(volumes)} was not restored: {error}")
     return schedule_deletion(view, {restore.id: restore.node_id for restore in map(get_restore, volumes)}, change)
 
 
 def record_progress(volume: StoredVolume, restored_bytes: int, message: str) -> Change:
     reason = f"volume {volume.record.name}: {restored_bytes >> 20} MiB restored"
-    return replace(_update_restores([volume], reason, restored_bytes=restored_bytes, message=message), routine=True)
+    return replace(update_restores([volume], reason, restored_bytes=restored_bytes, message=message), routine=True)
 
 
 def write_records(volumes: Sequence[StoredVolume], reason: str) -> Change:
@@ -101,7 +108,7 @@ def write_records(volumes: Sequence[StoredVolume], reason: str) -> Change:
     )
 
 
-def _update_restores(volumes: Sequence[StoredVolume], reason: str, **fields: Any) -> Change:
+def update_restores(volumes: Sequence[StoredVolume], reason: str, **fields: Any) -> Change:
     updated = [
         replace(volume, record=replace(volume.record, restore=replace(get_restore(volume), **fields)))
         for volume in volumes
@@ -116,9 +123,9 @@ def _assign_node(view: View, volumes: Sequence[StoredVolume], free_bytes: Mappin
         node = choose_destination(view, volumes[0].record.namespace, sources, free_bytes)
     except Conflict as error:
         is_known = get_restore(volumes[0]).message == error.message
-        return None if is_known else _update_restores(volumes, error.message, message=error.message)
+        return None if is_known else update_restores(volumes, error.message, message=error.message)
     reason = f"restore volume {_join_names(volumes)} on node {node.id}"
-    return _update_restores(volumes, reason, node_id=node.id, agent_id=node.agent_id, message="")
+    return update_restores(volumes, reason, node_id=node.id, agent_id=node.agent_id, message="")
 
 
 def _start_switch(view: View, volumes: Sequence[StoredVolume]) -> Change:
@@ -127,30 +134,55 @@ def _start_switch(view: View, volumes: Sequence[StoredVolume]) -> Change:
         error = f"node {node.id} was cordoned or drained during the restore, so the tasks would not start again"
         return abort_restore(view, volumes, error)
     reason = f"volume {_join_names(volumes)} was downloaded; stopping its tasks"
-    return _update_restores(volumes, reason, phase=RestorePhase.SWITCHING, message="")
+    return update_restores(volumes, reason, phase=RestorePhase.SWITCHING, message="")
 
 
 def _switch_volumes(view: View, volumes: Sequence[StoredVolume]) -> Change:
     switched = []
     for volume in volumes:
-        record, restore = volume.record, get_restore(volume)
-        restored = replace(
-            record,
-            id=restore.id,
-            node_id=restore.node_id,
-            agent_id=restore.agent_id,
-            created_at_ms=monotonic_timestamp_ms(view, record.namespace, record.name, volume, restore.ordered_at_ms),
-            released_at_ms=0,
-            move=None,
-            switch=None,
-            replaced_id="",
-            restore=replace(
-                restore, phase=RestorePhase.COMPLETED, restored_bytes=restore.source.size_bytes, displaced_id=record.id
-            ),
-        )
-        switched.append(replace(volume, record=restored))
-    node = view.nodes[get_restore(volumes[0]).node_id]
-    change = write_records(switched, f"volume {_join_names(volumes)} was restored on node {node.id}")
+        restore = replace(get_restore(volume), phase=RestorePhase.COMPLETED, displaced_id=volume.record.id)
+        restore = replace(restore, restored_bytes=restore.source.size_bytes)
+        switched.append(_use_directory(view, volume, restore, restore.id, restore.node_id, restore.agent_id))
+    return _write_switch(view, switched, "was restored")
+
+
+def _plan_undo(view: View, volumes: Sequence[StoredVolume]) -> Change | None:
+    """Return the change that completes or aborts an undo, or None while the tasks are stopping."""
+    try:
+        copies = get_previous_data(view, [volume.record for volume in volumes])
+    except Conflict as error:
+        return abort_restore(view, volumes, error.message)
+    if any(_is_in_use(view, volume.record) for volume in volumes):
+        return None
+    switched = []
+    for volume, copy in zip(volumes, copies, strict=True):
+        restore = replace(get_restore(volume), phase=RestorePhase.UNDONE, displaced_id=volume.record.id)
+        switched.append(_use_directory(view, volume, restore, copy.held.id, copy.node_id, copy.agent_id))
+    return _write_switch(view, switched, "was returned to its previous data")
+
+
+def _use_directory(
+    view: View, volume: StoredVolume, restore: VolumeRestore, directory_id: str, node_id: str, agent_id: str
+) -> StoredVolume:
+    record = volume.record
+    switched = replace(
+        record,
+        id=directory_id,
+        node_id=node_id,
+        agent_id=agent_id,
+        created_at_ms=monotonic_timestamp_ms(view, record.namespace, record.name, volume, restore.ordered_at_ms),
+        released_at_ms=0,
+        move=None,
+        switch=None,
+        replaced_id="",
+        restore=restore,
+    )
+    return replace(volume, record=switched)
+
+
+def _write_switch(view: View, switched: Sequence[StoredVolume], result: str) -> Change:
+    node = view.nodes[switched[0].record.node_id]
+    change = write_records(switched, f"volume {_join_names(switched)} {result} on node {node.id}")
     same_disk = Precondition(keys.node_info(node.id), node.info_revision)
     return replace(change, preconditions=(*change.preconditions, same_disk))
 

@@ -24,8 +24,8 @@ from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups.catalog import resolve_policy
 from cloudless.core.volume_backups.commands import get_command_workload
-from cloudless.core.volume_backups.snapshot_tags import DUMP_METHOD
-from cloudless.core.volumes.restore_state import find_restore, is_data_available
+from cloudless.core.volume_backups.presets import PRESETS, is_dump
+from cloudless.core.volumes.restore_state import find_restore, is_data_available, require_not_restoring
 from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.volume_lookup import find_copies, find_volume
 from cloudless.errors import AlreadyExists, Conflict
@@ -61,6 +61,8 @@ def decide_restore(
     namespace, name = options.namespace, options.name
     record = _find_record(view, namespace, options.new_name)
     active = find_restore(record) if record is not None else None
+    if active is not None and active.phase is RestorePhase.UNDOING:
+        require_not_restoring(find_volume(view, namespace, options.new_name), "restored")
     if active is not None and _is_same_request(view, options, active):
         return RestoreDecision(None, active.order)
     backup, warnings = _select_backup(view, options)
@@ -171,17 +173,23 @@ def _check_backup(view: View, name: str, backup: Backup) -> list[str]:
     """Return warnings about a backup. Raises Conflict for a dump that cannot become the data of volume `name`."""
     namespace, original = backup.repository.namespace, backup.repository.volume
     warnings = [f"{backup.label} of volume {original} failed its verification"] * backup.snapshot.check_failed
-    if backup.snapshot.method != DUMP_METHOD:
+    if not is_dump(backup.snapshot.method):
         return warnings
-    if (policy := resolve_policy(view, namespace, original)).restore_command:
-        get_command_workload(view, policy)
-        return warnings
+    policy, is_preset = resolve_policy(view, namespace, original), backup.snapshot.method in PRESETS
+    if is_preset or policy.restore_command:
+        try:
+            get_command_workload(view, policy)
+        except Conflict:
+            if name == original or not is_preset:
+                raise
+        else:
+            return warnings
     if name != original:
         return [*warnings, f"the backup is a dump, so volume {name} will contain a single file named `dump`"]
     raise Conflict(
         f"{backup.label} of volume {name} is a dump, and the volume has no restore command that loads it",
-        hint=f"run `cloudless backup enable {qualified(namespace, name)} --restore-command COMMAND`, or pass "
-        "--as NAME to get the dump as a file in a new volume",
+        hint=f"run `cloudless backup enable {qualified(namespace, name)} --restore-command COMMAND`, or get the "
+        "dump as a file with `cloudless backup download` or --as NAME",
     )
 
 

@@ -41,7 +41,7 @@ from cloudless.core.volumes.image_volumes import (
 )
 from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name
 from cloudless.core.volumes.recovery_state import is_lost_node
-from cloudless.core.volumes.restore_state import has_unfinished_restore, is_switching
+from cloudless.core.volumes.restore_state import describe_restore_action, has_unfinished_restore, is_switching
 from cloudless.core.volumes.standby_state import describe_switch_stop
 from cloudless.core.volumes.task_binding import Binding, VolumeLocation, find_binding
 from cloudless.core.volumes.volume_lookup import (
@@ -125,7 +125,7 @@ def find_lost_image_volume(view: View, occupant: Occupant) -> str:
         if switch := describe_switch_stop(record):
             return f"the task's {switch}"
         if is_switching(record):
-            return f"the task's volume {name} is being restored from a backup"
+            return f"the task's volume {name} is being {describe_restore_action(record)}"
         move = find_blocking_move(record)
         return f"the task's volume {name} is being moved to node {move.node_id}" if move is not None else ""
     if record.replaced_id == volume_id and not occupant.staying and occupant.absent_s is None:

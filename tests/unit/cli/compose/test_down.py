@@ -110,3 +110,15 @@ def test_up_of_one_service_restores_its_jobs(coordinator, cluster, compose):
     write({name: {"image": "x", "labels": labels} for name in ("app", "other")})
     compose("up", "-d", "app")
     assert {name for _, name in cluster.workloads} == {"app", "app-sync"}
+
+
+def test_down_v_names_the_copies_of_deleted_volumes(coordinator):
+    hold(coordinator, service("db", volumes=MOUNTS))
+    volumes = [
+        {"namespace": "shop", "name": name, "id": state.lower(), "node_id": "n1", "state": state}
+        for name in ("data", "other")
+        for state in ("FREE", "COPY")
+    ]
+    coordinator.answer(rpc_catalog.LIST_VOLUMES, rpc_catalog.LIST_VOLUMES.response(volumes=volumes))
+    text = run(coordinator, "compose", "-p", "shop", "down", "-v").stderr
+    assert (text.count("kept a copy"), "`cloudless volume delete shop/data --id copy`" in text) == (1, True)

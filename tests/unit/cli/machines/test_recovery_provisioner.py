@@ -92,3 +92,27 @@ def test_key_files_may_be_saved_by_any_editor(tmp_path, monkeypatch, encoding):
     (tmp_path / "ssh").write_text("\r\n  PRIVATE KEY \r\n  data", encoding)
     source = read_source("sftp://user@host/path", tmp_path / "key", {"SFTP_KEY_FILE": str(tmp_path / "ssh")})
     assert (source.recovery_key, source.credentials.ssh_private_key) == ("recovery-key", "PRIVATE KEY\ndata\n")
+
+
+KEY = "ABCDEF-GHIJKL-MNOPQR-STUVWX-YZ2345-67ABCD-EFGHIJ-KLMNOP"
+SEPARATORS = ("", " ", " - ", "\r\n", "-\n", "\t", *"\u00a0\u00ad\u200b\u2011\u2013\u2014\u2212\ufeff")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *(KEY.lower().replace("-", separator) for separator in SEPARATORS),
+        f"\ufeffRecovery key: \u201c{KEY}\u201d",
+        KEY.replace("O", "0").replace("I", "1").replace("B", "8"),
+    ],
+)
+def test_a_retyped_recovery_key_is_accepted(tmp_path, text):
+    (tmp_path / "key").write_text(text, "utf-8")
+    assert read_source("/backups", tmp_path / "key", {}).recovery_key == KEY
+
+
+@pytest.mark.parametrize(("text", "error"), [(KEY[1:], "47 characters"), (KEY.replace("Q", "9"), "group 3")])
+def test_a_malformed_recovery_key_is_explained(tmp_path, text, error):
+    (tmp_path / "key").write_text(text.replace("-", " "))
+    with pytest.raises(InvalidSpec, match=error):
+        read_source("/backups", tmp_path / "key", {})

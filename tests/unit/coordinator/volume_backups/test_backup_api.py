@@ -32,8 +32,8 @@ async def test_recovery_key_is_readable_until_confirmed_and_never_stored(tmp_pat
         (key,) = {(await rig.call("RevealRecoveryKey")).recovery_key for _ in range(2)}
         with pytest.raises(errors.InvalidSpec):
             await rig.call("ConfirmRecoveryKey", recovery_key="wrong")
-        for _ in range(2):
-            await rig.call("ConfirmRecoveryKey", recovery_key=key, options={"request_id": "confirm"})
+        for spelling in (key.lower().replace("-", " "), key):
+            await rig.call("ConfirmRecoveryKey", recovery_key=spelling, options={"request_id": "confirm"})
         assert not (await rig.call("RevealRecoveryKey")).recovery_key
         assert not (await rig.enable()).recovery_key_pending
         stored = str([entry.value for entry in (await rig.service.cluster.memory.read_page("/")).kvs])

@@ -1,0 +1,74 @@
+"""Parse the output of `restic cat tree` incrementally. It is one JSON document, with about 350 bytes for each file."""
+
+from __future__ import annotations
+
+import base64
+import codecs
+import json
+import re
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+
+FILE, DIRECTORY, SYMLINK = "file", "dir", "symlink"
+_NODE_START = re.compile(r'\{"nodes":\[|,')
+_TREE_END = re.compile(r'(\{"nodes":\[)?\]\}\s*')
+_GO_ESCAPE = re.compile(rb"\\(x..|u....|U........|.)")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Entry:
+    """A directory entry in a snapshot."""
+
+    name: bytes
+    type: str
+    size_bytes: int = 0
+    modified_at_ms: int = 0
+    link_target: bytes = b""
+
+
+class TreeParser:
+    def __init__(self) -> None:
+        self._utf8 = codecs.getincrementaldecoder("utf-8")("replace")
+        self._json = json.JSONDecoder()
+        self._pending = ""
+
+    def feed(self, chunk: bytes) -> list[Entry]:
+        """Return the entries that `chunk` completes."""
+        self._pending += self._utf8.decode(chunk)
+        if b"}" not in chunk:  # The node of a large file lists its blobs, and spans many chunks.
+            return []
+        nodes, position = [], 0
+        with suppress(json.JSONDecodeError):
+            while start := _NODE_START.match(self._pending, position):
+                node, position = self._json.raw_decode(self._pending, start.end())
+                nodes.append(node)
+        self._pending = self._pending[position:]
+        return [_build_entry(node) for node in nodes]
+
+    @property
+    def is_complete(self) -> bool:
+        return _TREE_END.fullmatch(self._pending) is not None
+
+
+def _build_entry(node: dict[str, Any]) -> Entry:
+    return Entry(
+        name=_GO_ESCAPE.sub(_unescape, node["name"].encode()),
+        type=node["type"],
+        size_bytes=node.get("size", 0),
+        modified_at_ms=_parse_time_ms(node.get("mtime", "")),
+        link_target=base64.b64decode(node.get("linktarget_raw", "")) or node.get("linktarget", "").encode(),
+    )
+
+
+def _unescape(match: re.Match[bytes]) -> bytes:
+    """restic stores a name with the escape sequences of a Go string."""
+    return match[0].decode("unicode_escape").encode("latin-1" if match[1].startswith(b"x") else "utf-8")
+
+
+def _parse_time_ms(text: str) -> int:
+    try:
+        return int(datetime.fromisoformat(text).timestamp() * 1000)
+    except ValueError:  # Python does not support the year 0.
+        return 0

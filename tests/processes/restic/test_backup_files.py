@@ -1,0 +1,142 @@
+"""The coordinator lists and downloads the files of a backup with a real restic."""
+
+import asyncio
+import hashlib
+import io
+import os
+import tarfile
+from contextlib import nullcontext
+from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from cloudless.adapters.restic import snapshot_files
+from cloudless.adapters.restic.repository import Repository
+from cloudless.adapters.restic.snapshot_files import SnapshotFiles
+from cloudless.adapters.restic.tree_parser import TreeParser
+from cloudless.coordinator.api.volume_backups.files import BackupFileHandlers
+from cloudless.errors import BackupError, Conflict, InvalidSpec, NotFound
+from cloudless.rpc.v1.volume_restore_pb2 import BackupPathRequest
+from tests.backup_servers import s3_server, sftp_server
+from tests.restic_binary import needs_restic
+from tests.unit.core.volumes.restores import NAME, RestoreStage, snapshot
+
+pytestmark = needs_restic
+
+NAMES = {
+    b"*": "*",
+    b"--help": "--help",
+    b'[a]:"b" }': '[a]:"b" }',
+    b"a\\x41": r"a\\x41",
+    b"caf\xe9": r"caf\xe9",
+    "é\n\x1b\u202e".encode(): r"é\x0a\x1b\xe2\x80\xae",
+    b"x" * 255: "x" * 255,
+}
+
+
+class Backup:
+    @classmethod
+    async def create(cls, access, source, **fields):
+        self, stage = cls(), RestoreStage.backed_up()
+        self.repository = Repository(access)
+        self.id = (await self.repository.back_up(source)).id
+        stage.set_backups(snapshot(self.id, **fields))
+        repositories = SimpleNamespace(open=lambda _: nullcontext(self.repository))
+        state = SimpleNamespace(read_view=AsyncMock(return_value=stage.view))
+        self.handlers = BackupFileHandlers(SimpleNamespace(access=state, get_backup_repositories=lambda: repositories))
+        return self
+
+    async def list(self, path=""):
+        responses = self.handlers.ListBackupFiles(BackupPathRequest(name=NAME, id=self.id, path=path), None)
+        return [file.path async for response in responses for file in response.files]
+
+    async def download(self, path=""):
+        request = BackupPathRequest(name=NAME, id=self.id, path=path)
+        responses = [response async for response in self.handlers.DownloadBackupFile(request, None)]
+        data = b"".join(response.data for response in responses)
+        assert responses[-1].sha256 == hashlib.sha256(data).digest()
+        return data
+
+
+async def test_every_listed_path_selects_exactly_its_file(access, source):
+    (directory := source / "d:?").mkdir()
+    for name in NAMES:
+        (directory / os.fsdecode(name)).write_bytes(name)
+    (source / "empty").mkdir()
+    (source / "link").symlink_to("rows")
+    for parent in (source, directory):
+        os.mkfifo(parent / "pipe")
+    backup = await Backup.create(access, source)
+    assert set(await backup.list("/d:?/")) == {f"d:?/{text}" for text in (*NAMES.values(), "pipe")}
+    assert (await backup.list("empty"), await backup.list("./rows")) == ([], ["rows"])
+    for name, text in NAMES.items():
+        assert await backup.download(f"d:?/{text}") == name
+    for path in ("", "d:?"):
+        with tarfile.open(fileobj=io.BytesIO(await backup.download(path))) as archive:
+            assert [archive.extractfile(f"d:?/{os.fsdecode(name)}").read() for name in NAMES] == list(NAMES)
+    for path, error in {
+        "r*": NotFound,
+        "a/b/c": NotFound,
+        "rows/a": NotFound,
+        "..": InvalidSpec,
+        "link": Conflict,
+    }.items():
+        with pytest.raises(error):
+            await backup.download(path)
+
+
+@pytest.mark.parametrize("stored", ["", "dump"])
+async def test_a_dump_is_found_in_both_layouts(access, source, stored):
+    (source / "dump").write_bytes(b"SQL")
+    backup = await Backup.create(access, source / stored, method="dump")
+    assert (await backup.list(), await backup.download()) == (["dump"], b"SQL")
+
+
+async def test_a_damaged_backup_yields_its_intact_files_but_no_partial_archive(access, source):
+    (source / "lost").mkdir()
+    (source / "lost/file").write_text("lost")
+    await Repository(access).back_up(source)
+    packs = list(Path(access.location).glob("data/*/*"))
+    (source / "new").write_text("intact")
+    backup = await Backup.create(access, source, damage="a pack is missing")
+    files = SnapshotFiles(backup.repository, backup.id, "/volume", asyncio.Semaphore())
+    sizes = await files.measure_archive([])
+    for pack in packs:
+        pack.unlink()
+    assert (await backup.list(), await backup.download("new")) == (["lost", "new", "rows"], b"intact")
+    for path in ("rows", "lost/file", ""):
+        with pytest.raises(BackupError):
+            await backup.download(path)
+    with pytest.raises(BackupError, match="archive is incomplete"):
+        _ = [chunk async for chunk in files.read_archive([], sizes)]
+
+
+async def test_a_reader_that_leaves_or_stalls_frees_its_slot(access, source, monkeypatch):
+    (source / "rows").write_bytes(bytes(20 << 20))
+    backup, slots = await Backup.create(access, source), asyncio.Semaphore()
+    files = SnapshotFiles(backup.repository, backup.id, "/volume", slots)
+    await anext(chunks := files.read_file([b"rows"]))
+    await chunks.aclose()
+    assert not slots.locked()
+    monkeypatch.setattr(snapshot_files, "READER_TIMEOUT_S", 0)
+    await anext(chunks := files.read_file([b"rows"]))
+    async with slots:
+        with pytest.raises(BackupError, match="no data was read"):
+            await anext(chunks)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("server", [sftp_server, s3_server])
+async def test_files_are_read_from_remote_targets(source, tmp_path, server):
+    with server(tmp_path / "server") as access:
+        await Repository(access).initialize()
+        backup = await Backup.create(access, source)
+        assert await backup.download("rows") == (source / "rows").read_bytes()
+
+
+def test_a_directory_can_be_split_at_any_byte():
+    parser, tree = TreeParser(), '{"nodes":[{"name":"é}","type":"file"},{"name":"b","type":"dir"}]}\n'.encode()
+    assert [entry.name.decode() for byte in tree for entry in parser.feed(bytes([byte]))] == ["é}", "b"]
+    assert parser.is_complete
