@@ -99,6 +99,8 @@ async def test_names_and_ids_do_not_select_the_data_of_another_namespace(tmp_pat
             (rpc.RESTORE_VOLUME_BACKUP, {"name": "data", "id": backup_id, "new_name": "copy"}),
             (rpc.RESTORE_VOLUME_BACKUP, {"name": "default/data"}),
             (rpc.RESTORE_VOLUME_BACKUP, {"name": "", "id": backup_id}),
+            (rpc.LIST_BACKUP_FILES, {"name": "", "id": backup_id}),
+            (rpc.DOWNLOAD_BACKUP_FILE, {"name": "data", "id": backup_id}),
             (rpc.EXPORT_VOLUME, {"name": "data", "id": rig.repository.volume_id}),
             (rpc.RUN_VOLUME_BACKUP, {"volume": "data", "verify": True}),
         ):
