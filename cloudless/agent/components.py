@@ -353,12 +353,20 @@ class Components:
 
     def _load_backup_service(self) -> tuple[Any, Resolve]:
         from cloudless.agent.api.volume_backups import SERVICE, AgentBackups
-        from cloudless.agent.volume_backups.storage_relay import open_repository
+        from cloudless.agent.volume_backups.storage_relay import RenewableGrants, open_repository
 
-        settings, connect = self._settings, partial(open_repository, dialer=Dialer(self._credentials))
+        settings, grants = self._settings, RenewableGrants()
+        connect = partial(open_repository, dialer=Dialer(self._credentials), grants=grants)
         service = AgentBackups(
-            settings.data_dir, settings.disk_reserve_mb, self._volumes, self.runner, self._image_volumes, connect
+            settings.data_dir,
+            settings.disk_reserve_mb,
+            self._volumes,
+            self.runner,
+            self._image_volumes,
+            connect,
+            grants,
         )
+        self._stack.push_async_callback(service.close)
         return SERVICE, partial(getattr, service)
 
     def _load_usage_service(self) -> tuple[Any, Resolve]:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+from collections import deque
 from collections.abc import AsyncGenerator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -27,6 +28,7 @@ SERVICE = pb.DESCRIPTOR.services_by_name["AgentStorageService"]
 CHUNK_BYTES = 512 << 10
 NAMES_PER_MESSAGE_MAX = 2_000
 _MARGIN_INODES = 16
+_COMPLETED_UPLOADS_MAX = 1_000
 Operation = pb.RepositoryOperation
 
 
@@ -39,6 +41,7 @@ class AgentStorage:
         self._reserve_mb = reserve_mb
         self._get_agent_id = get_agent_id
         self._session_by_path: dict[str, str] = {}
+        self._completed_uploads: deque[str] = deque(maxlen=_COMPLETED_UPLOADS_MAX)
         # With a single thread, an upload cannot change between its verification and its rename. A slow disk also
         # cannot block the thread pool that tasks depend on.
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="backup-storage")
@@ -102,6 +105,8 @@ class AgentStorage:
                 raise InvalidSpec([Problem("operation.kind", "is not supported by this agent")])
 
     def _write_chunk(self, files: RepositoryFiles, operation: Operation, is_maintenance: bool) -> None:
+        if operation.upload_id in self._completed_uploads:  # the response was lost in a leader change
+            return
         if not operation.offset:
             files.discard_abandoned_uploads()
         try:
@@ -110,6 +115,7 @@ class AgentStorage:
             files.append(operation.upload_id, operation.offset, operation.data)
             if operation.offset + len(operation.data) >= operation.size_bytes:
                 files.commit(operation.upload_id, operation.file_type, operation.name)
+                self._completed_uploads.append(operation.upload_id)
         except BaseException:
             files.discard(operation.upload_id)
             raise

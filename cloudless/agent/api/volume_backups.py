@@ -16,7 +16,8 @@ from cloudless.agent.volume_backups.capture import VolumeCapture
 from cloudless.agent.volume_backups.command_runner import CommandRunner
 from cloudless.agent.volume_backups.download import SnapshotDownloader
 from cloudless.agent.volume_backups.export import stream_archive
-from cloudless.agent.volume_backups.operations import Connect, Operations
+from cloudless.agent.volume_backups.operations import BackupOperations, Connect
+from cloudless.agent.volume_backups.storage_relay import RenewableGrants
 from cloudless.agent.volume_backups.upload import VolumeUploader
 from cloudless.core import keys
 from cloudless.core.volumes.names import is_valid_name
@@ -39,12 +40,16 @@ class AgentBackups:
         runner: TaskRunner,
         images: ImageVolumeState | None = None,
         connect: Connect = nullcontext,
+        grants: RenewableGrants | None = None,
     ) -> None:
         self._runner = runner
         self._capture = VolumeCapture(data_dir, reserve_mb, volumes, runner, images)
         self._uploader = VolumeUploader(self._capture, connect)
         self._downloader = SnapshotDownloader(volumes, reserve_mb, CommandRunner(data_dir, reserve_mb, runner), connect)
-        self._operations = Operations()
+        self._operations = BackupOperations(grants)
+
+    async def close(self) -> None:
+        await self._operations.close()
 
     def BackUpVolumes(
         self, request: pb.BackUpVolumesRequest, context: Any
@@ -53,14 +58,20 @@ class AgentBackups:
         if problems := _validate_backup(request):
             raise InvalidSpec(problems)
         key = ("backup", *sorted(source.volume_id for source in request.volumes))
-        return self._operations.stream(key, partial(self._uploader.back_up, request), pb.BackUpVolumesResponse)
+        work, repositories = partial(self._uploader.back_up, request), [source.repository for source in request.volumes]
+        return self._operations.stream(key, work, pb.BackUpVolumesResponse, request.attachment, repositories)
 
     def VerifySnapshot(
         self, request: pb.VerifySnapshotRequest, context: Any
     ) -> AsyncGenerator[pb.VerifySnapshotResponse, None]:
         self._require_ready()
         key = ("verify", request.source.snapshot_id)
-        return self._operations.stream(key, partial(self._downloader.verify, request), pb.VerifySnapshotResponse)
+        work, repositories = partial(self._downloader.verify, request), [request.source.repository]
+        return self._operations.stream(key, work, pb.VerifySnapshotResponse, request.attachment, repositories)
+
+    async def CancelOperation(self, request: pb.CancelOperationRequest, context: Any) -> pb.CancelOperationResponse:
+        await self._operations.cancel(request.id)
+        return pb.CancelOperationResponse()
 
     def RestoreSnapshot(
         self, request: pb.RestoreSnapshotRequest, context: Any

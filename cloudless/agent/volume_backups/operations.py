@@ -1,21 +1,22 @@
-"""Run a backup, verification or restore for as long as its RPC stream is open.
+"""Run backups, verifications and restores, and stream their progress.
 
-A repeated request cancels the previous operation, whose leader may have disappeared without closing its connection.
+An operation with an attachment continues across leader changes. Any other operation ends with its stream.
 """
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, aclosing
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, TypeVar
 
+from cloudless.adapters.grpc.operations import Operations
+from cloudless.agent.volume_backups.storage_relay import RelayGrant, RenewableGrants
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
-from cloudless.errors import BackupError, Unavailable
+from cloudless.errors import BackupError, OperationLost
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 
-PROGRESS_PERIOD_S = 1.0
 Response = TypeVar("Response")
 Connect = Callable[[RepositoryAccess], AbstractAsyncContextManager[RepositoryAccess]]
 """Makes a repository reachable for restic during a `with` block."""
@@ -34,42 +35,51 @@ class Progress:
         return pb.AgentBackupProgress(phase=self.phase, done_bytes=self.done_bytes, total_bytes=self.total_bytes)
 
 
-class Operations:
-    """The operations that are running or cleaning up. Operations with the same key never overlap."""
+@dataclass(frozen=True, slots=True)
+class _State:
+    progress: Progress
+    grants: dict[str, RelayGrant]
+    """By the location of the repository."""
 
-    def __init__(self) -> None:
-        self._tasks: dict[tuple[str, ...], asyncio.Task[Any]] = {}
+
+class BackupOperations(Operations[_State]):
+    """The operations of this node. Operations with the same key never overlap."""
+
+    def __init__(self, grants: RenewableGrants | None = None) -> None:
+        super().__init__()
+        self._grants = RenewableGrants() if grants is None else grants
 
     async def stream(
-        self, key: tuple[str, ...], work: Callable[[Progress], Awaitable[Any]], response: Callable[..., Response]
+        self,
+        key: tuple[str, ...],
+        work: Callable[[Progress], Awaitable[Any]],
+        response: Callable[..., Response],
+        attachment: pb.OperationAttachment | None = None,
+        repositories: Sequence[pb.RepositoryAccess] = (),
     ) -> AsyncGenerator[Response, None]:
         """Yield progress responses until `work` finishes, and then its result."""
-        progress = Progress()
-        while (previous := self._tasks.get(key)) is not None:
-            _cancel_once(previous)
-            yield response(progress=progress.to_message())
-            await asyncio.wait({previous}, timeout=PROGRESS_PERIOD_S)
-        task = self._tasks[key] = asyncio.create_task(_run(work, progress))
-        task.add_done_callback(lambda _: self._tasks.pop(key))
-        try:
-            while not task.done():
-                yield response(progress=progress.to_message())
-                await asyncio.wait({task}, timeout=PROGRESS_PERIOD_S)
-            if task.cancelled():
-                raise Unavailable("the operation was superseded by a newer request")
-            yield response(result=task.result())
-        finally:
-            _cancel_once(task)
-            await asyncio.wait({task})
+        attachment = attachment or pb.OperationAttachment()
+        if attachment.must_exist and self.find(attachment.id) is None:
+            raise OperationLost("the agent has restarted, or had no contact with a leader for several minutes")
+        operation = self.attach(key, _State(Progress(), {}), partial(_run, work), attachment.id, attachment.term)
+        for access in repositories:
+            if attachment.id and access.relay_address:
+                self._store_grant(operation.state, access)
+        async with aclosing(self.follow(operation)) as states:
+            async for state in states:
+                yield response(progress=state.progress.to_message())
+        yield response(result=operation.get_result())
+
+    def _store_grant(self, state: _State, access: pb.RepositoryAccess) -> None:
+        address, token = access.relay_address, access.rest_password
+        if (grant := state.grants.get(access.location)) is not None:
+            grant.renew(address, token)
+        else:
+            state.grants[access.location] = self._grants[token] = RelayGrant(address, token)
 
 
-def _cancel_once(task: asyncio.Task[Any]) -> None:
-    if not task.cancelling():  # a second cancellation would interrupt the cleanup
-        task.cancel()
-
-
-async def _run(work: Callable[[Progress], Awaitable[Any]], progress: Progress) -> Any:
+async def _run(work: Callable[[Progress], Awaitable[Any]], state: _State) -> Any:
     try:
-        return await work(progress)
+        return await work(state.progress)
     except OSError as error:
         raise BackupError(f"a file operation failed on the node: {error}", hint="check the node's disk") from error

@@ -75,10 +75,13 @@ class RepositoryFiles:
             remove_durably(self._get_path(file_type, name))
 
     def append(self, upload_id: str, offset: int, data: bytes) -> None:
+        """Add a chunk to an upload. A repeated chunk is ignored."""
         upload = self._get_upload(upload_id)
         if not offset:
             _create_directory(self._uploads)
         with open(os.open(upload, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "ab") as file:
+            if file.tell() >= offset + len(data):
+                return
             if file.tell() != offset:
                 raise TargetFailed("an upload to the backup repository was interrupted", hint="repeat the backup")
             file.write(data)

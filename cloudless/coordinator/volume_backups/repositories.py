@@ -40,8 +40,10 @@ class NodeStorage(Protocol):
     def open(self, access: RepositoryAccess) -> AbstractAsyncContextManager[RepositoryAccess]: ...
 
     def grant(
-        self, access: RepositoryAccess, node_id: str, /, *, writable: bool
+        self, access: RepositoryAccess, node_id: str, /, *, writable: bool, session_id: str = ""
     ) -> AbstractAsyncContextManager[RepositoryAccess]: ...
+
+    async def start_session(self, access: RepositoryAccess, session_id: str) -> None: ...
 
     async def remove(self, access: RepositoryAccess) -> None: ...
 
@@ -78,16 +80,19 @@ class Repositories:
         async with self.open(record) as repository:
             await repository.initialize(extra_password=self._derive_password(record))
 
+    async def start_session(self, record: BackupRepository, session_id: str) -> None:
+        await self._node_storage.start_session(self._build_access(record, ""), session_id)
+
     async def remove_from_node(self, record: BackupRepository) -> None:
         await self._node_storage.remove(self._build_access(record, ""))
 
     @asynccontextmanager
     async def grant(
-        self, record: BackupRepository, node_id: str, *, writable: bool
+        self, record: BackupRepository, node_id: str, *, writable: bool, session_id: str = ""
     ) -> AsyncIterator[pb.RepositoryAccess]:
         """Yield the message with which a node's agent can open a volume's repository."""
         access = self._build_access(record, self._derive_password(record))
-        async with self._node_storage.grant(access, node_id, writable=writable) as granted:
+        async with self._node_storage.grant(access, node_id, writable=writable, session_id=session_id) as granted:
             yield codec.to_message(granted, pb.RepositoryAccess)
 
     @asynccontextmanager

@@ -1,11 +1,13 @@
 """Access the backup repositories that nodes store, and relay the operations of agents.
 
 A grant lets one agent read or append to one repository. It exists only in this coordinator's memory while an operation
-runs, so the agent loses its access when the operation ends or the leader changes.
+runs, so the agent loses its access when the operation ends or the leader changes. A leader that adopts the operation
+issues a new grant for the same session.
 """
 
 from __future__ import annotations
 
+import asyncio
 import secrets
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
@@ -18,7 +20,7 @@ from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.lazy_handlers import HandlerContext
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.core.volume_backups.storage_nodes import StorageNode, find_node, parse_location
-from cloudless.errors import AgentUnreachable, Denied, RepositoryMissing, TargetUnreachable
+from cloudless.errors import AgentUnreachable, Denied, RepositoryMissing, TargetUnreachable, Unavailable
 from cloudless.rpc.v1 import node_storage_pb2 as pb
 from cloudless.rpc.v1.node_storage_pb2_grpc import AgentStorageServiceStub
 
@@ -55,18 +57,30 @@ class NodeStorage:
             yield local_access
 
     @asynccontextmanager
-    async def grant(self, access: RepositoryAccess, node_id: str, *, writable: bool) -> AsyncIterator[RepositoryAccess]:
-        """Yield read-only or append-only access to send to the agent of `node_id`."""
+    async def grant(
+        self, access: RepositoryAccess, node_id: str, *, writable: bool, session_id: str = ""
+    ) -> AsyncIterator[RepositoryAccess]:
+        """Yield read-only or append-only access to send to the agent of `node_id`.
+
+        The grant continues the session `session_id`, or else starts its own session.
+        """
         if (location := parse_location(access.location)) is None:
             yield access
             return
         token, address = secrets.token_hex(32), self._context.settings.advertise_address
-        async with self._connect(*location, is_maintenance=False, writable=writable) as run:
+        async with self._connect(*location, is_maintenance=False, writable=writable, session_id=session_id) as run:
             self._grants[node_id, token] = _Grant(run, writable)
             try:
                 yield replace(access, relay_address=address, rest_username=node_id, rest_password=token)
             finally:
                 del self._grants[node_id, token]
+
+    async def start_session(self, access: RepositoryAccess, session_id: str) -> None:
+        """End all earlier write access to a repository on a node, and start a session that grants can continue."""
+        if (location := parse_location(access.location)) is not None:
+            async with self._connect(*location, is_maintenance=False, new_session_id=session_id) as run:
+                async for _ in run(Operation(kind=Operation.LIST, file_type="locks")):
+                    pass
 
     async def remove(self, access: RepositoryAccess) -> None:
         """Delete a repository from its node. A repository in an external target is left alone."""
@@ -79,27 +93,39 @@ class NodeStorage:
     ) -> AsyncGenerator[pb.RepositoryData, None]:
         grant = self._grants.get((request.node_id, request.token))
         if grant is None:
-            raise Denied(f"node {request.node_id} has no running operation on this backup repository")
+            raise _build_expiry_error(request.node_id)
         if not grant.allows(request.operation):
             mode = "append-only" if grant.writable else "read-only"
             raise Denied(f"node {request.node_id} has {mode} access to this backup repository")
-        async with aclosing(grant.run(request.operation)) as responses:
-            async for response in responses:
-                yield response
+        try:
+            async with aclosing(grant.run(request.operation)) as responses:
+                async for response in responses:
+                    yield response
+        except (TargetUnreachable, asyncio.CancelledError) as error:
+            # The end of a grant closes the channel to the storage node, which cancels the calls on that channel.
+            task = asyncio.current_task()
+            if (request.node_id, request.token) in self._grants or (task is not None and task.cancelling()):
+                raise
+            raise _build_expiry_error(request.node_id) from error
 
     @asynccontextmanager
     async def _connect(
-        self, storage: StorageNode, path: str, *, is_maintenance: bool, writable: bool = True
+        self,
+        storage: StorageNode,
+        path: str,
+        *,
+        is_maintenance: bool,
+        writable: bool = True,
+        session_id: str = "",
+        new_session_id: str = "",
     ) -> AsyncIterator[RunOperation]:
-        session_id = ""
-
         def run(operation: Operation) -> AsyncGenerator[pb.RepositoryData, None]:
             nonlocal session_id
             request = pb.RunRepositoryOperationRequest(
                 agent_id=storage.agent_id, path=path, operation=operation, is_maintenance=is_maintenance
             )
             if writable and not session_id and _needs_session(operation):
-                session_id, request.starts_session = secrets.token_hex(16), True
+                session_id, request.starts_session = new_session_id or secrets.token_hex(16), True
             request.session_id = session_id
             return read_responses(lambda: stub.RunRepositoryOperation(request), f"node {storage.node_id}")
 
@@ -120,6 +146,12 @@ class NodeStorage:
             return AgentStorageServiceStub(await stack.enter_async_context(connection))  # type: ignore[no-untyped-call]
         except AgentUnreachable as error:
             raise TargetUnreachable(f"cannot access the backups, because {error.message}", hint=error.hint) from error
+
+
+def _build_expiry_error(node_id: str) -> Unavailable:
+    return Unavailable(
+        f"node {node_id} has no access to this backup repository, because its operation or the leader's term has ended"
+    )
 
 
 def _needs_session(operation: Operation) -> bool:
