@@ -417,6 +417,7 @@ class Components:
         dependencies = BackupDependencies(
             replica=self.replica,
             repositories=self.backup_repositories,
+            coordinator_steps=self._lazy_handlers.load("volume_backups.repository_steps.RepositoryStepHandlers").steps,
             agents=BackupAgents(partial(connect_to_node_agent, self.replica.machine, dialler=self.credentials.dialler)),
             clock=self.clock,
             ids=self.ids,

@@ -29,6 +29,7 @@ COORDINATOR_SERVICES = (
     "RecoveryService",
     "RegistryService",
     "ReleaseService",
+    "RepositoryStepService",
     "RunService",
     "SecretService",
     "SignInService",

@@ -28,6 +28,7 @@ from cloudless.rpc.v1 import peer_pb2
 from cloudless.rpc.v1 import project_pb2
 from cloudless.rpc.v1 import recovery_pb2
 from cloudless.rpc.v1 import release_pb2
+from cloudless.rpc.v1 import repository_step_pb2
 from cloudless.rpc.v1 import run_pb2
 from cloudless.rpc.v1 import secret_pb2
 from cloudless.rpc.v1 import sign_in_pb2
@@ -61,6 +62,7 @@ SERVICES: dict[str, ServiceDescriptor] = {
     "projects": project_pb2.DESCRIPTOR.services_by_name["ProjectService"],
     "recovery": recovery_pb2.DESCRIPTOR.services_by_name["RecoveryService"],
     "releases": release_pb2.DESCRIPTOR.services_by_name["ReleaseService"],
+    "repository_steps": repository_step_pb2.DESCRIPTOR.services_by_name["RepositoryStepService"],
     "runs": run_pb2.DESCRIPTOR.services_by_name["RunService"],
     "secrets": secret_pb2.DESCRIPTOR.services_by_name["SecretService"],
     "configs": secret_pb2.DESCRIPTOR.services_by_name["ConfigService"],
@@ -100,6 +102,8 @@ LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("releases", "ListReleases"): "releases.handlers.ReleaseHandlers",
     ("releases", "RestoreRelease"): "releases.handlers.ReleaseHandlers",
     ("releases", "DeleteReleases"): "releases.handlers.ReleaseHandlers",
+    ("repository_steps", "FollowRepositoryStep"): "volume_backups.repository_steps.RepositoryStepHandlers",
+    ("repository_steps", "CancelRepositoryStep"): "volume_backups.repository_steps.RepositoryStepHandlers",
     ("runs", "StartRun"): "automation.runs.RunHandlers",
     ("runs", "ListRuns"): "automation.runs.RunHandlers",
     ("sign_in", "CreateSignInLink"): "sign_in.sessions.SessionHandlers",

@@ -1,4 +1,4 @@
-"""Call the backup service of an agent. Canceling a call closes its stream, which stops the operation on the node."""
+"""Call the backup service of an agent. Canceling a call stops its operation, unless the operation is detached."""
 
 from __future__ import annotations
 
@@ -27,14 +27,18 @@ class BackupAgents:
         self, node_id: str, request: pb.BackUpVolumesRequest, on_progress: OnProgress
     ) -> pb.BackUpVolumesResponse.Result:
         async with self._connect(node_id) as channel:
-            return await _read_result(node_id, AgentBackupServiceStub(channel).BackUpVolumes(request), on_progress)
+            return await read_result(node_id, AgentBackupServiceStub(channel).BackUpVolumes(request), on_progress)
 
     async def verify(self, node_id: str, request: pb.VerifySnapshotRequest, on_progress: OnProgress) -> None:
         async with self._connect(node_id) as channel:
-            await _read_result(node_id, AgentBackupServiceStub(channel).VerifySnapshot(request), on_progress)
+            await read_result(node_id, AgentBackupServiceStub(channel).VerifySnapshot(request), on_progress)
+
+    async def cancel(self, node_id: str, operation_id: str) -> None:
+        async with self._connect(node_id) as channel:
+            await AgentBackupServiceStub(channel).CancelOperation(pb.CancelOperationRequest(id=operation_id))
 
 
-async def _read_result(node_id: str, responses: Any, on_progress: OnProgress) -> Any:
+async def read_result(node_id: str, responses: Any, on_progress: OnProgress) -> Any:
     result = None
     try:
         async with asyncio.timeout(SILENCE_TIMEOUT_S) as timeout:

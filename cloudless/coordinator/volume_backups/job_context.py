@@ -10,12 +10,13 @@ from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
+from cloudless.coordinator.volume_backups.coordinator_steps import CoordinatorSteps
 from cloudless.coordinator.volume_backups.repositories import Repositories
-from cloudless.core.model import BackupRepository
+from cloudless.core.model import BackupAttempt, BackupRepository
 from cloudless.core.state import View
 from cloudless.core.volume_backups.catalog import find_repository, plan_repository_update
 from cloudless.core.volume_backups.planner import Job
-from cloudless.core.volume_backups.transitions import update_status
+from cloudless.core.volume_backups.transitions import get_status, update_status
 from cloudless.errors import NotFound
 from cloudless.ports import Clock, IdGenerator
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
@@ -32,6 +33,7 @@ class BackupDependencies:
     replica: Replica
     repositories: Repositories
     agents: BackupAgents
+    coordinator_steps: CoordinatorSteps
     clock: Clock
     ids: IdGenerator
     save_state: Callable[[str, Committer], Awaitable[None]] | None = None
@@ -39,9 +41,14 @@ class BackupDependencies:
 
 @dataclass(slots=True)
 class JobContext:
+    """`attempt` is stored only if the job `is_adoptable`."""
+
     dependencies: BackupDependencies
     committer: Committer
     job: Job
+    term: int
+    attempt: BackupAttempt
+    is_adoptable: bool
     _progress: dict[str, Any] = field(default_factory=dict)
 
     @property
@@ -70,15 +77,42 @@ class JobContext:
             delay_s = min(2 * delay_s, WRITE_DELAY_MAX_S)
         raise NotFound(f"repository {record.id} of volume {record.volume} was removed")
 
+    def has_completed(self, step: str) -> bool:
+        return step in self.attempt.completed_steps
+
+    async def start_step(self, step: str, *, node_id: str = "", coordinator_id: str = "") -> None:
+        await self.update_attempt(
+            step=step, node_id=node_id, coordinator_id=coordinator_id, step_confirmed=False, failed_calls=0
+        )
+
+    def confirm_step(self) -> None:
+        self.attempt = replace(self.attempt, step_confirmed=True, failed_calls=0)
+
+    async def complete_steps(self, *steps: str, **fields: Any) -> None:
+        await self.update_attempt(completed_steps=(*self.attempt.completed_steps, *steps), **fields)
+
+    async def update_attempt(self, **fields: Any) -> None:
+        self.attempt = replace(self.attempt, **fields)
+        await self.store_progress()
+
     async def start_phase(self, phase: str, node_id: str = "") -> None:
         self._progress = {"phase": phase, "node_id": node_id, "done_bytes": 0, "total_bytes": 0}
         await self.store_progress()
 
     def on_progress(self, progress: pb.AgentBackupProgress) -> None:
+        self.confirm_step()
         self._progress.update(
             phase=progress.phase[:PHASE_LENGTH_MAX], done_bytes=progress.done_bytes, total_bytes=progress.total_bytes
         )
 
     async def store_progress(self) -> None:
-        for record in self.job.repositories:
-            await self.update(record, lambda current: update_status(current, self.job.operation, **self._progress))
+        """The first record is written last, so a job cannot be adopted before all of its records name it."""
+        for record in reversed(self.job.repositories):
+            await self.update(record, self._apply_progress, record)
+
+    def _apply_progress(self, current: BackupRepository, planned: BackupRepository) -> BackupRepository:
+        operation, attempt = self.job.operation, None
+        if self.is_adoptable:
+            shared = self.attempt if planned is self.job.repositories[0] else BackupAttempt(id=self.attempt.id)
+            attempt = replace(shared, requested=get_status(planned, operation).requested, volume_id=planned.volume_id)
+        return update_status(current, operation, attempt=attempt, **self._progress)

@@ -1,32 +1,35 @@
 """Start the jobs that `core.volume_backups.planner` plans, and store their progress and results.
 
-A job that is canceled stores no result. It therefore stays due, and this leader or the next leader repeats it.
+The next leader adopts a job whose term has ended (see `job_steps`). A job that is obsolete or cannot be adopted stores
+no result, and therefore stays due.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
+from functools import partial
 
 from loguru import logger
 
 from cloudless.coordinator.state.group_commit import Committer
-from cloudless.coordinator.state.transaction_commit import commit_changes
+from cloudless.coordinator.state.job_runner import JobRunner
 from cloudless.coordinator.volume_backups.backup_job import back_up
 from cloudless.coordinator.volume_backups.job_context import BackupDependencies, JobContext
+from cloudless.coordinator.volume_backups.job_steps import cancel_step
 from cloudless.coordinator.volume_backups.pruning_job import prune
 from cloudless.coordinator.volume_backups.verification_job import verify
 from cloudless.core.keys import VOLUME_BACKUP_KINDS, Kind
-from cloudless.core.model import BackupRepository
-from cloudless.core.state import Applied
+from cloudless.core.model import BackupAttempt, BackupRepository
+from cloudless.core.volume_backups.attempts import drop_attempt, record_interruption, record_result, stores_attempts
 from cloudless.core.volume_backups.catalog import repository_key
-from cloudless.core.volume_backups.planner import Job, is_obsolete, plan_jobs, plan_records
+from cloudless.core.volume_backups.planner import Job, is_obsolete, plan_adoptions, plan_jobs, plan_records
 from cloudless.core.volume_backups.stale_locks import describe_lock, mark_locked
-from cloudless.core.volume_backups.transitions import Operation, finish_attempt, get_status, mark_corrupted
-from cloudless.errors import CloudlessError, CorruptBackup, Fenced, LeaseLost, NotFound, RepositoryLocked
+from cloudless.core.volume_backups.transitions import Operation, get_status, mark_corrupted
+from cloudless.errors import CloudlessError, CorruptBackup, Fenced, LeaseLost, NotFound, OperationLost, RepositoryLocked
 
 POLL_PERIOD_S = 5.0
-POLL_INTERVAL_MIN_S = 0.1
 PROGRESS_PERIOD_MIN_S = 1.0
 PROGRESS_PERIOD_MAX_S = 15.0
 PROGRESS_PERIOD_GROWTH = 1.05
@@ -41,50 +44,69 @@ class VolumeBackupReconciler:
 
     def __init__(self, dependencies: BackupDependencies) -> None:
         self._dependencies = dependencies
-        self._running: dict[asyncio.Task[None], Job] = {}
-        self._wake = asyncio.Event()
+        self._running: dict[asyncio.Task[None], JobContext] = {}
 
     async def run(self, term: int, committer: Committer) -> None:
-        stop_listening = self._dependencies.replica.listen(self._on_applied)
-        try:
-            while True:
-                self._wake.clear()
-                await self._reconcile(committer)
-                await self._dependencies.clock.sleep(POLL_INTERVAL_MIN_S)
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(POLL_PERIOD_S):
-                        await self._wake.wait()
-        finally:
-            stop_listening()
-            tasks, self._running = list(self._running), {}
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+        self._running.clear()
+        runner = JobRunner(self._dependencies.replica, committer, self._dependencies.clock)
+        await runner.run(partial(self._reconcile, runner, term), lambda applied: applied.kinds & _RELEVANT_KINDS)
 
-    def _on_applied(self, applied: Applied) -> None:
-        if applied.kinds & _RELEVANT_KINDS:
-            self._wake.set()
+    async def _reconcile(self, runner: JobRunner, term: int) -> float:
+        view, clock = self._dependencies.replica.machine, self._dependencies.clock
+        self._collect_jobs(runner)
+        self._adopt_jobs(runner, term)
+        await runner.commit(*plan_records(view, self._list_jobs(), clock.wall_ms()))
+        self._adopt_jobs(runner, term)  # the commit can reveal the last writes of the previous term
+        for job in plan_jobs(view, self._list_jobs(), clock.wall_ms()):
+            self._start(runner, self._build_context(runner, term, job))
+        return POLL_PERIOD_S
 
-    async def _reconcile(self, committer: Committer) -> None:
-        replica, clock = self._dependencies.replica, self._dependencies.clock
-        self._collect_jobs()
-        running = list(self._running.values())
-        await commit_changes(committer, replica, list(plan_records(replica.machine, running, clock.wall_ms())))
-        for job in plan_jobs(replica.machine, running, clock.wall_ms()):
-            context = JobContext(self._dependencies, committer, job)
-            task = asyncio.create_task(_run_job(context), name=f"volume-{job.operation.value}")
-            task.add_done_callback(lambda _: self._wake.set())
-            self._running[task] = job
+    def _list_jobs(self) -> list[Job]:
+        return [context.job for context in self._running.values()]
 
-    def _collect_jobs(self) -> None:
+    def _adopt_jobs(self, runner: JobRunner, term: int) -> None:
+        for job in plan_adoptions(self._dependencies.replica.machine, self._list_jobs()):
+            context = self._build_context(runner, term, job)
+            self._start(runner, context, cancel=context.attempt.canceled or is_obsolete(context.view, job))
+
+    def _build_context(self, runner: JobRunner, term: int, job: Job) -> JobContext:
+        dependencies = self._dependencies
+        attempt = job.adopted or BackupAttempt(id=dependencies.ids.new(), started_at_ms=dependencies.clock.wall_ms())
+        is_adoptable = stores_attempts(dependencies.replica.machine)
+        return JobContext(dependencies, runner.committer, job, term, attempt, is_adoptable)
+
+    def _start(self, runner: JobRunner, context: JobContext, *, cancel: bool = False) -> None:
+        work = _cancel_job(context) if cancel else _run_job(context)
+        self._running[runner.start(_describe_job(context.job), work)] = context
+
+    def _collect_jobs(self, runner: JobRunner) -> None:
         """Cancel obsolete jobs and remove finished jobs. Raises the error of a job that could not store its result."""
-        for task, job in list(self._running.items()):
-            if task.done():
+        for task, context in list(self._running.items()):
+            if task.cancelled():
+                self._start(runner, self._running.pop(task), cancel=True)
+            elif task.done():
                 del self._running[task]
-                if not task.cancelled():
-                    task.result()
-            elif not task.cancelling() and is_obsolete(self._dependencies.replica.machine, job):
+                task.result()
+            elif not task.cancelling() and not context.attempt.canceled and is_obsolete(context.view, context.job):
                 task.cancel()
+
+
+def _describe_job(job: Job) -> str:
+    names = ", ".join(f"{record.namespace}/{record.volume}" for record in job.repositories)
+    return f"the {job.operation.value} of volume {names}"
+
+
+async def _cancel_job(context: JobContext) -> None:
+    with suppress(NotFound):
+        await context.update_attempt(canceled=True)
+    await cancel_step(context)
+    await _update_records(context, drop_attempt, context.job.operation)
+
+
+async def _update_records(context: JobContext, transition: Callable[..., BackupRepository], *args: object) -> None:
+    for record in context.job.repositories:
+        with suppress(NotFound):
+            await context.update(record, transition, *args)
 
 
 async def _run_job(context: JobContext) -> None:
@@ -92,15 +114,20 @@ async def _run_job(context: JobContext) -> None:
     async with AsyncExitStack() as locks:
         for record in sorted(records, key=repository_key):
             await locks.enter_async_context(context.dependencies.repositories.lock(record))
-        names = ", ".join(f"{record.namespace}/{record.volume}" for record in records)
-        logger.info("starting the {} of volume {}", operation.value, names)
+        logger.info("{} {}", "adopting" if context.job.adopted else "starting", _describe_job(context.job))
         error = await _attempt(context)
-        for record in records:
+        if isinstance(error, OperationLost):
+            logger.warning("{} was interrupted: {}", _describe_job(context.job), error)
+            await _update_records(context, record_interruption, context.view, operation, context.now_ms())
+            return
+        for record in reversed(records):  # the job stays adoptable until its first record has the result
             # The message is not logged, because it can quote the output of a user's command.
             level, outcome = ("WARNING", f"failed ({error.code})") if error else ("INFO", "succeeded")
             logger.log(level, "the {} of volume {}/{} {}", operation.value, record.namespace, record.volume, outcome)
             with suppress(NotFound):
                 await _record_result(context, record, error)
+        if error is not None:
+            await cancel_step(context)
 
 
 async def _record_result(context: JobContext, record: BackupRepository, error: CloudlessError | None) -> None:
@@ -110,7 +137,7 @@ async def _record_result(context: JobContext, record: BackupRepository, error: C
     elif error is not None and _is_caused_by_lock(error):
         locked = await context.update(record, mark_locked, now_ms)
         error = RepositoryLocked(error.message, hint=describe_lock(context.view, locked, operation, now_ms))
-    await context.update(record, finish_attempt, operation, get_status(record, operation), str(error or ""), now_ms)
+    await context.update(record, record_result, operation, get_status(record, operation), str(error or ""), now_ms)
 
 
 def _is_caused_by_lock(error: CloudlessError) -> bool:

@@ -5,32 +5,59 @@ A verification that a user has requested also reads the data of all older backup
 
 from __future__ import annotations
 
+from functools import partial
+
 from loguru import logger
 
 from cloudless.coordinator.volume_backups.backup_job import refresh_snapshots
 from cloudless.coordinator.volume_backups.job_context import JobContext
+from cloudless.coordinator.volume_backups.job_steps import cancel_step, run_on_node
 from cloudless.coordinator.volume_backups.pruning_job import check_repository
 from cloudless.core.model import BackupRepository, VolumeSnapshot
 from cloudless.core.volume_backups.catalog import can_prune, find_source_volume, is_paused, resolve_policy
 from cloudless.core.volume_backups.placement import select_verifiers
 from cloudless.core.volume_backups.schedule import find_snapshot_to_verify, is_requested
-from cloudless.core.volume_backups.transitions import CORRUPTED, mark_verified, update_snapshots
+from cloudless.core.volume_backups.transitions import CORRUPTED, ERROR_LENGTH_MAX, mark_verified, update_snapshots
 from cloudless.errors import (
     BackupError,
     BackupVerificationFailed,
     CloudlessError,
     CorruptBackup,
+    Fenced,
+    LeaseLost,
     NotFound,
+    OperationLost,
     RepositoryMissing,
 )
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 
+_RESTORED = "restored"
+_STORED_ERRORS = (CorruptBackup, BackupVerificationFailed, NotFound, RepositoryMissing)
+"""The errors whose type determines how the job continues."""
+
 
 async def verify(context: JobContext) -> None:
     (record,) = context.job.repositories
-    snapshot = find_snapshot_to_verify(context.view, record, context.now_ms())
+    if not context.has_completed(_RESTORED):
+        await _verify_snapshot(context, record, _select_snapshot(context, record))
+        await context.complete_steps(_RESTORED)
+    if is_requested(record.verification) and can_prune(context.view, record.target) and not is_paused(context.view):
+        checked = await check_repository(context, record)
+        if checked.damaged_at_ms != record.damaged_at_ms or checked.damaged_at_ms > context.attempt.started_at_ms:
+            raise BackupError(f"the newest backup of volume {record.volume} was restored, but {checked.damage}")
+
+
+def _select_snapshot(context: JobContext, record: BackupRepository) -> VolumeSnapshot:
+    if snapshot_id := context.attempt.snapshot_id:
+        snapshot = next((other for other in record.snapshots if other.id == snapshot_id), None)
+    else:
+        snapshot = find_snapshot_to_verify(context.view, record, context.now_ms())
     if snapshot is None:
         raise BackupError(f"volume {record.volume} has no backup that can be verified")
+    return snapshot
+
+
+async def _verify_snapshot(context: JobContext, record: BackupRepository, snapshot: VolumeSnapshot) -> None:
     try:
         node_id = await _restore_on_any_node(context, record, snapshot)
     except CorruptBackup:
@@ -43,16 +70,43 @@ async def verify(context: JobContext) -> None:
         await refresh_snapshots(context, record)
         raise
     await context.update(record, mark_verified, snapshot.id, node_id, context.now_ms())
-    if is_requested(record.verification) and can_prune(context.view, record.target) and not is_paused(context.view):
-        checked = await check_repository(context, record)
-        if checked.damaged_at_ms != record.damaged_at_ms:
-            raise BackupError(f"the newest backup of volume {record.volume} was restored, but {checked.damage}")
 
 
 async def _restore_on_any_node(context: JobContext, record: BackupRepository, snapshot: VolumeSnapshot) -> str:
     """Return the node that verified the backup. Another node may lack the space, or be unable to run the image."""
-    failure: CloudlessError = BackupError(f"no node is available to verify the backup of volume {record.volume}")
+    failure = _load_failure(context, record)
+    for node_id in _list_verifiers(context, record):
+        step = f"restore/{node_id}"
+        if context.has_completed(step) or isinstance(failure, CorruptBackup):
+            continue
+        if context.attempt.step != step:
+            await context.start_phase("preparing", node_id)
+            await context.update_attempt(snapshot_id=snapshot.id)
+        try:
+            await run_on_node(context, step, node_id, partial(_restore_on_node, context, record, snapshot, node_id))
+        except (Fenced, LeaseLost, OperationLost):
+            raise
+        except CloudlessError as error:
+            logger.warning("cannot verify volume {} on node {node}: {}", record.volume, error.message, node=node_id)
+            if isinstance(error, CorruptBackup) or not isinstance(failure, BackupVerificationFailed):
+                failure = error
+            await context.complete_steps(step, error=str(failure)[:ERROR_LENGTH_MAX], error_code=failure.code)
+            await cancel_step(context)
+        else:
+            return node_id
+    raise failure
+
+
+def _load_failure(context: JobContext, record: BackupRepository) -> CloudlessError:
+    error_class = next((other for other in _STORED_ERRORS if other.code == context.attempt.error_code), BackupError)
+    return error_class(context.attempt.error or f"no node is available to verify the backup of volume {record.volume}")
+
+
+def _list_verifiers(context: JobContext, record: BackupRepository) -> list[str]:
+    """An adopted verification stays on its node, even if another node is now preferred."""
     node_ids, volume = select_verifiers(context.view, record), find_source_volume(context.view, record)
+    if context.attempt.step:
+        return [context.attempt.node_id, *node_ids] if context.attempt.node_id else []
     if volume is not None and node_ids == [volume.node_id]:
         logger.info(
             "verifying volume {} on its own node {node}, because no other node in its region is reachable, "
@@ -60,25 +114,18 @@ async def _restore_on_any_node(context: JobContext, record: BackupRepository, sn
             record.volume,
             node=volume.node_id,
         )
-    for node_id in node_ids:
-        await context.start_phase("preparing", node_id)
-        try:
-            await _restore_on_node(context, record, snapshot, node_id)
-        except CorruptBackup:
-            raise
-        except CloudlessError as error:
-            logger.warning("cannot verify volume {} on node {node}: {}", record.volume, error.message, node=node_id)
-            failure = failure if isinstance(failure, BackupVerificationFailed) else error
-        else:
-            return node_id
-    raise failure
+    return node_ids
 
 
 async def _restore_on_node(
-    context: JobContext, record: BackupRepository, snapshot: VolumeSnapshot, node_id: str
+    context: JobContext,
+    record: BackupRepository,
+    snapshot: VolumeSnapshot,
+    node_id: str,
+    attachment: pb.OperationAttachment | None,
 ) -> None:
     dependencies = context.dependencies
     command = resolve_policy(context.view, record.namespace, record.volume).check_command
     async with dependencies.repositories.grant_snapshot(record, snapshot, node_id, for_check=bool(command)) as source:
-        request = pb.VerifySnapshotRequest(source=source, check_command=command)
+        request = pb.VerifySnapshotRequest(source=source, check_command=command, attachment=attachment)
         await dependencies.agents.verify(node_id, request, context.on_progress)

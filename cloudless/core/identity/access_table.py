@@ -143,6 +143,8 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.ReleaseService/ListReleases": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.ReleaseService/RestoreRelease": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.ReleaseService/DeleteReleases": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
+    "cloudless.rpc.v1.RepositoryStepService/FollowRepositoryStep": Rule(machines=(Role.COORDINATOR,)),
+    "cloudless.rpc.v1.RepositoryStepService/CancelRepositoryStep": Rule(machines=(Role.COORDINATOR,)),
     "cloudless.rpc.v1.RunService/StartRun": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.RunService/ListRuns": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.SecretService/SetSecret": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),

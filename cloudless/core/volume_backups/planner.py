@@ -10,14 +10,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
-from cloudless.core.model import BackupPolicy, BackupRepository
+from cloudless.core.model import BackupAttempt, BackupPolicy, BackupRepository
 from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volume_backups import catalog, placement, schedule
+from cloudless.core.volume_backups.attempts import record_interruption
 from cloudless.core.volume_backups.catalog import repository_key
 from cloudless.core.volume_backups.retention import select_expired
 from cloudless.core.volume_backups.schedule import is_requested
-from cloudless.core.volume_backups.transitions import Operation, clear_progress, get_status
+from cloudless.core.volume_backups.transitions import Operation, get_status, update_status
 from cloudless.core.volumes.restore_state import find_restore, is_data_available
 from cloudless.core.volumes.volume_lookup import find_move
 
@@ -29,15 +30,41 @@ SAVING_STATE_PHASE = "saving cluster state and images"
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """An operation to run. Only a backup has a `node_id`, and can have more than one repository."""
+    """An operation to run. Only a backup has a `node_id`, and can have more than one repository.
+
+    `adopted` is the attempt that an earlier term has left running.
+    """
 
     operation: Operation
     repositories: tuple[BackupRepository, ...]
     node_id: str = ""
+    adopted: BackupAttempt | None = None
 
     @property
     def keys(self) -> frozenset[str]:
         return frozenset(map(repository_key, self.repositories))
+
+
+def plan_adoptions(view: View, running: Sequence[Job]) -> Iterator[Job]:
+    """Yield the jobs that an earlier term has left running. They must be adopted before other work is planned."""
+    busy = {key for job in running for key in job.keys}
+    for first in catalog.list_repositories(view):
+        for operation in () if repository_key(first) in busy else Operation:
+            status = get_status(first, operation)
+            if status.attempt is not None and status.attempt.step:
+                others = (other for other in catalog.list_repositories(view, first.namespace) if other.id != first.id)
+                members = tuple(_list_members((first, *others), operation, status.attempt.id))
+                yield Job(operation, members, status.node_id if operation is Operation.BACKUP else "", status.attempt)
+                break
+
+
+def _list_members(
+    candidates: Sequence[BackupRepository], operation: Operation, attempt_id: str
+) -> Iterator[BackupRepository]:
+    """Yield the records of an attempt, with the volume ID and the request number that they had at its start."""
+    for record in candidates:
+        if (attempt := get_status(record, operation).attempt) is not None and attempt.id == attempt_id:
+            yield update_status(replace(record, volume_id=attempt.volume_id), operation, requested=attempt.requested)
 
 
 def plan_records(view: View, running: Sequence[Job], now_ms: int) -> Iterator[Change]:
@@ -55,7 +82,8 @@ def plan_records(view: View, running: Sequence[Job], now_ms: int) -> Iterator[Ch
             yield plan_record_removal(view, repository)
         elif started and repository_key(repository) not in busy:
             reason = f"the {started[0].value} of volume {repository.volume} was interrupted"
-            yield catalog.plan_repository_update(view, [clear_progress(repository, started[0])], reason)
+            interrupted = record_interruption(repository, view, started[0], now_ms)
+            yield catalog.plan_repository_update(view, [interrupted], reason)
 
 
 def plan_repository_write(view: View, repository: BackupRepository, reason: str) -> Change:
@@ -85,7 +113,7 @@ def is_obsolete(view: View, job: Job) -> bool:
     restore_sources = catalog.list_restore_sources(view)
     for planned in job.repositories:
         repository = catalog.find_repository(view, planned.namespace, planned.id)
-        if repository is None or (repository.deleting and job.operation is not Operation.PRUNING):
+        if repository is None or (repository.deleting and (job.operation is not Operation.PRUNING or job.adopted)):
             return True
         if (planned.namespace, planned.id) in restore_sources:
             return True

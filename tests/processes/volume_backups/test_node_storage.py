@@ -126,9 +126,9 @@ async def test_an_agent_cannot_exceed_its_grant_or_damage_a_file(rig, writable, 
 
 async def test_a_grant_is_valid_for_one_node_and_one_operation(rig):
     async with rig.storage.grant(ACCESS, "n1", writable=True) as grant:
-        with pytest.raises(Denied):
+        with pytest.raises(TargetUnreachable, match="has no access"):
             await send_once(open_repository(replace(grant, rest_username="n2"), INSECURE), "GET", "/data/")
-    with pytest.raises(Denied):
+    with pytest.raises(TargetUnreachable, match="has no access"):
         await send_once(open_repository(grant, INSECURE), "GET", "/data/")
 
 

@@ -1,23 +1,28 @@
 """The real backup handlers and controller in virtual time, with in-memory repositories and agents."""
 
 import secrets
-from contextlib import asynccontextmanager, nullcontext
-from dataclasses import dataclass, field
+from collections import Counter, defaultdict
+from contextlib import aclosing, asynccontextmanager, nullcontext
+from dataclasses import dataclass, field, replace
 from functools import partial
 from types import SimpleNamespace
 from unittest.mock import patch
 
+from cloudless.agent.volume_backups.operations import BackupOperations
 from cloudless.coordinator.api.volume_backups import targets
 from cloudless.coordinator.api.volume_backups.backups import VolumeBackupHandlers
 from cloudless.coordinator.api.volume_backups.policies import PolicyHandlers
 from cloudless.coordinator.api.volume_backups.recovery_key import RecoveryKeyHandlers
 from cloudless.coordinator.controllers.volume_backups import VolumeBackupController
 from cloudless.coordinator.volume_backups import repositories, target_probe
+from cloudless.coordinator.volume_backups.agent_calls import read_result
+from cloudless.coordinator.volume_backups.coordinator_steps import CoordinatorSteps
 from cloudless.coordinator.volume_backups.job_context import BackupDependencies
 from cloudless.coordinator.volume_backups.reconciler import VolumeBackupReconciler
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, NodeStatus, Reachability, Volume, VolumeRecord
 from cloudless.core.problems.volume_backup_problems import find_volume_backup_problems
+from cloudless.core.tasks.node_features import FIELD_FEATURES
 from cloudless.core.volume_backups.catalog import list_repositories
 from cloudless.core.volume_backups.snapshot_tags import Snapshot, SnapshotTags, format_tags
 from cloudless.errors import CorruptBackup, NotFound, RepositoryMissing, TargetFailed, WrongKey
@@ -57,10 +62,12 @@ class FakeRepository:
         return self.access.location in self.rig.storage and bool(self.open())
 
     async def initialize(self, extra_password):
+        await self.rig.work("initialize")
         self.rig.storage.setdefault(self.access.location, StoredRepository({self.access.password}))
         self.open().passwords.add(extra_password)
 
     async def list_snapshots(self):
+        await self.rig.work("list")
         return list(self.open().snapshots.values())
 
     async def back_up(self, path, tags):
@@ -74,20 +81,41 @@ class FakeRepository:
             self.open().snapshots.pop(snapshot_id, None)
 
     async def prune(self):
+        await self.rig.work("prune")
         self.rig.inject("prune")
         if self.access.s3_access_key_id == "appender":
             raise TargetFailed("access denied")
 
     async def repair(self):
+        await self.rig.work("check")
         return frozenset(self.rig.corrupted)
 
 
 class FakeAgents:
     def __init__(self, rig):
         self.rig, self.backups, self.verifications = rig, [], []
+        self.operations = defaultdict(BackupOperations)
 
     async def back_up(self, node_id, request, on_progress):
+        key = tuple(source.volume_id for source in request.volumes)
+        return await self.call(node_id, key, self.run_backup, request, agent_pb.BackUpVolumesResponse, on_progress)
+
+    async def verify(self, node_id, request, on_progress):
+        key = (request.source.snapshot_id,)
+        await self.call(node_id, key, self.run_verification, request, agent_pb.VerifySnapshotResponse, on_progress)
+
+    async def call(self, node_id, key, work, request, response, on_progress):
+        self.rig.inject("connect")
+        stream = self.operations[node_id].stream(key, partial(work, node_id, request), response, request.attachment)
+        async with aclosing(stream):
+            return await read_result(node_id, stream, on_progress)
+
+    async def cancel(self, node_id, operation_id):
+        await self.operations[node_id].cancel(operation_id)
+
+    async def run_backup(self, node_id, request, progress):
         self.backups.append(request)
+        await self.rig.work("backup")
         self.rig.inject("backup")
         result = agent_pb.BackUpVolumesResponse.Result(method="freeze", captured_at_ms=self.rig.now_ms())
         description = {"run_id": request.run_id, "method": "freeze", "captured_at_ms": result.captured_at_ms}
@@ -95,12 +123,13 @@ class FakeAgents:
             tags = SnapshotTags(volume_name=source.volume_name, file_count=1, size_bytes=1, **description)
             snapshot = await FakeRepository(self.rig, source.repository).back_up(None, format_tags(tags))
             result.snapshots.add(volume_id=source.volume_id, snapshot_id=snapshot.id)
-        on_progress(agent_pb.AgentBackupProgress(phase="uploading"))
-        await CLOCK.sleep(2)
+        progress.update("uploading")
+        await CLOCK.sleep(2.2)
         return result
 
-    async def verify(self, node_id, request, on_progress):
+    async def run_verification(self, node_id, request, progress):
         self.verifications.append(request)
+        await self.rig.work("verify")
         await CLOCK.sleep(0.1)
         self.rig.inject("verify")
         self.rig.inject(node_id)
@@ -108,6 +137,7 @@ class FakeAgents:
             raise NotFound("no snapshot")
         if request.source.snapshot_id in self.rig.corrupted:
             raise CorruptBackup("a pack is corrupted")
+        return agent_pb.RestoredSnapshot()
 
 
 class Rig:
@@ -117,6 +147,30 @@ class Rig:
         self.service, self.view, self.agents = service, service.view, FakeAgents(self)
         self.storage, self.faults, self.corrupted, self.skipped_s = {}, {}, set(), 0
         service.clock.wall_ms = self.now_ms
+        self.durations_s, self.starts, self.active, self.term = {}, Counter(), [], 0
+        self.coordinators = {name: CoordinatorSteps(name, self.connect_to_coordinator) for name in ("c0", "c1", "c2")}
+
+    def connect_to_coordinator(self, name):
+        self.inject(name)
+        steps = self.coordinators[name]
+        stub = SimpleNamespace(
+            FollowRepositoryStep=steps.stream, CancelRepositoryStep=lambda request: steps.cancel(name, request.id)
+        )
+        return nullcontext(stub)
+
+    async def work(self, step):
+        self.starts[step] += 1
+        self.active.append(step)
+        try:
+            await CLOCK.sleep(self.durations_s.get(step, 0))
+        finally:
+            self.active.remove(step)
+
+    async def upgrade(self, node_ids=("n1", "n2"), level="0.12"):
+        await self.put(keys.CLUSTER, replace(self.view.cluster, feature_level=level))
+        for node_id in node_ids:
+            info = self.view.nodes[node_id].info
+            await self.put(keys.node_info(node_id), replace(info, capabilities=(*info.capabilities, *FIELD_FEATURES)))
 
     def now_ms(self):
         return CLOCK.wall_ms() + 1000 * self.skipped_s
@@ -125,7 +179,7 @@ class Rig:
         if step in self.faults:
             raise self.faults[step]
 
-    def lead(self, save_state_s=0):
+    def lead(self, save_state_s=0, new_term=True):
         async def save_state(target, committer):
             self.inject("save_state")
             await CLOCK.sleep(save_state_s)
@@ -135,16 +189,19 @@ class Rig:
 
         service, cluster = self.service, self.service.cluster
         nodes = SimpleNamespace(open=nullcontext, grant=lambda access, *_, **__: nullcontext(access), remove=remove)
+        nodes.start_session = lambda *_: CLOCK.sleep(0)
+        self.term += new_term
         dependencies = BackupDependencies(
             replica=cluster.replica,
             repositories=repositories.Repositories(self.view, service.issuer, nodes),
             agents=self.agents,
+            coordinator_steps=self.coordinators[f"c{self.term % 3}"],
             clock=service.clock,
             ids=service.access.ids,
             save_state=save_state,
         )
         controller = VolumeBackupController(cluster.replica, partial(VolumeBackupReconciler, dependencies))
-        return running(controller.run(1, cluster.committer))
+        return running(controller.run(self.term, cluster.committer))
 
     async def settle(self, after_s=0):
         """Skip some time, and let a new leader do all due work. No retry becomes due during its term."""
