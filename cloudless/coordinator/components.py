@@ -147,6 +147,7 @@ if TYPE_CHECKING:
     from cloudless.coordinator.api.storage.node_storage import NodeStorage
     from cloudless.coordinator.disaster_recovery.state_backups import StateBackups
     from cloudless.coordinator.standbys.storage_interface import StandbyStorage
+    from cloudless.coordinator.volume_backups.coordinator_steps import CoordinatorSteps
     from cloudless.coordinator.volume_backups.repositories import Repositories
 
 CRITICAL_TASKS = frozenset({"replica", "committer", "leadership", "member-supervision"})
@@ -214,6 +215,10 @@ class Components:
         return self._lazy_handlers.load("storage.node_storage.NodeStorage")
 
     @property
+    def _backup_steps(self) -> CoordinatorSteps:
+        return self._lazy_handlers.load("volume_backups.repository_steps.RepositoryStepHandlers").steps
+
+    @property
     def browser_sign_in(self) -> BrowserSignIn:
         return self._lazy_handlers.load("sign_in.browser.BrowserSignIn")
 
@@ -238,12 +243,20 @@ class Components:
 
         view, read_artifact = self.replica.machine, self.artifact_transfers.read
         uploader = StateUploader(view, self.backups, self.backup_repositories, read_artifact)
-        return StateBackups(self.replica, uploader, self.clock, self.settings.data_dir)
+        return StateBackups(self.replica, self.committer, uploader, self.clock, self.settings.data_dir)
 
     # --- background tasks and controllers ---
 
     async def run(self) -> None:
         """Run the coordinator's background tasks until a critical task fails or this coroutine is canceled."""
+        try:
+            await self._run_tasks()
+        finally:
+            if "state_backups" in vars(self):  # These operations outlive the leader's term.
+                await self._backup_steps.close()
+                await self.state_backups.close()
+
+    async def _run_tasks(self) -> None:
         async with asyncio.TaskGroup() as group:
             for name, run in self._list_tasks().items():
                 if name in CRITICAL_TASKS:
@@ -413,14 +426,16 @@ class Components:
         from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
         from cloudless.coordinator.volume_backups.job_context import BackupDependencies
         from cloudless.coordinator.volume_backups.reconciler import VolumeBackupReconciler
+        from cloudless.coordinator.volume_backups.volume_profiles import fetch_profiles
 
         dependencies = BackupDependencies(
             replica=self.replica,
             repositories=self.backup_repositories,
-            coordinator_steps=self._lazy_handlers.load("volume_backups.repository_steps.RepositoryStepHandlers").steps,
+            coordinator_steps=self._backup_steps,
             agents=BackupAgents(partial(connect_to_node_agent, self.replica.machine, dialler=self.credentials.dialler)),
             clock=self.clock,
             ids=self.ids,
+            fetch_profiles=partial(fetch_profiles, self.replica.machine, self.credentials.dialler),
             save_state=self.state_backups.save,
         )
         return VolumeBackupReconciler(dependencies)

@@ -20,6 +20,7 @@ from cloudless.agent.volume_backups.operations import BackupOperations, Connect
 from cloudless.agent.volume_backups.storage_relay import RenewableGrants
 from cloudless.agent.volume_backups.upload import VolumeUploader
 from cloudless.core import keys
+from cloudless.core.volume_backups.presets import PRESETS
 from cloudless.core.volumes.names import is_valid_name
 from cloudless.errors import InvalidSpec, Problem, Unavailable
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
@@ -99,6 +100,6 @@ def _validate_backup(request: pb.BackUpVolumesRequest) -> list[Problem]:
         problems.append(Problem("volumes", "must list at least one volume, each with a valid name"))
     if not _RUN_ID.fullmatch(request.run_id):
         problems.append(Problem("run_id", "must consist of 1 to 128 letters, digits or the characters _.:-"))
-    if request.dump_command and len(request.volumes) > 1:
+    if (request.dump_command or request.method in PRESETS) and len(request.volumes) > 1:
         problems.append(Problem("dump_command", "requires exactly one volume"))
     return problems

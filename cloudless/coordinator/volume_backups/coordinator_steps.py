@@ -1,7 +1,7 @@
-"""Run the steps that need the recovery key, which agents never receive: listing, initialization and checks.
+"""Run the steps that need the recovery key, which agents never receive, such as the check of a repository.
 
 A step continues on its coordinator after the term ends, so it completes even if it takes longer than any term. It
-writes nothing to etcd. The current leader collects and stores its result.
+does not change the repository's record. The current leader collects and stores its result.
 """
 
 from __future__ import annotations
@@ -59,6 +59,9 @@ class CoordinatorSteps:
             return
         async with self._connect(coordinator_id) as stub:
             await stub.CancelRepositoryStep(CancelOperationRequest(id=operation_id))
+
+    async def close(self) -> None:
+        await self._operations.close()
 
     def _require_term(self, term: int) -> None:
         """A former leader must not start a step after its successor has found that the step is not running."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -12,7 +12,7 @@ from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
 from cloudless.coordinator.volume_backups.coordinator_steps import CoordinatorSteps
 from cloudless.coordinator.volume_backups.repositories import Repositories
-from cloudless.core.model import BackupAttempt, BackupRepository
+from cloudless.core.model import BackupAttempt, BackupRepository, VolumeProfile, VolumeRecord
 from cloudless.core.state import View
 from cloudless.core.volume_backups.catalog import find_repository, plan_repository_update
 from cloudless.core.volume_backups.planner import Job
@@ -36,7 +36,8 @@ class BackupDependencies:
     coordinator_steps: CoordinatorSteps
     clock: Clock
     ids: IdGenerator
-    save_state: Callable[[str, Committer], Awaitable[None]] | None = None
+    fetch_profiles: Callable[[Sequence[VolumeRecord], float], Awaitable[Mapping[str, VolumeProfile]]] | None = None
+    save_state: Callable[[str], Awaitable[None]] | None = None
 
 
 @dataclass(slots=True)
@@ -93,6 +94,11 @@ class JobContext:
 
     async def update_attempt(self, **fields: Any) -> None:
         self.attempt = replace(self.attempt, **fields)
+        await self.store_progress()
+
+    async def bind_to_term(self) -> None:
+        """Make the rest of the job end with the term, and count as an interruption if it does."""
+        self.is_adoptable = False
         await self.store_progress()
 
     async def start_phase(self, phase: str, node_id: str = "") -> None:

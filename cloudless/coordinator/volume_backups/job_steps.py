@@ -40,7 +40,9 @@ async def run_on_node(
     return await call(None)
 
 
-async def run_on_coordinator(context: JobContext, step: str, work: Work) -> RepositoryStepResult:
+async def run_on_coordinator(
+    context: JobContext, step: str, work: Work, *, repeat_if_lost: bool = False
+) -> RepositoryStepResult:
     """Start or adopt a step on a coordinator. Raises OperationLost if the job must restart."""
     if not context.is_adoptable:
         return await work()
@@ -55,7 +57,7 @@ async def run_on_coordinator(context: JobContext, step: str, work: Work) -> Repo
         except CloudlessError as error:
             if not error.retryable:
                 raise
-            if context.attempt.step_confirmed:
+            if context.attempt.step_confirmed and not repeat_if_lost:
                 raise OperationLost(error.message) from error
     await context.start_step(step, coordinator_id=steps.own_id)
     steps.start(repository_key(context.job.repositories[0]), _build_attachment(context), work)

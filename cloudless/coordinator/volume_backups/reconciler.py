@@ -26,7 +26,7 @@ from cloudless.core.volume_backups.attempts import drop_attempt, record_interrup
 from cloudless.core.volume_backups.catalog import repository_key
 from cloudless.core.volume_backups.planner import Job, is_obsolete, plan_adoptions, plan_jobs, plan_records
 from cloudless.core.volume_backups.stale_locks import describe_lock, mark_locked
-from cloudless.core.volume_backups.transitions import Operation, get_status, mark_corrupted
+from cloudless.core.volume_backups.transitions import Operation, get_status, request_check
 from cloudless.errors import CloudlessError, CorruptBackup, Fenced, LeaseLost, NotFound, OperationLost, RepositoryLocked
 
 POLL_PERIOD_S = 5.0
@@ -133,7 +133,7 @@ async def _run_job(context: JobContext) -> None:
 async def _record_result(context: JobContext, record: BackupRepository, error: CloudlessError | None) -> None:
     operation, now_ms = context.job.operation, context.now_ms()
     if isinstance(error, CorruptBackup):
-        await context.update(record, mark_corrupted, error.message, now_ms)
+        await context.update(record, request_check)
     elif error is not None and _is_caused_by_lock(error):
         locked = await context.update(record, mark_locked, now_ms)
         error = RepositoryLocked(error.message, hint=describe_lock(context.view, locked, operation, now_ms))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial
 from typing import Protocol
 from weakref import WeakValueDictionary
@@ -18,17 +18,20 @@ from cloudless.coordinator.agents.registry_logins import build_login_message
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.identity.secret_encryption import decrypt_value
 from cloudless.coordinator.volume_backups.secrets import decrypt_credentials, decrypt_recovery_key
-from cloudless.core.model import BackupRepository, BackupTargetRecord, VolumeSnapshot
+from cloudless.core.model import BackupPolicy, BackupRepository, BackupTargetRecord, VolumeSnapshot
 from cloudless.core.registry_logins import find_effective_login
 from cloudless.core.state import View
 from cloudless.core.tasks.registry_digests import inline_digest
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.volume_backups.catalog import find_storage_node, format_repository_path, get_target, resolve_policy
 from cloudless.core.volume_backups.commands import get_command_workload
+from cloudless.core.volume_backups.presets import PRESETS
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.core.volume_backups.snapshot_tags import DUMP_METHOD
 from cloudless.core.volume_backups.storage_nodes import format_location
+from cloudless.core.volume_backups.streaming import require_method_support
 from cloudless.core.volume_backups.targets import build_access, derive_password
+from cloudless.errors import Conflict
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 from cloudless.rpc.v1 import agent_pb2
@@ -100,18 +103,25 @@ class Repositories:
         self, record: BackupRepository, snapshot: VolumeSnapshot, node_id: str, *, for_check: bool = False
     ) -> AsyncIterator[pb.SnapshotSource]:
         """Yield the message with which a node's agent can restore a backup, and optionally run the check command."""
+        require_method_support(self._view, node_id, snapshot.method)
         policy = resolve_policy(self._view, record.namespace, record.volume)
         source = pb.SnapshotSource(snapshot_id=snapshot.id, namespace=record.namespace, volume_name=record.volume)
         if snapshot.method == DUMP_METHOD:
             source.restore_command.extend(policy.restore_command)
         if source.restore_command or for_check:
-            spec = inline_digest(build_task_spec(get_command_workload(self._view, policy).spec))
-            codec.write_into(spec, source.spec)
-            if spec.image and (login := self._find_login(record.namespace, spec.image)) is not None:
-                source.login.CopyFrom(login)
+            self._add_workload(source, policy)
+        elif snapshot.method in PRESETS:
+            with suppress(Conflict):  # without a workload, the dump can still be restored as a file
+                self._add_workload(source, policy)
         async with self.grant(record, node_id, writable=False) as access:
             source.repository.CopyFrom(access)
             yield source
+
+    def _add_workload(self, source: pb.SnapshotSource, policy: BackupPolicy) -> None:
+        spec = inline_digest(build_task_spec(get_command_workload(self._view, policy).spec))
+        codec.write_into(spec, source.spec)
+        if spec.image and (login := self._find_login(source.namespace, spec.image)) is not None:
+            source.login.CopyFrom(login)
 
     def _find_login(self, namespace: str, image: str) -> agent_pb2.RegistryCredentials.Login | None:
         stored = find_effective_login(self._view, namespace, image)

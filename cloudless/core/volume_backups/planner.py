@@ -16,6 +16,9 @@ from cloudless.core.state.cluster_view import View
 from cloudless.core.volume_backups import catalog, placement, schedule
 from cloudless.core.volume_backups.attempts import record_interruption
 from cloudless.core.volume_backups.catalog import repository_key
+from cloudless.core.volume_backups.checks import is_check_due
+from cloudless.core.volume_backups.methods import is_captured_alone
+from cloudless.core.volume_backups.pool_conversion import awaits_conversion, plan_conversions
 from cloudless.core.volume_backups.retention import select_expired
 from cloudless.core.volume_backups.schedule import is_requested
 from cloudless.core.volume_backups.transitions import Operation, get_status, update_status
@@ -69,6 +72,7 @@ def _list_members(
 
 def plan_records(view: View, running: Sequence[Job], now_ms: int) -> Iterator[Change]:
     """Create the records of new repositories, remove obsolete records, and clear the progress of interrupted jobs."""
+    yield from plan_conversions(view, now_ms)
     for assignment in () if catalog.is_paused(view) else placement.list_assignments(view, now_ms):
         new = assignment.repository
         if new is None or not assignment.policy.enabled or catalog.find_repository(view, new.namespace, new.id):
@@ -124,7 +128,7 @@ def is_obsolete(view: View, job: Job) -> bool:
 
 def _is_volume_changing(view: View, repository: BackupRepository) -> bool:
     volume = catalog.find_source_volume(view, repository)
-    return volume is not None and (find_move(volume) is not None or find_restore(volume) is not None)
+    return volume is not None and bool(find_move(volume) or find_restore(volume) or awaits_conversion(view, volume))
 
 
 def plan_jobs(view: View, running: Sequence[Job], now_ms: int) -> list[Job]:
@@ -167,16 +171,16 @@ def _is_saving_state(view: View, job: Job) -> bool:
 
 
 def _add_companions(view: View, job: Job, active: Mapping[str, BackupPolicy]) -> Job:
-    """Extend a backup to the volumes that must be captured at the same time. A dump is always taken alone."""
+    """Extend a backup to the volumes that must be captured at the same time."""
     (first,) = job.repositories
     volume = catalog.find_source_volume(view, first)
-    if volume is None or catalog.resolve_policy(view, first.namespace, first.volume).dump_command:
+    if volume is None or is_captured_alone(catalog.resolve_policy(view, first.namespace, first.volume)):
         return job
     names = placement.find_capture_group(view, volume) - {volume.name}
     companions = [
         other
         for other in catalog.list_repositories(view, first.namespace)
-        if other.volume in names and (policy := active.get(repository_key(other))) and not policy.dump_command
+        if other.volume in names and (policy := active.get(repository_key(other))) and not is_captured_alone(policy)
     ]
     return replace(job, repositories=(first, *companions))
 
@@ -223,7 +227,8 @@ def _is_backup_due(view: View, repository: BackupRepository, policy: BackupPolic
     volume = catalog.find_source_volume(view, repository)
     if policy is None or volume is None or not _is_available(view, repository) or not is_data_available(view, volume):
         return False
-    return schedule.compute_next_backup_ms(view, repository, policy, now_ms) <= now_ms
+    due_ms = schedule.compute_next_backup_ms(view, repository, policy, now_ms)
+    return due_ms is not None and due_ms <= now_ms
 
 
 def _is_verification_due(view: View, repository: BackupRepository, policy: BackupPolicy | None, now_ms: int) -> bool:
@@ -237,15 +242,14 @@ def _is_verification_due(view: View, repository: BackupRepository, policy: Backu
 
 
 def _is_pruning_due(view: View, repository: BackupRepository, policy: BackupPolicy | None, now_ms: int) -> bool:
-    if not catalog.can_prune(view, repository.target):
+    checks = is_check_due(view, repository, now_ms)
+    if not checks and not catalog.can_prune(view, repository.target):
         return False
     if is_requested(repository.pruning):
         return True
     if repository.pruning.failures:
         return schedule.compute_retry_ms(view, repository, repository.pruning) <= now_ms
-    if repository.deleting or repository.needs_repair or any(snapshot.deleting for snapshot in repository.snapshots):
-        return True
-    if schedule.is_full_check_due(repository, now_ms):
+    if checks or repository.deleting or any(snapshot.deleting for snapshot in repository.snapshots):
         return True
     return policy is not None and bool(select_expired(repository, policy, now_ms))
 

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.rpc.v1 import agent_backup_pb2 as cloudless_dot_rpc_dot_v1_dot_agent__backup__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&cloudless/rpc/v1/repository_step.proto\x12\x10\x63loudless.rpc.v1\x1a#cloudless/rpc/v1/agent_backup.proto\"\x9b\x01\n\x1c\x46ollowRepositoryStepResponse\x12\x39\n\x08progress\x18\x01 \x01(\x0b\x32%.cloudless.rpc.v1.AgentBackupProgressH\x00\x12\x38\n\x06result\x18\x02 \x01(\x0b\x32&.cloudless.rpc.v1.RepositoryStepResultH\x00\x42\x06\n\x04\x62ody\"`\n\x14RepositoryStepResult\x12\x33\n\tsnapshots\x18\x01 \x03(\x0b\x32 .cloudless.rpc.v1.ListedSnapshot\x12\x13\n\x0b\x64\x61maged_ids\x18\x02 \x03(\t\"x\n\x0eListedSnapshot\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07time_ms\x18\x02 \x01(\x03\x12\x0c\n\x04tags\x18\x03 \x03(\t\x12\x12\n\nfile_count\x18\x04 \x01(\x03\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\x12\x13\n\x0b\x61\x64\x64\x65\x64_bytes\x18\x06 \x01(\x03\x32\xf5\x01\n\x15RepositoryStepService\x12o\n\x14\x46ollowRepositoryStep\x12%.cloudless.rpc.v1.OperationAttachment\x1a..cloudless.rpc.v1.FollowRepositoryStepResponse0\x01\x12k\n\x14\x43\x61ncelRepositoryStep\x12(.cloudless.rpc.v1.CancelOperationRequest\x1a).cloudless.rpc.v1.CancelOperationResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&cloudless/rpc/v1/repository_step.proto\x12\x10\x63loudless.rpc.v1\x1a#cloudless/rpc/v1/agent_backup.proto\"\x9b\x01\n\x1c\x46ollowRepositoryStepResponse\x12\x39\n\x08progress\x18\x01 \x01(\x0b\x32%.cloudless.rpc.v1.AgentBackupProgressH\x00\x12\x38\n\x06result\x18\x02 \x01(\x0b\x32&.cloudless.rpc.v1.RepositoryStepResultH\x00\x42\x06\n\x04\x62ody\"\x8e\x01\n\x14RepositoryStepResult\x12\x33\n\tsnapshots\x18\x01 \x03(\x0b\x32 .cloudless.rpc.v1.ListedSnapshot\x12\x13\n\x0b\x64\x61maged_ids\x18\x02 \x03(\t\x12\x15\n\rinvalid_files\x18\x03 \x03(\t\x12\x15\n\ris_unrepaired\x18\x04 \x01(\x08\"x\n\x0eListedSnapshot\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07time_ms\x18\x02 \x01(\x03\x12\x0c\n\x04tags\x18\x03 \x03(\t\x12\x12\n\nfile_count\x18\x04 \x01(\x03\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\x12\x13\n\x0b\x61\x64\x64\x65\x64_bytes\x18\x06 \x01(\x03\x32\xf5\x01\n\x15RepositoryStepService\x12o\n\x14\x46ollowRepositoryStep\x12%.cloudless.rpc.v1.OperationAttachment\x1a..cloudless.rpc.v1.FollowRepositoryStepResponse0\x01\x12k\n\x14\x43\x61ncelRepositoryStep\x12(.cloudless.rpc.v1.CancelOperationRequest\x1a).cloudless.rpc.v1.CancelOperationResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,10 +34,10 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_FOLLOWREPOSITORYSTEPRESPONSE']._serialized_start=98
   _globals['_FOLLOWREPOSITORYSTEPRESPONSE']._serialized_end=253
-  _globals['_REPOSITORYSTEPRESULT']._serialized_start=255
-  _globals['_REPOSITORYSTEPRESULT']._serialized_end=351
-  _globals['_LISTEDSNAPSHOT']._serialized_start=353
-  _globals['_LISTEDSNAPSHOT']._serialized_end=473
-  _globals['_REPOSITORYSTEPSERVICE']._serialized_start=476
-  _globals['_REPOSITORYSTEPSERVICE']._serialized_end=721
+  _globals['_REPOSITORYSTEPRESULT']._serialized_start=256
+  _globals['_REPOSITORYSTEPRESULT']._serialized_end=398
+  _globals['_LISTEDSNAPSHOT']._serialized_start=400
+  _globals['_LISTEDSNAPSHOT']._serialized_end=520
+  _globals['_REPOSITORYSTEPSERVICE']._serialized_start=523
+  _globals['_REPOSITORYSTEPSERVICE']._serialized_end=768
 # @@protoc_insertion_point(module_scope)

@@ -51,23 +51,30 @@ class RepositoryStepResult(_message.Message):
 
     SNAPSHOTS_FIELD_NUMBER: _builtins.int
     DAMAGED_IDS_FIELD_NUMBER: _builtins.int
+    INVALID_FILES_FIELD_NUMBER: _builtins.int
+    IS_UNREPAIRED_FIELD_NUMBER: _builtins.int
+    is_unrepaired: _builtins.bool
     @_builtins.property
     def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___ListedSnapshot]:
         """Set by a listing."""
 
     @_builtins.property
     def damaged_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Set by a check."""
+        """Set by a check. See `CheckResult` in `adapters/restic/checker.py`."""
 
+    @_builtins.property
+    def invalid_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
         snapshots: _abc.Iterable[Global___ListedSnapshot] | None = ...,
         damaged_ids: _abc.Iterable[_builtins.str] | None = ...,
+        invalid_files: _abc.Iterable[_builtins.str] | None = ...,
+        is_unrepaired: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["damaged_ids", b"damaged_ids", "snapshots", b"snapshots"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["damaged_ids", b"damaged_ids", "invalid_files", b"invalid_files", "is_unrepaired", b"is_unrepaired", "snapshots", b"snapshots"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -270,4 +270,4 @@ async def test_a_damaged_pack_is_detected_and_repaired(rig, source, tmp_path, da
     with pytest.raises(CorruptBackup):
         await restore(rig, snapshot, tmp_path / "restored")
     async with rig.storage.open(ACCESS) as access:
-        assert await Repository(access).repair() == {snapshot.id}
+        assert (await Repository(access).check(repair=True)).damaged_ids == {snapshot.id}

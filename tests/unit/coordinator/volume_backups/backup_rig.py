@@ -8,8 +8,9 @@ from functools import partial
 from types import SimpleNamespace
 from unittest.mock import patch
 
+from cloudless.adapters.restic.checker import CheckResult
 from cloudless.agent.volume_backups.operations import BackupOperations
-from cloudless.coordinator.api.volume_backups import targets
+from cloudless.coordinator.api.volume_backups import policies, targets
 from cloudless.coordinator.api.volume_backups.backups import VolumeBackupHandlers
 from cloudless.coordinator.api.volume_backups.policies import PolicyHandlers
 from cloudless.coordinator.api.volume_backups.recovery_key import RecoveryKeyHandlers
@@ -22,7 +23,6 @@ from cloudless.coordinator.volume_backups.reconciler import VolumeBackupReconcil
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, NodeStatus, Reachability, Volume, VolumeRecord
 from cloudless.core.problems.volume_backup_problems import find_volume_backup_problems
-from cloudless.core.tasks.node_features import FIELD_FEATURES
 from cloudless.core.volume_backups.catalog import list_repositories
 from cloudless.core.volume_backups.snapshot_tags import Snapshot, SnapshotTags, format_tags
 from cloudless.errors import CorruptBackup, NotFound, RepositoryMissing, TargetFailed, WrongKey
@@ -66,7 +66,7 @@ class FakeRepository:
         self.rig.storage.setdefault(self.access.location, StoredRepository({self.access.password}))
         self.open().passwords.add(extra_password)
 
-    async def list_snapshots(self):
+    async def list_snapshots(self, expected_ids=()):
         await self.rig.work("list")
         return list(self.open().snapshots.values())
 
@@ -80,15 +80,18 @@ class FakeRepository:
         for snapshot_id in ids:
             self.open().snapshots.pop(snapshot_id, None)
 
-    async def prune(self):
+    async def prune(self, snapshot_count=0):
         await self.rig.work("prune")
         self.rig.inject("prune")
         if self.access.s3_access_key_id == "appender":
             raise TargetFailed("access denied")
 
-    async def repair(self):
+    async def check(self, subset, *, repair):
+        self.rig.checks.append(subset)
         await self.rig.work("check")
-        return frozenset(self.rig.corrupted)
+        self.rig.inject("check")
+        damaged_ids = frozenset(self.rig.corrupted.intersection(self.open().snapshots))
+        return CheckResult(damaged_ids=damaged_ids) if repair else CheckResult(is_unrepaired=bool(damaged_ids))
 
 
 class FakeAgents:
@@ -117,8 +120,10 @@ class FakeAgents:
         self.backups.append(request)
         await self.rig.work("backup")
         self.rig.inject("backup")
-        result = agent_pb.BackUpVolumesResponse.Result(method="freeze", captured_at_ms=self.rig.now_ms())
-        description = {"run_id": request.run_id, "method": "freeze", "captured_at_ms": result.captured_at_ms}
+        result = agent_pb.BackUpVolumesResponse.Result(
+            method=request.method or "freeze", captured_at_ms=self.rig.now_ms()
+        )
+        description = {"run_id": request.run_id, "method": result.method, "captured_at_ms": result.captured_at_ms}
         for source in request.volumes:
             tags = SnapshotTags(volume_name=source.volume_name, file_count=1, size_bytes=1, **description)
             snapshot = await FakeRepository(self.rig, source.repository).back_up(None, format_tags(tags))
@@ -133,6 +138,8 @@ class FakeAgents:
         await CLOCK.sleep(0.1)
         self.rig.inject("verify")
         self.rig.inject(node_id)
+        if not request.read_only:
+            self.rig.inject("unpack")
         if request.source.snapshot_id not in FakeRepository(self.rig, request.source.repository).open().snapshots:
             raise NotFound("no snapshot")
         if request.source.snapshot_id in self.rig.corrupted:
@@ -146,6 +153,8 @@ class Rig:
     def __init__(self, service):
         self.service, self.view, self.agents = service, service.view, FakeAgents(self)
         self.storage, self.faults, self.corrupted, self.skipped_s = {}, {}, set(), 0
+        self.checks = []
+        self.profiles = {}
         service.clock.wall_ms = self.now_ms
         self.durations_s, self.starts, self.active, self.term = {}, Counter(), [], 0
         self.coordinators = {name: CoordinatorSteps(name, self.connect_to_coordinator) for name in ("c0", "c1", "c2")}
@@ -166,21 +175,25 @@ class Rig:
         finally:
             self.active.remove(step)
 
-    async def upgrade(self, node_ids=("n1", "n2"), level="0.12"):
+    async def upgrade(self, level="0.12", has_old_agent=False):
         await self.put(keys.CLUSTER, replace(self.view.cluster, feature_level=level))
-        for node_id in node_ids:
-            info = self.view.nodes[node_id].info
-            await self.put(keys.node_info(node_id), replace(info, capabilities=(*info.capabilities, *FIELD_FEATURES)))
+        if has_old_agent:
+            info = self.view.nodes["n1"].info
+            capabilities = tuple(name for name in info.capabilities if name != "fields-of-0.12")
+            await self.put(keys.node_info("n1"), replace(info, capabilities=capabilities))
 
     def now_ms(self):
         return CLOCK.wall_ms() + 1000 * self.skipped_s
+
+    async def fetch_profiles(self, *_):
+        return self.profiles
 
     def inject(self, step):
         if step in self.faults:
             raise self.faults[step]
 
     def lead(self, save_state_s=0, new_term=True):
-        async def save_state(target, committer):
+        async def save_state(target):
             self.inject("save_state")
             await CLOCK.sleep(save_state_s)
 
@@ -198,6 +211,7 @@ class Rig:
             coordinator_steps=self.coordinators[f"c{self.term % 3}"],
             clock=service.clock,
             ids=service.access.ids,
+            fetch_profiles=self.fetch_profiles,
             save_state=save_state,
         )
         controller = VolumeBackupController(cluster.replica, partial(VolumeBackupReconciler, dependencies))
@@ -277,6 +291,7 @@ async def backup_rig(directory):
         with (
             patch.object(repositories, "Repository", partial(FakeRepository, rig)),
             patch.object(target_probe, "Repository", partial(FakeRepository, rig)),
+            patch.object(policies, "fetch_profiles", rig.fetch_profiles),
             patch.object(targets, "BackupAgents", lambda _: rig.agents),
         ):
             yield rig

@@ -157,28 +157,6 @@ async def test_verified_backup_survives_failing_checks(tmp_path):
         assert list(rig.stored_snapshots) == [rig.repository.snapshots[-1].id]
 
 
-@pytest.mark.parametrize("damage", ["corrupted", "missing"])
-@virtually
-async def test_damage_is_reported_and_followed_by_a_new_backup(tmp_path, damage):
-    async with backup_rig(tmp_path) as rig:
-        await rig.protect()
-        (damaged,) = rig.stored_snapshots
-        if damage == "corrupted":
-            rig.corrupted.add(damaged)
-        else:
-            rig.storage.clear()
-        await rig.call("RunVolumeBackup", volume="data", verify=True)
-        await rig.settle()
-        assert rig.problems["damaged"].severity == "error"
-        assert not describe_volume(rig).HasField("last_verified_at_ms")
-        await rig.settle(60)
-        old, new = rig.repository.snapshots
-        assert (damage in old.damage, new.verified_on, rig.problems["damaged"].severity) == (True, "n2", "warning")
-        await rig.settle(8 * DAY_S)
-        assert not rig.problems
-        assert damaged not in {*rig.stored_snapshots, *(other.id for other in rig.repository.snapshots)}
-
-
 @virtually
 async def test_replacement_does_not_push_out_the_backups_of_the_old_data(tmp_path):
     async with backup_rig(tmp_path) as rig:

@@ -133,7 +133,7 @@ async def test_step_of_a_crashed_coordinator_is_repeated(tmp_path):
         assert (len(rig.repository.snapshots), rig.problems) == (1, {})
 
 
-@pytest.mark.parametrize(("upgrade", "restarts"), [({"node_ids": ()}, 1), ({"level": "0.11"}, 0)])
+@pytest.mark.parametrize(("upgrade", "restarts"), [({"has_old_agent": True}, 1), ({"level": "0.11"}, 0)])
 @virtually
 async def test_backup_restarts_with_an_older_agent_or_feature_level(tmp_path, upgrade, restarts):
     async with backup_rig(tmp_path) as rig:
@@ -158,3 +158,25 @@ async def test_pruning_waits_for_an_adopted_backup_and_does_not_starve_the_next_
         rig.skipped_s += DAY_S
         await change_leaders(rig, lambda: rig.starts["backup"] == 4)
         assert "interrupted 3 times" in rig.problems["pruning-failed"].message
+
+
+@virtually
+async def test_crash_while_the_state_is_saved_does_not_repeat_the_backup(tmp_path):
+    async with backup_rig(tmp_path) as rig:
+        await rig.upgrade()
+        await rig.add_target()
+        await rig.enable()
+        await change_leaders(rig, lambda: rig.repository.snapshots, save_state_s=60)
+        rig.faults[rig.repository.backup.attempt.coordinator_id] = errors.Unavailable("crashed")
+        await change_leaders(rig, lambda: rig.repository.backup.finished_at_ms)
+        assert (rig.starts["backup"], rig.problems) == (1, {})
+
+
+@virtually
+async def test_backup_that_fits_on_no_node_is_verified_by_reading(tmp_path):
+    async with backup_rig(tmp_path) as rig:
+        await lose_leader_during(rig, "verify")
+        rig.faults["unpack"] = errors.InsufficientDiskSpace("the disk is full")
+        await change_leaders(rig, lambda: rig.repository.verification.finished_at_ms)
+        assert [request.read_only for request in rig.agents.verifications[-3:]] == [False, False, True]
+        assert rig.repository.snapshots[0].verified_by_reading
