@@ -5,7 +5,9 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys
-from cloudless.core.model import TaskState
+from cloudless.core.compose.releases.auto_rollback import planner
+from cloudless.core.model import NodeSpec, TaskState
+from cloudless.core.plan import Precondition
 from cloudless.rpc.v1 import workload_pb2
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import context
@@ -149,3 +151,25 @@ async def test_the_restarts_of_one_command_are_released_and_rolled_back_together
         await report(shop, "worker", state=TaskState.BACKOFF, retries=2)
         assert shop.list_statuses() == {1: "HEALTHY", 2: "FAILED", 3: "HEALTHY"}
         assert shop.map_digests() == {"web": "v1", "worker": "v1"}
+
+
+@virtually
+async def test_a_rollback_conflicts_with_a_migration_that_starts_after_its_plan(tmp_path, monkeypatch):
+    plan, decisions = planner.plan_auto_rollback, []
+
+    def withhold_rollback(view, project, *args):
+        if (decision := plan(view, project, *args)).plan is None:
+            return decision
+        decisions.append(decision)
+        return planner.Decision(project.releases[-1])
+
+    monkeypatch.setattr(planner, "plan_auto_rollback", withhold_rollback)
+    async with run_shop(tmp_path, "0.12") as shop:
+        await shop.up(service("web"), service("migrate", **JOB))
+        migration = service("migrate", 2, "serve", placement={"nodeSelector": {"disk": "ssd"}}, **JOB)
+        await shop.up(service("web", 2, "fail", **JOB), migration)
+        decision = decisions[-1]
+        await shop.put(keys.node_spec("n1"), NodeSpec(labels={"disk": "ssd"}))
+        await CLOCK.sleep(5)
+        (task_id,) = (key for key in shop.view.tasks_of("shop", "migrate") if not shop.view.tasks[key].ended)
+        assert Precondition(keys.task_desired(task_id), 0) in decision.preconditions

@@ -5,7 +5,7 @@ Each step is derived from the stored state, so a new leader continues where the 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
@@ -20,13 +20,17 @@ from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPl
 from cloudless.core.compose.releases.service_state import Failure, ServiceState, observe_services
 from cloudless.core.compose.releases.services import as_started, map_released, stays_stopped
 from cloudless.core.compose.releases.status import describe_failure, evaluate_release
+from cloudless.core.keys import Kind
 from cloudless.core.model import AutoRollback, AutoRollbackState, ComposeProjectRecord, ReleaseStatus, ReleaseSummary
+from cloudless.core.orchestration.task_transactions import build_task_id, newest_by_slot
 from cloudless.core.plan import Precondition
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.errors import UserError
 
 ACTOR = "cluster"
+GUARDED_SLOTS_MAX = 8
+"""Limits the preconditions for each service, so that a large service cannot make the rollback too large to commit."""
 _State = AutoRollbackState
 
 
@@ -73,7 +77,7 @@ def plan_auto_rollback(view: View, project: ComposeProjectRecord, now_ms: int, n
         decision = _plan_restoration(view, project, summary, paused, states, now_ms, new_uid)
     except UserError as error:
         return Decision(enter_state(summary, _State.BLOCKED, [error.message]))
-    return replace(decision, preconditions=_require_same_reports(changed))
+    return replace(decision, preconditions=tuple(_require_same_tasks(view, changed)))
 
 
 def enter_state(summary: ReleaseSummary, state: AutoRollbackState, notes: Iterable[str] = ()) -> ReleaseSummary:
@@ -141,7 +145,19 @@ def _plan_restoration(
     return Decision(summary, replace(plan, history=history))
 
 
-def _require_same_reports(changed: Iterable[ServiceState]) -> tuple[Precondition, ...]:
-    """Reject the rollback if a task that can change data has started, or has made way for its replacement, since."""
-    tasks = (task for state in changed if state.is_job or has_writable_volume(state) for task in state.tasks)
-    return tuple(Precondition(keys.task_observed(task.id), task.observed_revision) for task in tasks if not task.ended)
+def _require_same_tasks(view: View, changed: Iterable[ServiceState]) -> Iterator[Precondition]:
+    """Reject the rollback if a task that can change data has since been created, has started or has ended."""
+    for state in changed:
+        ref = state.record.namespace, state.record.name
+        if state.record.spec.pre_deploy:
+            runs = view.entries_of(Kind.RUNS).get(ref)
+            yield Precondition(keys.runs(*ref), runs.mod_revision if runs is not None else 0)
+        if not state.is_job and not has_writable_volume(state):
+            continue
+        for task in state.tasks:
+            if not task.ended:
+                yield Precondition(keys.task_observed(task.id), task.observed_revision)
+        workload = view.workloads[ref]
+        newest = newest_by_slot(view, workload)
+        for slot in range(min(state.record.spec.replicas, GUARDED_SLOTS_MAX)):
+            yield Precondition(keys.task_desired(build_task_id(view, workload, slot, newest.get(slot, 0))), 0)
