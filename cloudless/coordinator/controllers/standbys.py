@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.standbys.lag_tracker import LagTracker
+from cloudless.coordinator.standbys.outage_timer import OutageTimer
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.core.keys import Kind
@@ -20,25 +21,24 @@ if TYPE_CHECKING:
 
 
 class StandbyController:
-    """Construct this controller once per process, because it measures the lag of standbys on followers too."""
+    """Construct this controller once per process, because it measures lags and outages on followers too."""
 
     def __init__(
         self, replica: Replica, heartbeats: HeartbeatTable, get_storage: Callable[[], StandbyStorage], clock: Clock
     ) -> None:
         self._replica = replica
-        self._heartbeats = heartbeats
         self._get_storage = get_storage
         self._clock = clock
         self.lags = LagTracker(replica, heartbeats, clock)
+        self._outages = OutageTimer(replica, heartbeats, clock)
 
     async def run(self, term: int, committer: Committer) -> None:
         await self._wait_until_used()
-        from cloudless.coordinator.standbys.jobs import StandbyContext
-        from cloudless.coordinator.standbys.outage_timer import OutageTimer
+        from cloudless.coordinator.standbys.context import StandbyContext
         from cloudless.coordinator.standbys.reconciler import StandbyReconciler
 
         context = StandbyContext(self._replica, committer, self._get_storage(), self._clock, term)
-        await StandbyReconciler(context, self.lags, OutageTimer(self._replica, self._heartbeats, self._clock)).run()
+        await StandbyReconciler(context, self.lags, self._outages).run()
 
     async def _wait_until_used(self) -> None:
         is_used = asyncio.Event()
