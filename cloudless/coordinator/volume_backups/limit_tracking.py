@@ -57,7 +57,9 @@ async def _update_profiles(context: JobContext, volumes: list[VolumeRecord]) -> 
     """Store and return the new profiles. The stored profiles remain if the node does not respond."""
     fetch, records = context.dependencies.fetch_profiles, context.job.repositories
     profiles = {record.volume_id: record.profile for record in records if record.profile is not None}
-    profiles.update(await fetch(volumes, PROFILE_TIMEOUT_S) if fetch is not None else {})
+    if fetch is not None and not context.has_completed("measure"):  # a measurement can outlast every term
+        await context.complete_steps("measure")
+        profiles.update(await fetch(volumes, PROFILE_TIMEOUT_S))
     for record in records:
         await context.update(record, replace, profile=profiles.get(record.volume_id))
     return profiles

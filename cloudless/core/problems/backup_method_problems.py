@@ -7,12 +7,14 @@ from collections.abc import Iterator, Sequence
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.model import BackupRepository, VolumeRecord
 from cloudless.core.problems.catalog import build_problem
+from cloudless.core.standbys.groups import is_pooled
 from cloudless.core.standbys.standby_choice import check_disk
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.quantities import format_size
 from cloudless.core.volume_backups import copy_limits, methods, pool_conversion
 from cloudless.core.volume_backups.method_advice import Profiles, advise, get_freeze_timeout_s, select_profiles
+from cloudless.core.volume_backups.method_selection import advise_other_method
 from cloudless.core.volume_backups.placement import Assignment
 from cloudless.core.volume_backups.presets import PRESETS
 
@@ -25,6 +27,8 @@ def find_method_problems(view: View, assignments: Sequence[Assignment]) -> Itera
     for entry, repository in active:
         if entry.policy.method in PRESETS:
             yield from _check_omitted_data(entry.volume, repository)
+        elif entry.policy.method == methods.LIVE:
+            yield from _check_live_copy(view, entry.volume, profiles)
         elif entry.policy.method == methods.SNAPSHOT:
             yield from _check_conversion(view, entry.volume)
         elif not methods.is_captured_alone(entry.policy) and repository.snapshots and not repository.backup.error:
@@ -41,6 +45,14 @@ def _check_limits(
         advice = advise(view, group, profiles, shortage.limit)
         finding = f"is outgrowing its backup method: {shortage.description}"
         yield _build(volume, finding, f"{advice[0].upper()}{advice[1:]}.")
+
+
+def _check_live_copy(view: View, volume: VolumeRecord, profiles: Profiles) -> Iterator[ClusterProblem]:
+    profile = profiles.get(volume.id)
+    if profile is not None and profile.database and not is_pooled(view, volume):
+        finding = f"contains a database ({profile.database}), whose live copy can be corrupted"
+        advice = advise_other_method(view, volume, profiles)
+        yield _build(volume, finding, f"Move the database to another volume, or {advice}.")
 
 
 def _check_conversion(view: View, volume: VolumeRecord) -> Iterator[ClusterProblem]:

@@ -70,12 +70,15 @@ def advise(view: View, volumes: Sequence[VolumeRecord], profiles: Profiles, limi
     if method := _select_method(view, largest, volumes, profiles):
         effect = _EFFECTS.get(method, "back up a dump of the database")
         return f"run `cloudless backup enable {name} --method {method}` to {effect}"
+    policy = catalog.resolve_policy(view, largest.namespace, largest.name)
+    enable = f"cloudless backup enable {name}{' --method auto' if policy.method == methods.LIVE else ''}"
     if limit is Limit.FREEZE and timeout_s < FREEZE_TIMEOUT_MAX_S:
         expected_s = max(timeout_s, copy_limits.estimate_freeze_s(select_profiles(volumes, profiles)))
         raised_s = min(FREEZE_TIMEOUT_MAX_S, max(10, math.ceil(3 * expected_s)))
-        return f"run `cloudless backup enable {name} --freeze-timeout {raised_s}s` to allow a longer pause"
+        return f"run `{enable} --freeze-timeout {raised_s}s` to allow a longer pause"
     remedy = "free up or add disk space" if limit is Limit.SPACE else "reduce the load"
-    return f"{remedy} on node {largest.node_id}, and run `cloudless backup run {name}`"
+    retry = f"cloudless backup run {name}" if policy.enabled and policy.method != methods.LIVE else enable
+    return f"{remedy} on node {largest.node_id}, and run `{retry}`"
 
 
 def _measure_demand(profiles: Sequence[VolumeProfile], limit: Limit) -> tuple[float, int]:

@@ -41,7 +41,7 @@ def list_notes(view: View, entry: Assignment, method: str) -> Iterator[str]:
             yield "Without the root password, it contains only the databases and the account of the application's user."
     elif entry.policy.method == methods.SNAPSHOT and (names := pool_conversion.list_unpooled(view, volume).names):
         yield f"The tasks that use {', '.join(names)} restart once, when the data moves into the node's Btrfs pool."
-        yield "The move needs space for a second copy. The pool never shrinks, and databases write more slowly in it."
+        yield "The move needs space for a second copy. The pool never shrinks, and can halve database throughput."
     if methods.is_captured_alone(entry.policy) and (others := find_capture_group(view, volume) - {volume.name}):
         yield f"The volume is not captured at the same moment as {', '.join(sorted(others))}."
 
@@ -53,6 +53,8 @@ def list_method_warnings(view: View, entry: Assignment, method: str, profiles: P
         yield f"no {PRESETS[method].title} database was found in volume {name}, and a dump includes no other files"
     elif method in PRESETS and profile.has_other_data and not profile.partial:
         yield f"volume {name} also contains files that are not part of its database, and they are not backed up"
+    elif method == methods.LIVE and not profile.method:
+        yield f"node {volume.node_id} could not check volume {name} for databases, which a live copy would corrupt"
     elif entry.policy.method == methods.SNAPSHOT and (error := pool_conversion.find_conversion_error(view, volume)):
         yield f"volume {name} cannot be moved into the pool yet: {error}"
     elif method in (methods.FREEZE, methods.REFLINK):

@@ -76,12 +76,16 @@ def _require_suitable(view: View, volume: VolumeRecord, method: str, profiles: P
     if not methods.can_select_method(view, volume):
         reason = f"the agent on node {volume.node_id} is older than version {methods.LEVEL}"
         raise Conflict(f"{rejection}: {reason}", hint="upgrade the node")
-    group = methods.list_captured_together(view, volume)
     if reason := _check_method(view, volume, method, profiles):
-        shortage = predict_shortage(view, group, profiles)
-        default = f"run `cloudless backup enable {name} --method auto` to back up a consistent copy of the files"
-        hint = method_advice.advise(view, group, profiles, shortage.limit) if shortage else default
-        raise Conflict(f"{rejection}: {reason}", hint=hint)
+        raise Conflict(f"{rejection}: {reason}", hint=advise_other_method(view, volume, profiles))
+
+
+def advise_other_method(view: View, volume: VolumeRecord, profiles: Profiles) -> str:
+    group = methods.list_captured_together(view, volume)
+    if shortage := predict_shortage(view, group, profiles):
+        return method_advice.advise(view, group, profiles, shortage.limit)
+    name = qualified(volume.namespace, volume.name)
+    return f"run `cloudless backup enable {name} --method auto` to back up a consistent copy of the files"
 
 
 def predict_shortage(view: View, volumes: list[VolumeRecord], profiles: Profiles) -> copy_limits.Shortage | None:

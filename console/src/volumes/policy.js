@@ -22,7 +22,7 @@ const METHODS = {
   postgresql: "PostgreSQL dump", mysql: "MySQL or MariaDB dump",
 };
 const CONVERSION_NOTICE = "Unless the volume is already in the node's Btrfs pool, it moves there and its tasks restart "
-  + "once. The pool never shrinks, and databases write more slowly in it.";
+  + "once. The pool never shrinks, and can halve database throughput.";
 const PERIODS = { keepLast: "Newest", keepDaily: "Daily", keepWeekly: "Weekly", keepMonthly: "Monthly" };
 
 const describeScope = ({ namespace, name }) => (name ? `${namespace}/${name}` : `project ${namespace}`);

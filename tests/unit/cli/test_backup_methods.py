@@ -1,0 +1,58 @@
+"""What `backup enable` reports about methods, downloads and the test of a dump."""
+
+import pytest
+from click.testing import CliRunner
+
+from cloudless.cli.commands.backup import enable
+from cloudless.cli.main import cli
+from cloudless.client.operations.volume_backups import first_verification
+from cloudless.client.transport import rpc_catalog as rpc
+from tests.unit.cli.command_tree import start_coordinator
+from tests.unit.cli.test_volume_backups import answer
+
+DUMP = {"method": "postgresql", "captured_at_ms": 5}
+VERIFIED = DUMP | {"verified_at_ms": 6, "verified_on": "n2"}
+
+
+@pytest.fixture
+def coordinator():
+    coordinator = start_coordinator()
+    volume = {"name": "data", "target": "offsite", "repository_id": "r", "method": "postgresql", "size_bytes": 10**9}
+    volume |= {"monthly_download_bytes": 5 * 10**9, "needs_test_restore": True}
+    answer(coordinator, rpc.ENABLE_VOLUME_BACKUPS, volumes=[volume])
+    yield coordinator
+    coordinator.stop()
+
+
+def run_enable(coordinator, *options):
+    return CliRunner().invoke(cli, ["-c", coordinator.address, "backup", "enable", "data", *options])
+
+
+def test_a_script_does_not_wait_for_the_test(coordinator):
+    result = run_enable(coordinator)
+    assert "method postgresql, 1.0 GB" in result.stdout
+    assert "about 5.0 GB per month" in result.stdout
+    assert "has not been tested yet" in result.stderr
+
+
+def test_a_coordinator_that_ignores_the_method_is_reported(coordinator):
+    assert "has ignored the method" in run_enable(coordinator, "--method", "live").stderr
+
+
+@pytest.mark.parametrize(
+    ("repository", "message", "fails"),
+    [
+        ({"snapshots": [VERIFIED]}, "restored and checked on node n2", False),
+        ({"snapshots": [VERIFIED | {"verified_by_reading": True}]}, "has not been restored", False),
+        ({"backup": {"error": "no login"}}, "no login", True),
+        ({"snapshots": [DUMP], "verification": {"error": "bad SQL", "finished_at_ms": 6}}, "bad SQL", True),
+        ({"snapshots": [DUMP], "verification": {"error": "outdated", "finished_at_ms": 4}}, "timed out", True),
+        ({"snapshots": [VERIFIED], "backup": {"requested": 1, "error": "outdated"}}, "timed out", True),
+    ],
+)
+def test_a_terminal_shows_the_result_of_the_test(coordinator, monkeypatch, repository, message, fails):
+    monkeypatch.setattr(enable, "_is_interactive", lambda: True)
+    monkeypatch.setattr(first_verification, "TIMEOUT_S", 0)
+    answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=[{"repository": {"id": "r", **repository}}])
+    result = run_enable(coordinator)
+    assert (message in result.stderr, bool(result.exit_code)) == (True, fails), result.output
