@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from cloudless.adapters.restic.evidence import NOT_FOUND, TOO_SHORT, find_unavailable_pack, is_failed_read
 from cloudless.adapters.restic.supervisor import MARKER_MISSING_EXIT_CODE
+from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.errors import (
     BackupError,
     CorruptBackup,
@@ -28,6 +29,8 @@ from cloudless.errors import (
 
 DETAIL_LENGTH_MAX = 400
 FIRST_SIGNAL_EXIT_CODE = 129
+_ADDRESS = re.compile(r'(?<![^\s"])(?!i/o)[\w:@.~%-]*(/|\w\.\w)[^\s"]*')
+"""A URL, path or host name. It contains names that users have chosen, so it must not affect the diagnosis."""
 _SERVER = re.compile(r"(?:s3:https?://|sftp://[^@/]+@)([^/]+)")
 
 
@@ -53,6 +56,16 @@ UNREACHABLE = Cause(
 )
 FULL = Cause(TargetFull, "the backup target of {} is full", "free up space in the target, or raise its quota")
 DENIED = Cause(TargetFailed, "access to {} was denied", "check the credentials and permissions of the backup target")
+EXPIRED = Cause(
+    TargetFailed,
+    "the temporary credentials for {} appear to have expired",
+    "unset AWS_SESSION_TOKEN, and run `cloudless backup target add` again with a permanent access key",
+)
+DOWNLOAD_LIMIT = Cause(
+    TargetFailed,
+    "the backup target of {} has reached its limit for downloads or requests",
+    "raise the limit in your provider's account, or wait until it is reset",
+)
 CORRUPT = Cause(
     CorruptBackup, "the repository {} contains damaged data", "check the target's storage, and use another backup"
 )
@@ -97,6 +110,10 @@ _CAUSE_BY_EXIT_CODE = {
 _REQUEST = r"(\b(Save|Load|Stat|List|Remove)\(|repository at |config file|load snapshot|unable to create lock|ssh: ).*"
 _NO_SPACE = r"(no space left|quota.*exceed|exceed.*quota|insufficient storage|\(507\)|minimum free|cap exceeded)"
 _CAUSE_BY_PATTERN = {
+    _REQUEST + r"(ExpiredToken|token.* expired)": EXPIRED,
+    r"(\b(Load|Stat|List)\(|config file|download|transaction).*(cap exceeded|quota.*exceed|exceed.*quota)": (
+        DOWNLOAD_LIMIT
+    ),
     _REQUEST + _NO_SPACE: FULL,
     _NO_SPACE: _LOCAL_DISK_FULL,
     r"bucket does not exist": NO_BUCKET,
@@ -129,7 +146,7 @@ def find_cause(messages: Sequence[str]) -> tuple[Cause | None, str]:
     failed_reads = [message for message in messages if is_failed_read(message) and not find_unavailable_pack(message)]
     for pattern, cause in _CAUSE_BY_PATTERN.items():
         for message in () if failed_reads and cause.error is CorruptBackup else messages:
-            if re.search(pattern, message, re.IGNORECASE):
+            if re.search(pattern, _ADDRESS.sub("", message), re.IGNORECASE):
                 return cause, re.sub(r" returned error, retrying after \S+:", ":", message)
     return (_INCONCLUSIVE, failed_reads[0]) if failed_reads else (None, "")
 
@@ -150,3 +167,10 @@ def build_error(location: str, exit_code: int, messages: Sequence[str]) -> Backu
         return cause.build_error(location, "" if is_obvious else " ".join(messages).partition(" storage ID")[0])
     cause, detail = find_cause(messages)
     return (cause or _UNKNOWN).build_error(location, detail or "; ".join(messages[-3:]) or f"exit code {exit_code}")
+
+
+def find_expiry(access: RepositoryAccess, messages: Sequence[str]) -> BackupError | None:
+    """S3 rejects an expired token with status 400. The first request is a HEAD request, so no reason is included."""
+    if access.s3_session_token and any(re.search(r"Stat.*400 Bad Request", message) for message in messages):
+        return EXPIRED.build_error(access.location, "400 Bad Request")
+    return None

@@ -15,7 +15,7 @@ from pathlib import Path
 from cloudless.adapters.restic import supervisor
 from cloudless.adapters.restic.binary_lookup import find_restic
 from cloudless.adapters.restic.environment import build_environment, open_memory_file, open_options
-from cloudless.adapters.restic.failures import UNREACHABLE, find_cause, parse_error_line
+from cloudless.adapters.restic.failures import UNREACHABLE, find_cause, find_expiry, parse_error_line
 from cloudless.adapters.restic.stall_detector import StallDetector
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.errors import BackupError
@@ -76,7 +76,7 @@ async def run_restic(access: RepositoryAccess, command: Command) -> Outcome:
                 limit=4 * CHUNK_BYTES if command.on_data else LINE_BYTES_MAX,
                 start_new_session=True,
             )
-            return await _RunningCommand(process, command, access.location, Path(ssh_log_path)).wait()
+            return await _RunningCommand(process, command, access, Path(ssh_log_path)).wait()
     except (OSError, ValueError) as error:
         raise BackupError(f"cannot run restic on {access.location}: {error}") from error
 
@@ -91,11 +91,13 @@ def _get_binary() -> Path:
 
 
 class _RunningCommand:
-    def __init__(self, process: asyncio.subprocess.Process, command: Command, location: str, ssh_log: Path) -> None:
+    def __init__(
+        self, process: asyncio.subprocess.Process, command: Command, access: RepositoryAccess, ssh_log: Path
+    ) -> None:
         self._ssh_log = ssh_log
         self._process = process
         self._command = command
-        self._location = location
+        self._access = access
         self._restic_pid = ""
         self._is_paused = False
         self._rejection: BackupError | None = None
@@ -130,7 +132,8 @@ class _RunningCommand:
         if self._stalls.is_stalled(time.monotonic()):
             cause, detail = find_cause(self._list_messages())
             detail = detail or f"no data was transferred for {self._command.stall_timeout_s:g} seconds"
-            raise (cause or UNREACHABLE).build_error(self._location, detail)
+            expiry = find_expiry(self._access, self._list_messages())
+            raise expiry or (cause or UNREACHABLE).build_error(self._access.location, detail)
 
     async def _read_output(self) -> None:
         lines = _read_lines(self._process.stdout)

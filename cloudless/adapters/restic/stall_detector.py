@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 
-from cloudless.adapters.restic.failures import DENIED, FULL, NO_BUCKET, find_cause
+from cloudless.adapters.restic.failures import DENIED, DOWNLOAD_LIMIT, EXPIRED, FULL, NO_BUCKET, find_cause
 
 TRANSFER_BYTES_MIN = 64 << 10
 """The amount of I/O that counts as progress. An idle Go program also reads and writes a few bytes."""
@@ -52,7 +52,7 @@ class StallDetector:
         if outcome.endswith("retrying"):
             self._failing_since_s.setdefault(request, now_s)
             self._open_failures += request.startswith("Stat(<config")
-            self._is_rejected |= find_cause([message])[0] in (FULL, DENIED, NO_BUCKET)
+            self._is_rejected |= find_cause([message])[0] in (FULL, DENIED, DOWNLOAD_LIMIT, EXPIRED, NO_BUCKET)
         else:
             self._failing_since_s.pop(request, None)
 

@@ -37,13 +37,20 @@ def target() -> None:
 @click.option("--prune-ssh-key-file", metavar="FILE", help="Separate private key that may delete data.")
 @click.option("--known-hosts-file", metavar="FILE", help="Host keys of the SFTP server. Default: trust on first use.")
 @click.option("--append-only", is_flag=True, help="Declare that the credentials cannot delete data.")
+@click.option(
+    "--check-parts",
+    type=click.IntRange(1, 256),
+    metavar="N",
+    help="Read a rotating 1/N of the stored data in each weekly check. Default for a new target: 12 for S3, else 1.",
+)
 @save_key_option
 @accepts_yes
 @rejects_namespace(_CLUSTER_WIDE)
-def add(name: str, url: str, append_only: bool, save_key: Path | None, **flags: Any) -> None:
+def add(name: str, url: str, append_only: bool, check_parts: int | None, save_key: Path | None, **flags: Any) -> None:
     """Test and add a backup target, or replace the credentials of an existing target.
 
     URL is s3://BUCKET/PREFIX, sftp://USER@HOST:PORT/PATH, or the absolute path of a directory that all hosts mount.
+    An SFTP path that starts with /~/ is relative to the home directory, as a Hetzner Storage Box requires.
 
     S3 credentials are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. If these credentials are append-only, also
     set PRUNE_AWS_ACCESS_KEY_ID and PRUNE_AWS_SECRET_ACCESS_KEY, which only coordinators use to remove expired backups.
@@ -53,7 +60,8 @@ def add(name: str, url: str, append_only: bool, save_key: Path | None, **flags: 
     from cloudless.client.operations.volume_backups.targets import set_target
     from cloudless.client.progress import report_step
 
-    options, settings = current(), read_target_settings(url, flags) | {"append_only": append_only}
+    options, settings = current(), read_target_settings(url, flags)
+    settings |= {"append_only": append_only, "check_parts": check_parts}
     with options.client() as client:
         with report_step(f"test of target {name}"):
             response = set_target(client, name, url, settings)

@@ -20,6 +20,8 @@ def set_target(client: Client, name: str, url: str, settings: Mapping[str, Any])
     response = client.call(rpc.SET_BACKUP_TARGET, request, timeout_s=max(client.timeout_s, TARGET_TEST_TIMEOUT_S))
     for warning in response.warnings:
         warn(warning)
+    if request.check_parts and not any(info.check_parts for info in list_targets(client) if info.name == name):
+        warn("the coordinators are too old for partial checks, so each check reads all data; upgrade the cluster")
     return response
 
 

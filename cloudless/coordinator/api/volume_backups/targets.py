@@ -27,6 +27,7 @@ from cloudless.core.model import BackupRepository, BackupTargetRecord
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state import View
 from cloudless.core.volume_backups import catalog
+from cloudless.core.volume_backups.checks import configure_checks
 from cloudless.core.volume_backups.requests import require_not_paused, require_not_restoring
 from cloudless.core.volume_backups.targets import TargetCredentials, find_ssh_server, parse_url, validate_target
 from cloudless.errors import Conflict, InvalidSpec, Problem
@@ -93,6 +94,11 @@ class TargetHandlers:
         warnings = await probe.run(node_ids, self._access.clock.wall_ms(), must_exist=must_exist)
         if target.append_only and pruning is None:
             warnings.append("the target has no pruning credentials, so old backups are never removed from it")
+        if credentials.s3_session_token or (pruning is not None and pruning.s3_session_token):
+            warnings.append(
+                "the credentials include a session token, so the target stops working when the token expires; unset "
+                "AWS_SESSION_TOKEN and PRUNE_AWS_SESSION_TOKEN, and add the target again with a permanent access key"
+            )
         return warnings
 
     async def ListBackupTargets(
@@ -109,6 +115,8 @@ class TargetHandlers:
                 is_default=position == 0,
                 repository_count=len(_list_repositories(view, target.name)),
                 created_at_ms=target.created_at_ms,
+                check_parts=target.check_parts,
+                verify_interval_s=target.verify_interval_s,
                 deleting_count=len(get_status(view, target).deleting_ids),
             )
             for position, target in enumerate(catalog.list_targets(view))
@@ -176,7 +184,7 @@ def _parse_request(
         problems.append(Problem("name", f"must be {keys.PLAIN_NAME_DESCRIPTION}"))
     if problems:
         raise InvalidSpec(problems)
-    return target, credentials, pruning
+    return configure_checks(view, target, request.check_parts), credentials, pruning
 
 
 def _list_side_effects(view: View, target: BackupTargetRecord) -> Iterator[str]:
