@@ -115,6 +115,9 @@ _STANDBYS = (
     ProblemKind("volume-standby-lagging", ERROR,
         "A standby is further behind than its lag limit, so it would not be promoted automatically."),
     ProblemKind("volume-standby-broken", ERROR, "A standby cannot be created, updated or used."),
+    ProblemKind("volume-failover-suspended", ERROR,
+        "A standby is up to date, but would not be promoted automatically. This is a warning while the volume is "
+        "being moved, restored or reverted."),
     ProblemKind("volume-primary-down", ERROR,
         "The node or the pool of a protected volume has failed, and the standby has not been promoted yet."),
     ProblemKind("volume-failed-over", WARNING,
