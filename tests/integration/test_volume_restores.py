@@ -7,10 +7,12 @@ from contextlib import closing
 
 import pytest
 
+from cloudless.adapters.btrfs.support import check_pool_support
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import LocalCluster, manifest_of
 from tests.integration.timers import FAST_NODE_TIMEOUT, with_timers
 from tests.integration.trusted import Trusted
+from tests.processes.capture.node import mounted_filesystem
 from tests.restic_binary import needs_restic
 
 pytestmark = [pytest.mark.integration, pytest.mark.root, needs_restic]
@@ -60,12 +62,24 @@ class Database:
 
 
 @pytest.fixture
-def database(tmp_path, binary, timers):
+def btrfs_disk(tmp_path):
+    if reason := check_pool_support(tmp_path):
+        pytest.skip(reason)
+    with mounted_filesystem(tmp_path, "btrfs", 8192) as disk:
+        yield disk
+
+
+@pytest.fixture
+def database(tmp_path, binary, timers, request):
+    disk = request.getfixturevalue("btrfs_disk") if "btrfs_disk" in request.fixturenames else None
     with closing(LocalCluster(tmp_path, binary.path, trust=Trusted(tmp_path), timers=timers)) as cluster:
         cluster.add_coordinators(["coordinator-1"])
         cluster.found_together()
         for name in ("agent-1", "agent-2"):
             cluster.add_agent(name)
+            if disk is not None:
+                cluster.processes[name].data_dir = disk / name
+                cluster.processes[name].settings["DATA_DIR"] = str(disk / name)
         cluster.start("coordinator-1")
         cluster.trust.begin(cluster.coordinators)
         cluster.start("agent-1", "agent-2")
@@ -148,3 +162,17 @@ def test_a_dump_restores_a_deleted_volume_only_through_a_successful_command(data
     database.run("backup disable data")
     database.run("backup delete data --all -y --wait")
     assert not database.run("backup list data -o name")
+
+
+@pytest.mark.slow
+def test_a_protected_volume_gets_a_standby_again_after_an_undo(btrfs_disk, database):
+    database.run("volume protect data --failover manual --wait")
+    database.cluster.until(lambda: database.get_volume()["standby"]["state"] == "READY", "the standby is ready")
+    database.run("backup run data --wait")
+    database.deploy("2")
+    database.cluster.until(lambda: "2" in database.seen.read_text(), "the new version runs")
+    rows = database.seen.read_text().split()
+    database.run("backup restore data -y --wait")
+    database.run("backup restore data --undo -y --wait")
+    database.expect([*rows, "2"])
+    database.cluster.until(lambda: database.get_volume()["standby"]["state"] == "READY", "the standby is ready again")

@@ -10,6 +10,7 @@ from cloudless.core.model.unknown_fields import Evolving
 DATA_LOSS_EVENTS = frozenset(
     {
         "BackupTargetAbandoned",
+        "DamagedStatesDeleted",
         "VolumeAdopted",
         "VolumeBackupsDeleted",
         "VolumeBackupsLost",

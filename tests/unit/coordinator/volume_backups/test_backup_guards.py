@@ -11,7 +11,7 @@ from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.coordinator.api.automation.notifications import NotificationHandlers
 from cloudless.coordinator.api.automation.runs import RunHandlers
 from cloudless.coordinator.api.disaster_recovery.handlers import RecoveryHandlers
-from cloudless.coordinator.api.volume_backups import backups, export, policies, recovery_key, restores, targets
+from cloudless.coordinator.api.volume_backups import backups, export, files, policies, recovery_key, restores, targets
 from cloudless.coordinator.identity.request_attributes import find_facts
 from cloudless.core import keys
 from cloudless.core.identity.authorization import Allowed, Caller, authorize
@@ -28,6 +28,7 @@ HANDLERS = (
     RecoveryHandlers,
     backups.VolumeBackupHandlers,
     export.ExportHandler,
+    files.BackupFileHandlers,
     policies.PolicyHandlers,
     recovery_key.RecoveryKeyHandlers,
     restores.RestoreHandlers,
@@ -40,6 +41,7 @@ WRITES = [
     (rpc.ENABLE_VOLUME_BACKUPS, {}, UPGRADE),
     (rpc.DISABLE_VOLUME_BACKUPS, {}, UPGRADE),
     (rpc.RUN_VOLUME_BACKUP, {"volume": "data"}, UPGRADE),
+    (rpc.UNDO_VOLUME_RESTORE, {"name": "data"}, UPGRADE),
     (rpc.START_RUN, {"name": "db"}, UPGRADE),
     (rpc.SET_DESTINATION, {"name": "ping", "url": "https://example.test/ping", "heartbeat": True}, UPGRADE),
     (rpc.DELETE_DESTINATION, {"name": "ping"}, (NotFound, "ping")),
@@ -59,7 +61,7 @@ def without_agents(monkeypatch):
 
 
 async def call(rig, method, **fields):
-    name, service = method.request.DESCRIPTOR.name.removesuffix("Request"), rig.service
+    name, service = method.path.rpartition("/")[2], rig.service
     parts = SimpleNamespace(access=service.access, issuer=service.issuer, dialer=None, get_backup_repositories=object)
     (handler,) = (candidate(parts) for candidate in HANDLERS if hasattr(candidate, name))
     result = getattr(handler, name)(method.request(**fields), context())
