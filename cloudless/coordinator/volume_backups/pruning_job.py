@@ -12,6 +12,7 @@ from dataclasses import replace
 from cloudless.adapters.restic.repository import Repository
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.coordinator.volume_backups.job_context import JobContext
+from cloudless.coordinator.volume_backups.repository_steps import run_check
 from cloudless.coordinator.volume_backups.snapshot_listing import refresh_snapshots
 from cloudless.core.model import BackupRepository
 from cloudless.core.volume_backups import catalog, checks, transitions
@@ -27,13 +28,15 @@ async def prune(context: JobContext) -> None:
         await _delete_repository(context, record)
         return
     try:
-        if checks.is_check_due(context.view, record, context.now_ms()):
+        if context.job.adopted or checks.is_check_due(context.view, record, context.now_ms()):
             await _run_due_check(context, record)
+        await context.bind_to_term()  # only the leader may remove backups
         if catalog.can_prune(context.view, record.target):
             await context.start_phase("pruning")
             async with context.dependencies.repositories.open(record, pruning=True) as repository:
                 await _remove_backups(context, record, repository)
     except RepositoryMissing:
+        await context.bind_to_term()
         await refresh_snapshots(context, record)
         raise
 
@@ -43,8 +46,7 @@ async def check_repository(
 ) -> BackupRepository:
     """Return the record in which the damaged backups are marked. `failed_ids` are backups that failed to restore."""
     await context.start_phase("checking repository")
-    async with context.dependencies.repositories.open(record, pruning=True) as repository:
-        result = await repository.check(subset, repair=catalog.can_prune(context.view, record.target))
+    result = await run_check(context, record, subset)
     if result.is_unrepaired:
         return await context.update(record, transitions.mark_unrepaired, failed_ids, context.now_ms())
     invalid = {snapshot.id for snapshot in record.snapshots if snapshot.id.startswith(tuple(result.invalid_files))}

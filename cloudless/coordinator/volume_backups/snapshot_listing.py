@@ -2,16 +2,28 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from cloudless.coordinator.volume_backups.job_context import JobContext
+from cloudless.coordinator.volume_backups.repository_steps import run_listing
 from cloudless.coordinator.volume_backups.target_probe import PROBE_PATH
 from cloudless.core.model import BackupRepository
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import catalog, transitions
+from cloudless.core.volume_backups.snapshot_tags import Snapshot
 from cloudless.errors import RepositoryMissing, TargetUnreachable
 
 
 async def refresh_snapshots(context: JobContext, record: BackupRepository) -> bool:
     """Reconcile a record with the snapshots in the target. Return whether there are any snapshots."""
+    listed = await run_listing(context, record, partial(_list_snapshots, context, record))
+    if not catalog.can_prune(context.view, record.target):
+        await context.update(record, transitions.drop_externally_pruned, listed)
+    await context.update(record, transitions.apply_listing, listed, context.now_ms())
+    return bool(listed)
+
+
+async def _list_snapshots(context: JobContext, record: BackupRepository) -> list[Snapshot]:
     expected_ids = [snapshot.id for snapshot in record.snapshots]
     async with context.dependencies.repositories.open(record) as repository:
         try:
@@ -22,10 +34,7 @@ async def refresh_snapshots(context: JobContext, record: BackupRepository) -> bo
                 await _require_target_data(context, record)
                 if await repository.exists():
                     listed = await repository.list_snapshots(expected_ids)
-    if not catalog.can_prune(context.view, record.target):
-        await context.update(record, transitions.drop_externally_pruned, listed)
-    await context.update(record, transitions.apply_listing, listed, context.now_ms())
-    return bool(listed)
+    return listed
 
 
 async def _require_target_data(context: JobContext, record: BackupRepository) -> None:
