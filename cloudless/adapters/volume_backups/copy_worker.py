@@ -10,18 +10,35 @@ import json
 import os
 import sys
 import time
+from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from cloudless.adapters.volume_backups import copy_on_write
+from cloudless.adapters.volume_backups.clock_steps import ClockSteps
 from cloudless.adapters.volume_backups.source_tree import TreeUsage, open_entry
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
+from cloudless.adapters.volume_backups.timestamp_trust import TimestampTrust
 from cloudless.adapters.volume_backups.tree_sync import TreeSync
 from cloudless.errors import BackupError, InsufficientDiskSpace
 
 PROGRESS_PERIOD_S = 0.25
-SECOND_PASS_AFTER_S = 3.0
-"""If the first live pass takes longer, a second pass copies what has changed since, which shortens the freeze."""
+SHORT_PASS_S = 0.25
+CATCH_UP_PASSES_MAX = 5
+INDEX_ENTRY_BYTES = 250
+INDEX_MEMORY_SHARE = 0.125
+"""If the index would need a larger share of the node's memory, every pass compares all files."""
+
+
+def run_live_passes(run_pass: Callable[[], float]) -> float:
+    """Repeat a pass, which returns its duration, while that shortens the freeze. Return the shortest duration."""
+    durations_s = [run_pass()]
+    while durations_s[-1] > SHORT_PASS_S and len(durations_s) <= CATCH_UP_PASSES_MAX:
+        durations_s.append(run_pass())
+        if len(durations_s) > 2 and durations_s[-1] > 0.75 * durations_s[-2]:
+            break
+    return min(durations_s)
 
 
 class CopyWorker:
@@ -36,6 +53,7 @@ class CopyWorker:
             for source, staging in staging_dirs.items()
         }
         self._usage = TreeUsage()
+        self._clock_steps: ClockSteps | None = None
         self._done_bytes = 0
         self._reported_at_s = 0.0
 
@@ -45,13 +63,15 @@ class CopyWorker:
                 self._usage.add(top, lambda: self._advance(0))
         can_clone = self._reflinks and self._usage.devices == {self._snapshot.parent.stat().st_dev}
         self._space.require(0 if can_clone else self._usage.disk_bytes, self._usage.inodes)
-        started_at_ms, started_s = time.time_ns() // 1_000_000, time.monotonic()
+        started_at_ms = time.time_ns() // 1_000_000
         if can_clone and self._copy_from_snapshot():
             return {"method": "snapshot", "captured_at_ms": started_at_ms}
-        self._run_pass(live=True)
-        if time.monotonic() - started_s > SECOND_PASS_AFTER_S:
-            self._run_pass(live=True)
-        return {"method": "reflink" if can_clone else "freeze"}
+        memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+        if self._usage.inodes * INDEX_ENTRY_BYTES <= memory_bytes * INDEX_MEMORY_SHARE:
+            self._clock_steps = ClockSteps()
+            self._reset_indexes()
+        pass_s = run_live_passes(lambda: self._run_pass(live=True))
+        return {"method": "reflink" if can_clone else "freeze", "pass_s": pass_s}
 
     def update_live(self) -> dict[str, Any]:
         self._run_pass(live=True)
@@ -67,9 +87,17 @@ class CopyWorker:
             tree.finish()
         return {"totals": [(tree.file_count, tree.size_bytes) for tree in self._trees.values()]}
 
-    def _run_pass(self, *, live: bool) -> None:
+    def _run_pass(self, *, live: bool) -> float:
+        started_s = time.monotonic()
+        if self._clock_steps and self._clock_steps.poll():
+            self._reset_indexes()
         for source, tree in self._trees.items():
             tree.run(source, live=live)
+        return time.monotonic() - started_s
+
+    def _reset_indexes(self) -> None:
+        for source, tree in self._trees.items():
+            tree.reset_index(TimestampTrust(source))
 
     def _copy_from_snapshot(self) -> bool:
         """Clone the volumes out of one snapshot. The snapshot is not kept, because it retains unrelated data too."""
@@ -96,6 +124,8 @@ class CopyWorker:
 
 
 def main() -> None:
+    with suppress(OSError):
+        Path("/proc/self/oom_score_adj").write_bytes(b"1000")  # the kernel must kill this process before any task
     try:
         worker = CopyWorker(**json.loads(sys.stdin.readline()))
         steps = {

@@ -1,7 +1,4 @@
-"""Make the content and the metadata of one file equal to another file's.
-
-Contents are always compared or cloned, because a write through `mmap` may change neither a timestamp nor the size.
-"""
+"""Make the content and the metadata of one file equal to another file's. Contents are compared or cloned."""
 
 from __future__ import annotations
 

@@ -16,11 +16,12 @@ from typing import Any
 from cloudless.adapters.volume_backups import freezer
 from cloudless.adapters.volume_backups.child_process import ChildProcess
 from cloudless.adapters.volume_backups.freeze_guard import FreezePlan, Outcome, thaw_all
-from cloudless.errors import BackupError
+from cloudless.errors import BackupError, FreezeTimeout
 
 GUARD_MARGIN_S = 30.0
 """The time that the guard has to start and respond, in addition to the freeze timeout."""
 DUMP_HINT = "use a dump command, which needs no freeze (`cloudless backup enable VOLUME --dump-command COMMAND`)"
+TIMEOUT_HINT = f"{DUMP_HINT}, or raise the freeze timeout"
 
 Operation = Callable[[], Coroutine[Any, Any, None]]
 
@@ -78,10 +79,10 @@ async def _run_until_thawed(guard: ChildProcess, operation: Operation) -> dict[s
 def _build_error(report: dict[str, Any], timeout_s: float) -> BackupError:
     match report.get("outcome"):
         case Outcome.EXPIRED:
-            return BackupError(
+            return FreezeTimeout(
                 f"the volume could not be copied within the freeze timeout of {timeout_s:g} s, so its tasks were "
                 "resumed and the copy was discarded",
-                hint=f"{DUMP_HINT}, or raise the freeze timeout",
+                hint=TIMEOUT_HINT,
             )
         case Outcome.FAILED:
             return BackupError(f"cannot freeze the tasks that write to the volume: {report['reason']}", hint=DUMP_HINT)

@@ -28,6 +28,7 @@ from pathlib import Path
 from typing import NoReturn, TypedDict
 
 from cloudless.adapters.host.safe_paths import open_beneath
+from cloudless.adapters.volume_backups.mount_calls import MountFlag, check_result, mount
 from cloudless.errors import CloudlessError
 
 SETUP_FAILED, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
@@ -40,8 +41,7 @@ ROOT_CAPABILITIES = frozenset({0, 1, 3, 4, 5, 6, 7})
 """CHOWN, DAC_OVERRIDE, FOWNER, FSETID, KILL, SETGID and SETUID."""
 
 _NEW_MOUNTS, _NEW_UTS, _NEW_IPC, _NEW_PIDS, _NEW_NETWORK = 0x20000, 0x4000000, 0x8000000, 0x20000000, 0x40000000
-_READ_ONLY, _NO_SUID, _NO_DEVICES, _REMOUNT, _BIND = 0x1, 0x2, 0x4, 0x20, 0x1000
-_RECURSIVE, _PRIVATE, _DETACH = 0x4000, 0x40000, 0x2
+_DETACH = 0x2
 _PR_SET_PDEATHSIG, _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS = 1, 24, 38
 _SIOCSIFFLAGS, _IFF_UP = 0x8914, 0x1
 
@@ -73,7 +73,7 @@ def main(control_fd: str) -> None:
         if os.getppid() != spec["agent_pid"]:
             return
         Path("/proc/self/oom_score_adj").write_bytes(b"1000")  # the kernel must kill the command before any task
-        _check(_libc.unshare(_NEW_MOUNTS | _NEW_UTS | _NEW_IPC | _NEW_PIDS | _NEW_NETWORK))
+        check_result(_libc.unshare(_NEW_MOUNTS | _NEW_UTS | _NEW_IPC | _NEW_PIDS | _NEW_NETWORK))
         _continue_in_child()
         _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
         _enter_root(spec)
@@ -100,19 +100,19 @@ def _continue_in_child() -> None:
 def _enter_root(spec: SandboxSpec) -> None:
     root = Path(spec["root"])
     os.umask(0o022)
-    _mount("", "/", "", _RECURSIVE | _PRIVATE)
-    _mount("tmpfs", root, "tmpfs", _NO_SUID | _NO_DEVICES, "mode=755,size=1m")
+    mount("", "/", "", MountFlag.RECURSIVE | MountFlag.PRIVATE)
+    mount("tmpfs", root, "tmpfs", MountFlag.NO_SUID | MountFlag.NO_DEVICES, "mode=755,size=1m")
     for path in (path for pattern in HOST_PATHS for path in glob.glob(pattern) if os.path.exists(path)):
-        _bind(path, root, path, _READ_ONLY | _NO_DEVICES)
+        _bind(path, root, path, MountFlag.READ_ONLY | MountFlag.NO_DEVICES)
         for hidden in list_aliases(Path(path), spec["hidden"]):
             if os.path.isdir(f"{root}{hidden}"):
-                _mount("tmpfs", f"{root}{hidden}", "tmpfs", _READ_ONLY)
+                mount("tmpfs", f"{root}{hidden}", "tmpfs", MountFlag.READ_ONLY)
     _add_system_files(root)
     for target, source in sorted(spec["mounts"].items()):
-        _bind(source, root, target, _NO_DEVICES)
+        _bind(source, root, target, MountFlag.NO_DEVICES)
     os.chdir(root)
-    _check(_libc.pivot_root(b".", b"."))
-    _check(_libc.umount2(b".", _DETACH))  # the node's root directory
+    check_result(_libc.pivot_root(b".", b"."))
+    check_result(_libc.umount2(b".", _DETACH))  # the node's root directory
     os.chdir(spec["working_dir"] if os.path.isdir(spec["working_dir"]) else "/tmp")
 
 
@@ -124,21 +124,21 @@ def list_aliases(host_path: Path, directories: list[str]) -> list[Path]:
 
 def _add_system_files(root: Path) -> None:
     for name in DEVICES:
-        _bind(f"/dev/{name}", root, f"/dev/{name}", _READ_ONLY)
+        _bind(f"/dev/{name}", root, f"/dev/{name}", MountFlag.READ_ONLY)
     for name, target in (("fd", "fd"), ("stdin", "fd/0"), ("stdout", "fd/1"), ("stderr", "fd/2")):
         (root / "dev" / name).symlink_to(f"/proc/self/{target}")
     for name in ("dev/shm", "proc", "etc"):
         (root / name).mkdir(exist_ok=True)
     (root / "etc/hosts").write_bytes(b"127.0.0.1 localhost\n")
-    _mount("tmpfs", root / "dev/shm", "tmpfs", _NO_SUID | _NO_DEVICES, "mode=1777,size=256m")
-    _mount("proc", root / "proc", "proc", _READ_ONLY | _NO_SUID | _NO_DEVICES, "subset=pid")
+    mount("tmpfs", root / "dev/shm", "tmpfs", MountFlag.NO_SUID | MountFlag.NO_DEVICES, "mode=1777,size=256m")
+    mount("proc", root / "proc", "proc", MountFlag.READ_ONLY | MountFlag.NO_SUID | MountFlag.NO_DEVICES, "subset=pid")
 
 
 def _bind(source: str, root: Path, target: str, flags: int) -> None:
     with open_beneath(root, target, "directory" if os.path.isdir(source) else "file") as resolved:
         mount_point = root / resolved.path
-    _mount(source, mount_point, "", _BIND)
-    _mount("", mount_point, "", _BIND | _REMOUNT | _NO_SUID | flags)
+    mount(source, mount_point, "", MountFlag.BIND)
+    mount("", mount_point, "", MountFlag.BIND | MountFlag.REMOUNT | MountFlag.NO_SUID | flags)
 
 
 def _drop_privileges(spec: SandboxSpec) -> None:
@@ -156,7 +156,7 @@ def _drop_privileges(spec: SandboxSpec) -> None:
     os.setuid(spec["user"])
     # Clear the inheritable set, through which root could keep other capabilities across exec.
     mask = 0 if spec["user"] else sum(1 << capability for capability in ROOT_CAPABILITIES)
-    _check(_libc.capset((ctypes.c_uint32 * 2)(0x20080522, 0), (ctypes.c_uint32 * 6)(mask, mask)))
+    check_result(_libc.capset((ctypes.c_uint32 * 2)(0x20080522, 0), (ctypes.c_uint32 * 6)(mask, mask)))
 
 
 def _execute(spec: SandboxSpec) -> NoReturn:
@@ -172,15 +172,5 @@ def _execute(spec: SandboxSpec) -> NoReturn:
         os._exit(NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_EXECUTABLE)
 
 
-def _mount(source: str, target: str | Path, kind: str, flags: int, options: str = "") -> None:
-    names = map(os.fsencode, (source, target, kind))
-    _check(_libc.mount(*names, ctypes.c_ulong(flags), options.encode()), str(target))
-
-
 def _prctl(option: int, value: int) -> None:
-    _check(_libc.prctl(option, *map(ctypes.c_ulong, (value, 0, 0, 0))))
-
-
-def _check(result: int, path: str | None = None) -> None:
-    if result != 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), path)
+    check_result(_libc.prctl(option, *map(ctypes.c_ulong, (value, 0, 0, 0))))

@@ -10,9 +10,12 @@ from typing import Any
 
 from cloudless.adapters.volume_backups.child_process import ChildProcess
 from cloudless.adapters.volume_backups.copy_on_write import delete_snapshot
-from cloudless.errors import BackupError, InsufficientDiskSpace
+from cloudless.adapters.volume_backups.freeze import TIMEOUT_HINT
+from cloudless.errors import BackupError, FreezeTimeout, InsufficientDiskSpace
 
 SILENCE_MAX_S = 900.0
+FROZEN_SPEEDUP_MAX = 2.0
+"""How much faster than a live pass the frozen pass may be, because it does not compete with the tasks."""
 
 OnProgress = Callable[[int, int], None]
 """Receives the bytes that are done and the total, which is 0 if it is unknown."""
@@ -26,6 +29,7 @@ class StagingCopy:
         self._on_progress = on_progress
         self.method = ""
         self.captured_at_ms = 0
+        self._pass_s = 0.0
 
     @property
     def is_consistent(self) -> bool:
@@ -35,6 +39,16 @@ class StagingCopy:
         """Check the free space and copy the volumes. The copy is consistent only if it comes from a snapshot."""
         result = await self._run_step("copy_live")
         self.method, self.captured_at_ms = result["method"], result.get("captured_at_ms", 0)
+        self._pass_s = result.get("pass_s", 0.0)
+
+    def require_short_freeze(self, timeout_s: float) -> None:
+        """Raise FreezeTimeout if the live passes have shown that the frozen pass cannot finish in time."""
+        if self._pass_s > FROZEN_SPEEDUP_MAX * timeout_s:
+            raise FreezeTimeout(
+                f"copying the volume's changes takes about {self._pass_s:.1f} s, which exceeds the freeze timeout of "
+                f"{timeout_s:g} s, so its tasks were not paused",
+                hint=TIMEOUT_HINT,
+            )
 
     async def update_live(self) -> None:
         """Run a single live pass, which reuses the files that an earlier worker has copied."""

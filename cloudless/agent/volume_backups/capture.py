@@ -3,20 +3,22 @@
 ::
 
     check the space ─┬─► Btrfs snapshot ──► clone the files ───────────────────────────┬─► upload ──► delete
-                     ├─► live copy ──► freeze ──► clone or compare each file ──► thaw ─┤
+                     ├─► live passes ──► freeze ──► copy what has changed ─────► thaw ─┤
                      └─► dump command ─────────────────────────────────────────────────┘
 
 The copy is stored in `<data>/volumes/.backup-<id>/volume`, on the same file system as the volume. Volumes in the
-pool are not copied: they are uploaded directly from snapshots (`pool_snapshots`).
+pool are not copied: they are uploaded directly from snapshots (`pool_snapshots`). A live copy is uploaded from the
+volume itself (`live_view`), and is not consistent.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from weakref import WeakValueDictionary
 
@@ -24,9 +26,11 @@ from loguru import logger
 
 from cloudless.adapters.btrfs.subvolumes import has_nested_subvolumes
 from cloudless.adapters.host.durable_files import sync_filesystem
+from cloudless.adapters.volume_backups.live_view import open_view
 from cloudless.adapters.volume_backups.staging_copy import OnProgress, start_copy
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
 from cloudless.adapters.volume_backups.tree_sync import COPY_NAME, remove_tree
+from cloudless.agent.pool.volume_operations import run_to_completion
 from cloudless.agent.state.pool_layout import POOL, POOL_FILE, SUBVOLUMES
 from cloudless.agent.state.volumes import STAGING_PREFIX, VOLUMES, VolumeStore, volume_path
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
@@ -56,19 +60,21 @@ class CapturedVolume:
 
 @dataclass(frozen=True, slots=True)
 class Capture:
-    """`method` is "snapshot", "reflink", "freeze" or "dump". `staging_s` includes `freeze_s`."""
+    """`method` is "snapshot", "reflink", "freeze", "live" or "dump". `staging_s` includes `freeze_s`."""
 
     method: str
     captured_at_ms: int
     freeze_s: float
     staging_s: float
     volumes: Mapping[str, CapturedVolume]
+    require_source: Callable[[], None] = lambda: None
+    """Raises CloudlessError if the volume of a live copy was deleted or moved, which leaves an upload incomplete."""
 
 
 class VolumeCapture:
     """Captures this node's volumes. An agent must have only one instance.
 
-    Both methods raise CloudlessError, and delete the copy after the `with` block. They abort the block if the disk
+    The methods raise CloudlessError, and delete the copy after the `with` block. They abort the block if the disk
     fills up. A timeout of 0 selects the default.
     """
 
@@ -110,6 +116,28 @@ class VolumeCapture:
                 yield capture
 
     @asynccontextmanager
+    async def open_live(self, volume_ids: Sequence[str]) -> AsyncIterator[Capture]:
+        """Provide the volumes without a freeze or a copy. The totals are 0, because the files keep changing."""
+        volumes = [self._get_volume(volume_id) for volume_id in sorted(set(volume_ids))]
+        if len(volumes) == 1 and await self._can_use_snapshots(volumes):
+            async with self._open_snapshots(volumes, FREEZE_TIMEOUT_S) as capture:
+                yield capture
+            return
+        views = {}
+
+        def add_view(volume: HeldVolume, resources: ExitStack) -> None:
+            path = open_view(volume_path(self._data_dir, volume.id), self._staging_path(volume) / COPY_NAME, resources)
+            views[volume.id] = CapturedVolume(path, 0, 0)
+
+        async with AsyncExitStack() as stack:
+            with _convert_os_errors():
+                for volume in volumes:
+                    await self._require_complete(volume)
+                    await stack.enter_async_context(self._open_staging(volume))
+                    await run_to_completion(asyncio.to_thread(add_view, volume, stack.enter_context(ExitStack())))
+            yield Capture("live", time.time_ns() // 1_000_000, 0.0, 0.0, views, partial(self._require_unmoved, volumes))
+
+    @asynccontextmanager
     async def dump(
         self,
         volume_id: str,
@@ -138,18 +166,24 @@ class VolumeCapture:
             await copy.copy_live()
             if not copy.is_consistent:
                 writers = VolumeWriters(self._runner, volumes)
+                if writers.are_running:
+                    copy.require_short_freeze(timeout_s)
                 freeze_s = await writers.run_frozen(copy.copy_frozen, timeout_s, self._data_dir / FREEZE_JOURNAL)
             totals = await copy.finish()
         captured = {}
         for volume, (file_count, size_bytes) in zip(volumes, totals, strict=True):
-            # A deletion or a conversion during the copy would have left the copy incomplete.
+            self._require_unmoved([volume])
+            captured[volume.id] = CapturedVolume(self._staging_path(volume) / COPY_NAME, file_count, size_bytes)
+        return Capture(copy.method, copy.captured_at_ms, freeze_s, time.monotonic() - started_s, captured)
+
+    def _require_unmoved(self, volumes: Sequence[HeldVolume]) -> None:
+        """A deletion or a conversion during the copy would have left the copy incomplete."""
+        for volume in volumes:
             if self._get_volume(volume.id).pooled != volume.pooled:
                 raise BackupError(
                     f"volume {volume.name} was moved into the node's pool during the backup",
                     hint="run the backup again",
                 )
-            captured[volume.id] = CapturedVolume(self._staging_path(volume) / COPY_NAME, file_count, size_bytes)
-        return Capture(copy.method, copy.captured_at_ms, freeze_s, time.monotonic() - started_s, captured)
 
     async def _can_use_snapshots(self, volumes: Sequence[HeldVolume]) -> bool:
         """Snapshots need a healthy pool and omit nested subvolumes. A copy has neither limit."""

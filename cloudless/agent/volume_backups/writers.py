@@ -55,6 +55,10 @@ class VolumeWriters:
         self._runner = runner
         self._volumes = volumes
 
+    @property
+    def are_running(self) -> bool:
+        return bool(self._list_writers())
+
     async def run_frozen(self, operation: Operation, timeout_s: float, journal: Path) -> float:
         """Run `operation` while nothing writes to the volumes. Return how long tasks were frozen, in seconds."""
         await self._wait_until_settled()  # without the lock first, so that a slow task does not delay other volumes

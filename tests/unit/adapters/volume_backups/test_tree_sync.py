@@ -6,6 +6,7 @@ import random
 import shutil
 import stat
 import subprocess
+import time
 import tracemalloc
 from contextlib import suppress
 
@@ -15,10 +16,17 @@ from cloudless.adapters.host.tree_copy import find_difference
 from cloudless.adapters.volume_backups.file_sync import CHUNK_BYTES
 from cloudless.adapters.volume_backups.source_tree import DEPTH_MAX
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
+from cloudless.adapters.volume_backups.timestamp_trust import CLOCK_REALTIME_COARSE, TimestampTrust
 from cloudless.adapters.volume_backups.tree_sync import TreeSync, remove_tree
 from cloudless.errors import BackupError
 
 pytestmark = pytest.mark.any_user
+
+
+def wait_for_clock_tick():
+    now_ns = time.time_ns()
+    while time.clock_gettime_ns(CLOCK_REALTIME_COARSE) <= now_ns:
+        os.sched_yield()
 
 
 class Volume:
@@ -30,6 +38,7 @@ class Volume:
         self.sync = TreeSync(self.copy.parent, StagingSpace(root, 0), lambda _: self.on_step(), reflinks=False)
 
     def copy_live(self):
+        wait_for_clock_tick()
         self.sync.run(self.source, live=True)
 
     def copy_frozen(self):
@@ -38,15 +47,18 @@ class Volume:
         self.sync.finish()
 
 
-@pytest.fixture
-def volume(tmp_path):
-    return Volume(tmp_path)
+@pytest.fixture(params=["full", "indexed"])
+def volume(tmp_path, request):
+    volume = Volume(tmp_path)
+    if request.param == "indexed":
+        volume.sync.reset_index(TimestampTrust(volume.source))
+    return volume
 
 
-def list_files(top):
-    paths = (os.path.join(parent, name) for parent, _, names in os.walk(top) for name in names)
+def list_files(top, is_kind=stat.S_ISREG):
+    paths = (os.path.join(parent, name) for parent, _, names in os.walk(top) for name in (".", *names))
     statuses = {os.path.relpath(path, top): os.lstat(path) for path in paths}
-    return {path: (s.st_nlink, s.st_mtime_ns) for path, s in statuses.items() if stat.S_ISREG(s.st_mode)}
+    return {path: (s.st_nlink, s.st_mtime_ns) for path, s in statuses.items() if is_kind(s.st_mode)}
 
 
 def test_a_write_through_mmap_is_copied_although_no_timestamp_changes(volume):
@@ -88,9 +100,15 @@ def test_random_changes_during_the_live_pass_are_corrected(volume, tmp_path, see
         for _ in range(40):
             change()
         volume.copy_live()
+    volume.on_step = lambda: None
+    for _ in range(seed % 4):  # most entries stay unchanged
+        volume.copy_live()
+        for _ in range(8):
+            change()
     volume.copy_frozen()
     assert find_difference(volume.source, volume.copy) == ""
     assert list_files(volume.copy) == list_files(volume.source)
+    assert list_files(volume.copy, stat.S_ISDIR) == list_files(volume.source, stat.S_ISDIR)
     assert volume.sync.file_count == len(list_files(volume.source))
     assert os.listdir(outside) == ["private"]
 
@@ -137,6 +155,7 @@ def test_excessive_nesting_cannot_be_copied_but_can_be_removed(volume):
     assert not volume.source.exists()
 
 
+@pytest.mark.parametrize("volume", ["full"], indirect=True)
 def test_memory_does_not_grow_with_the_number_or_the_size_of_files(volume):
     (volume.source / "large").write_bytes(b"x" * 16 * CHUNK_BYTES)
     for number in range(1000):
