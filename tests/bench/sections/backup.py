@@ -39,6 +39,9 @@ from tests.waiting import until
 ROUNDS_BY_SIZE_GB = {1: 3, 5: 1}
 FILE_MB = 10
 RATIO_MAX = 1.3
+SMALL_FILES = 200_000
+SMALL_FILES_PAUSE_MAX_S = 5.0
+_UPLOADER = "i=0; while echo new >/mnt/new-$i; do i=$((i + 1)); sleep 0.05; done"
 _FREE_BYTES_MIN = 20 * 10**9
 _TIMES = {
     "staging": "time to create the staging copy",
@@ -58,7 +61,7 @@ async def measure(bench: Bench) -> list[Figure]:
         raise Lacking(f"needs restic: {error}") from error
     bench.tool_versions["restic"] = (await asyncio.to_thread(_run, restic, "version")).split()[1]
     figures = [figure for size_gb in ROUNDS_BY_SIZE_GB for figure in await _measure_size(bench, restic, size_gb)]
-    return add_memory_growth(figures)
+    return [*add_memory_growth(figures), *await measure_small_files(restic, bench.size(SMALL_FILES))]
 
 
 def add_memory_growth(figures: list[Figure]) -> list[Figure]:
@@ -70,7 +73,7 @@ def add_memory_growth(figures: list[Figure]) -> list[Figure]:
 async def _measure_size(bench: Bench, restic: Path, size_gb: int) -> list[Figure]:
     size_mb, rounds = bench.size(size_gb * 1000), []
     async with running_agent(alone=True, CLOUDLESS_RESTIC_BIN=str(restic)) as (agent, pair):
-        address = await _start_writer(pair)
+        address = await _start_writer(pair, "while date >>/mnt/log; do sleep 0.5; done")
         volume = volume_path(agent.data_dir, "v1")
         await asyncio.to_thread(_fill, volume, size_mb)
         async with grpc.aio.insecure_channel(address) as channel:
@@ -93,12 +96,35 @@ def build_figures(size_gb: int, size_mb: int, rounds: list[dict[str, float]], pe
     return [*figures, Figure(f"memory_{size_gb}", f"peak memory of the agent, {label}", "MB", (peak_mb,))]
 
 
-async def _start_writer(pair: Pair) -> str:
+async def measure_small_files(restic: Path, count: int) -> list[Figure]:
+    """Back up, verify and restore one directory of small files with the defaults, while new files arrive."""
+    async with running_agent(alone=True, CLOUDLESS_RESTIC_BIN=str(restic)) as (agent, pair):
+        address = await _start_writer(pair, _UPLOADER)
+        volume = volume_path(agent.data_dir, "v1")
+        await asyncio.to_thread(_create_uploads, volume, count)
+        async with grpc.aio.insecure_channel(address) as channel:
+            times = await _time_agent(AgentBackupServiceStub(channel), volume, "restored", verify=True)
+        peak_mb = _read_peak_mb(agent.pid)
+    label, texts = f"{count:,} small files", _TIMES | {"verify": "time to verify the backup"}
+    pause = f"{texts.pop('freeze')}, {label}"
+    return [
+        Figure("freeze_files", pause, "s", (times["freeze"],), at_most(SMALL_FILES_PAUSE_MAX_S)),
+        *(Figure(f"{name}_files", f"{text}, {label}", "s", (times[name],)) for name, text in texts.items()),
+        Figure("memory_files", f"peak memory of the agent, {label}", "MB", (peak_mb,)),
+    ]
+
+
+def _create_uploads(volume: Path, count: int) -> None:
+    for number in range(count):
+        (volume / f"upload-{number}").write_bytes(os.urandom(1000))
+
+
+async def _start_writer(pair: Pair, script: str) -> str:
     """Start a task that keeps writing to the volume, and return the agent's address."""
     stream = primary_of(pair).stream
     task = build_task(
         "t1",
-        *("sh", "-c", "while date >>/mnt/log; do sleep 0.5; done"),
+        *("sh", "-c", script),
         volumes=(Volume(name="data", mount_path="/mnt", persistent=True),),
         volume_ids={"data": "v1"},
         agent_id=stream.hello.info.agent_id,
@@ -115,21 +141,26 @@ def _fill(volume: Path, size_mb: int) -> None:
     sync_filesystem(volume)
 
 
-async def _time_agent(stub: Any, volume: Path, restored_id: str) -> dict[str, float]:
+async def _time_agent(stub: Any, volume: Path, restored_id: str, *, verify: bool = False) -> dict[str, float]:
     with tempfile.TemporaryDirectory(prefix="cloudless-bench-") as directory:
         access = RepositoryAccess(location=directory, password="agent")
         await Repository(replace(access, password="recovery")).initialize(access.password)
         repository = codec.to_message(access, pb.RepositoryAccess)
         source = {"volume_id": volume.name, "volume_name": "web.data.0", "repository": repository}
-        backup = pb.BackUpVolumesRequest(volumes=[source], run_id="bench", freeze_timeout_s=300)
+        backup = pb.BackUpVolumesRequest(volumes=[source], run_id="bench")
         saved, total_s = await _call(stub.BackUpVolumes, backup, volume)
         restore = pb.RestoreSnapshotRequest(
             source={"repository": repository, "snapshot_id": saved.snapshots[0].snapshot_id},
             volume={"id": restored_id, "namespace": "default", "name": "web.data.0"},
         )
+        times = {}
+        if verify:
+            _, times["verify"] = await _call(
+                stub.VerifySnapshot, pb.VerifySnapshotRequest(source=restore.source), volume
+            )
         _, restore_s = await _call(stub.RestoreSnapshot, restore, volume)
-    await asyncio.to_thread(_clear_restored, volume.with_name(restored_id), saved.snapshots[0].size_bytes)
-    return {
+    await asyncio.to_thread(_clear_restored, volume, volume.with_name(restored_id), saved.snapshots[0].size_bytes)
+    return times | {
         "staging": saved.staging_s,
         "freeze": saved.freeze_s,
         "cleanup": total_s - saved.staging_s - saved.upload_s,
@@ -145,7 +176,8 @@ async def _call(method: Any, request: Any, volume: Path) -> tuple[Any, float]:
     return responses[-1].result, time.monotonic() - started_s
 
 
-def _clear_restored(directory: Path, expected_bytes: int) -> None:
+def _clear_restored(volume: Path, directory: Path, expected_bytes: int) -> None:
+    assert all(path.read_bytes() == (directory / path.name).read_bytes() for path in volume.glob("upload-*"))
     assert sum(path.stat().st_size for path in directory.iterdir()) == expected_bytes
     for path in directory.iterdir():
         path.unlink()

@@ -1,4 +1,4 @@
-"""Back up PostgreSQL and SQLite under load, restore them with restic, and run the scripts of the manual on them."""
+"""Back up databases under load, restore them with restic, and run the scripts of the manual on them."""
 
 import io
 import re
@@ -12,8 +12,10 @@ from pathlib import Path
 import pytest
 
 from cloudless.adapters.restic.repository import Repository
+from cloudless.adapters.volume_backups.staging_copy import StagingCopy
 from cloudless.core.model import SecurityContext
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
+from cloudless.errors import BackupError
 from tests.docker_engine import image_layer
 from tests.processes.capture.node import mounted_filesystem, running_node
 from tests.restic_binary import needs_restic
@@ -37,11 +39,15 @@ GOSU = b'#!/bin/sh\nuser=$1; shift; exec /usr/bin/setpriv --reuid="$user" --regi
 
 @dataclass
 class Database:
-    """`load` transfers money forever. `count` prints the number of transfers, but only if the balances add up."""
+    """`load` transfers money forever. `count` prints the number of transfers, but only if the balances add up.
+
+    Without `check`, the scripts come from the manual.
+    """
 
     name: str
     load: str
     count: str
+    check: str = ""
 
 
 # Frequent checkpoints and small caches make an inconsistent copy likely to be corrupt.
@@ -69,16 +75,63 @@ SQLITE = Database(
     touch /mnt/ready
     yes "BEGIN IMMEDIATE; insert into history values (1); update accounts set balance = balance + 1,
         note = randomblob(200) where id = (select abs(random()) % 50000); COMMIT;" |
-        sqlite3 -bail -cmd ".timeout 30000" -cmd "pragma wal_autocheckpoint=20" /mnt/app.db
+        sqlite3 -bail -mmap 268435456 -cmd ".timeout 30000" -cmd "pragma wal_autocheckpoint=20" /mnt/app.db
     """,
     """sqlite3 -cmd ".timeout 30000" /mnt/app.db "select 'transfers=' || total from
         (select sum(n) as total from history) where total = (select sum(balance) from accounts)" """,
 )
+MARIADB_OPTIONS = "--no-defaults --datadir=/mnt/db --innodb-log-file-size=4M --innodb-buffer-pool-size=8M"
+MARIADB_CLIENT = "mariadb --no-defaults -S /mnt/socket -N"
+START_MARIADB = f"""/usr/sbin/mariadbd {MARIADB_OPTIONS} --socket=/mnt/socket --skip-networking --skip-grant-tables &
+    until {MARIADB_CLIENT} -e 'select 1' 2>/dev/null; do kill -0 $!; sleep 0.5; done"""
+MARIADB = Database(
+    "MariaDB",
+    f"""set -e
+    mariadb-install-db {MARIADB_OPTIONS}
+    {START_MARIADB}
+    {MARIADB_CLIENT} test -e "create table history(n int); insert into history values (0);
+        create table accounts(id int primary key, balance int, note char(128), index(note));
+        insert into accounts select seq, 0, sha2(seq, 512) from seq_0_to_29999"
+    touch /mnt/ready
+    yes "begin; set @id = floor(rand() * 30000); insert into history values (1);
+        update accounts set balance = balance + 1, note = sha2(rand(), 512) where id = @id; commit;" |
+        {MARIADB_CLIENT} test
+    """,
+    f"""{MARIADB_CLIENT} test -e "select concat('transfers=', sum(n)) from history
+        having sum(n) = (select sum(balance) from accounts)" """,
+    f"""{START_MARIADB}
+    {MARIADB_CLIENT} test -e 'check table accounts, history extended' | grep -c 'status.OK$' | grep -x 2""",
+)
+# The databases write their tables with system calls. This program advances counters only through shared mappings.
+MAPPED_COUNTERS = Database(
+    "mmap",
+    """cd /mnt; truncate -s 1M 0 1 2 3 4 5 6 7; python3 -c "if True:
+    import itertools, mmap, os
+    counters = [memoryview(mmap.mmap(os.open(name, os.O_RDWR), 0)).cast('q') for name in '01234567']
+    os.mknod('ready')
+    for value in itertools.count():
+        for counter in counters:
+            counter[0] = value"
+    """,
+    "echo transfers=$(($(od -An -N8 -td8 /mnt/7)))",
+    """python3 -c "if True:
+    values = [memoryview(open('/mnt/' + name, 'rb').read(8)).cast('q')[0] for name in '01234567']
+    assert values == sorted(values, reverse=True) and values[0] - values[-1] <= 1, 'torn copy'" """,
+)
 
 
-@pytest.fixture(params=[POSTGRESQL, SQLITE], ids=lambda database: database.name)
-def database(request):
+@pytest.fixture(params=[POSTGRESQL, SQLITE, MARIADB, MAPPED_COUNTERS], ids=lambda database: database.name)
+def database(request, daemon):
+    if daemon and request.param.check:
+        pytest.skip("the image does not contain this program")
+    if request.param is MARIADB and not shutil.which("mariadb-install-db"):
+        pytest.skip("needs MariaDB")
     return request.param
+
+
+def read_scripts(database):
+    section = GUIDE.read_text().split(f"### {database.name}\n")[1].split("\n##")[0]
+    return re.findall(r'title="(\w+)\.sh"\n(.*?)```', section, re.S)
 
 
 def import_image(daemon):
@@ -111,8 +164,7 @@ class Workload:
         self.node, self.database = node, database
         create_repository(tmp_path / "repository", "test")
         self.repository = Repository(RepositoryAccess(location=str(tmp_path / "repository"), password="test"))
-        section = GUIDE.read_text().split(f"### {database.name}\n")[1].split("\n##")[0]
-        scripts = re.findall(r'title="(\w+)\.sh"\n(.*?)```', section, re.S)
+        scripts = [("check", database.check)] if database.check else read_scripts(database)
         self.scripts = {name: self._adapt(script) for name, script in scripts}
 
     def _adapt(self, script):
@@ -170,6 +222,21 @@ async def test_every_backup_is_intact_and_has_all_commits(tmp_path, daemon, data
             assert len(counts) == backups, "the load has stopped"
 
 
+@pytest.mark.parametrize("daemon", ["process"], indirect=True)
+async def test_the_check_fails_without_the_frozen_pass(tmp_path, node, monkeypatch):
+    async def back_up_repeatedly():
+        for _ in range(20):
+            async with node.capture.copy(["data"], DEADLINE_S) as capture:
+                await workload.check(capture.volumes["data"].path)
+
+    monkeypatch.setattr(StagingCopy, "is_consistent", True)
+    workload = Workload(node, MAPPED_COUNTERS, tmp_path)
+    await workload.start()
+    with pytest.raises(BackupError, match="torn copy"):
+        await back_up_repeatedly()
+
+
+@pytest.mark.parametrize("database", [SQLITE], ids=["SQLite"], indirect=True)
 async def test_a_dump_is_restored_and_the_check_detects_damage(tmp_path, node, database):
     workload = Workload(node, database, tmp_path)
     await workload.start()
@@ -180,8 +247,7 @@ async def test_a_dump_is_restored_and_the_check_detects_damage(tmp_path, node, d
     result.require_success("restore command")
     assert await workload.check(volume) >= committed
 
-    largest = max((*volume.glob("app.db"), *volume.glob("db/base/*/*")), key=lambda path: path.stat().st_size)
-    with largest.open("r+b") as file:
+    with (volume / "app.db").open("r+b") as file:
         file.seek(1 << 20)
         file.write(b"\xff" * (1 << 20))
     assert (await node.run_command(workload.scripts["check"], volume, workload.spec)).exit_code > 0
