@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from functools import partial
 
 from cloudless.adapters.host.tar_stream import measure
@@ -22,11 +22,13 @@ from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.core.volume_backups.snapshot_tags import (
     DUMP_FILE,
     DUMP_METHOD,
+    LIVE_METHOD,
     Snapshot,
     SnapshotTags,
     format_tags,
     require_complete,
 )
+from cloudless.errors import BackupError, CloudlessError
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 
@@ -97,6 +99,8 @@ class VolumeUploader:
         report()
         if command := tuple(request.dump_command):
             return self._capture.dump(volume_ids[0], command, request.dump_timeout_s, request.dump_workload, report)
+        if request.method == LIVE_METHOD:
+            return self._capture.open_live(volume_ids)
         return self._capture.copy(volume_ids, request.freeze_timeout_s, report)
 
     async def _upload(
@@ -111,10 +115,18 @@ class VolumeUploader:
             file_count=volume.file_count,
             size_bytes=volume.size_bytes,
             disk_bytes=await measure(volume.path),
+            streamed=capture.method == LIVE_METHOD,
         )
         async with self._connect(codec.from_message(source.repository, RepositoryAccess)) as access:
             repository = Repository(access, work_dir=volume.path.parent)
-            snapshot = await repository.back_up(volume.path, format_tags(tags), capture.captured_at_ms, report)
+            back_up = repository.back_up_live if capture.method == LIVE_METHOD else repository.back_up
+            snapshot = await back_up(volume.path, format_tags(tags), capture.captured_at_ms, report)
+            try:
+                capture.require_source()
+            except CloudlessError:
+                with suppress(BackupError):
+                    await repository.forget([snapshot.id])
+                raise
         require_complete(snapshot)
         return _build_saved(source.volume_id, snapshot)
 

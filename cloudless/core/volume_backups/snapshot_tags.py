@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from cloudless.errors import BackupVerificationFailed
 
 DUMP_METHOD = "dump"
+LIVE_METHOD = "live"
 DUMP_FILE = "dump"
 _STREAMED = "streamed"
 
