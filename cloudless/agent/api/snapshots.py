@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 import errno
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterator
+import secrets
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing, contextmanager
 from functools import partial
 from typing import Any
 
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.grpc.channel import Dialer
-from cloudless.adapters.grpc.snapshot_calls import HEARTBEAT_INTERVAL_S
+from cloudless.adapters.grpc.operations import Operation, Operations
 from cloudless.agent.pool.pooled_volumes import PooledVolumes
 from cloudless.agent.snapshots.capture import GroupCapture
 from cloudless.agent.snapshots.files import StoredSnapshot, build_name
@@ -28,6 +28,8 @@ from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
 
 SERVICE = pb.DESCRIPTOR.services_by_name["AgentSnapshotService"]
 _SNAPSHOT_FIELDS = ("volume_id", "id", "captured_at_ms", "undo", "label")
+ABANDONED_AFTER_S = 120.0
+"""How long a capture or a transfer continues while no leader follows it."""
 
 Progress = AsyncGenerator[pb.PoolProgress, None]
 
@@ -54,6 +56,8 @@ class AgentSnapshots:
         self._runner = runner
         self._dialer = dialer
         self._groups = GroupCapture(store, pooled, volumes, runner)
+        self._operations: Operations[pb.PoolProgress] = Operations(ABANDONED_AFTER_S)
+        self._transfers: dict[str, Operation[pb.PoolProgress]] = {}
         clock = SystemClock()
         self.sender = SnapshotSender(store, SocketSender(listen_host, dialer.credentials, clock), clock)
 
@@ -62,7 +66,7 @@ class AgentSnapshots:
 
     def CaptureSnapshots(self, request: pb.CaptureSnapshotsRequest, context: Any) -> Progress:
         snapshots = [_decode(message) for message in request.snapshots]
-        return self._run(request.agent_id, lambda: self._groups.capture(snapshots, final=request.final))
+        return self._run(request.agent_id, lambda: self._groups.capture(snapshots, final=request.final), detach=True)
 
     def CloneSnapshot(self, request: pb.CloneSnapshotRequest, context: Any) -> Progress:
         name = build_name(request.volume_id, request.snapshot_id)
@@ -74,7 +78,9 @@ class AgentSnapshots:
     ) -> pb.ListPoolSnapshotsResponse:
         self._require_disk(request.agent_id)
         with self._convert_os_errors():
-            return pb.ListPoolSnapshotsResponse(snapshots=map(_encode, await self._store.list_snapshots()))
+            snapshots = await self._store.list_snapshots()
+        messages = [_encode(snapshot, self._groups.find_age_ms(snapshot)) for snapshot in snapshots]
+        return pb.ListPoolSnapshotsResponse(snapshots=messages)
 
     def DeletePoolSnapshots(self, request: pb.DeletePoolSnapshotsRequest, context: Any) -> Progress:
         names = [build_name(snapshot.volume_id, snapshot.id) for snapshot in request.snapshots]
@@ -98,19 +104,27 @@ class AgentSnapshots:
         first = await read_request(requests)
         if first is None or not first.HasField("start"):
             raise InvalidSpec([Problem("start", "the first message of the stream must set the `start` field")])
-        start, copied_bytes = first.start, 0
+        start, snapshot = first.start, _decode(first.start.snapshot)
+        self._require_disk(start.agent_id)
 
-        def on_copied(size_bytes: int) -> None:
-            nonlocal copied_bytes
-            copied_bytes = size_bytes
+        async def receive(progress: pb.PoolProgress) -> None:
+            chunks = download_chunks(self._dialer, start) if start.source_address else read_relayed_chunks(requests)
+            on_copied = partial(setattr, progress, "copied_bytes")
+            await receive_snapshot(self._store, snapshot, start.offer.parent_id, chunks, on_copied)
 
-        chunks = download_chunks(self._dialer, start) if start.source_address else read_relayed_chunks(requests)
-        receive = partial(
-            receive_snapshot, self._store, _decode(start.snapshot), start.offer.parent_id, chunks, on_copied
-        )
-        async with aclosing(self._run(start.agent_id, receive)) as responses:
-            async for response in responses:
-                yield pb.PoolProgress(copied_bytes=copied_bytes, done=response.done)
+        self._transfers = {name: other for name, other in self._transfers.items() if not other.task.done()}
+        if (transfer := self._transfers.get(snapshot.name)) is None:
+            transfer = self._operations.attach(snapshot.volume_id, pb.PoolProgress(), receive, secrets.token_hex())
+            self._transfers[snapshot.name], is_relay = transfer, not start.source_address
+        else:
+            is_relay = False
+        try:
+            async with aclosing(self._follow(transfer)) as responses:
+                async for response in responses:
+                    yield response
+        finally:
+            if is_relay:  # the data arrives through this call
+                transfer.cancel()
 
     async def _clone(self, name: str, directory: HeldVolume) -> None:
         if self._volumes.has(directory.id):  # a repeated request no longer needs the snapshot
@@ -119,19 +133,22 @@ class AgentSnapshots:
         async with self._store.use(name) as path:
             await self._pooled.clone(path, directory)
 
-    async def _run(self, agent_id: str, operation: Callable[[], Coroutine[Any, Any, None]]) -> Progress:
-        """Send heartbeats while an operation runs, and cancel the operation if the stream closes."""
+    async def _run(self, agent_id: str, work: Callable[[], Awaitable[None]], *, detach: bool = False) -> Progress:
+        """Send heartbeats while an operation runs. Without `detach`, cancel the operation if the stream closes."""
         self._require_disk(agent_id)
-        running = asyncio.create_task(operation())
-        try:
-            while not (await asyncio.wait((running,), timeout=HEARTBEAT_INTERVAL_S))[0]:
-                yield pb.PoolProgress()
-            with self._convert_os_errors():
-                running.result()
-            yield pb.PoolProgress(done=True)
-        finally:
-            running.cancel()
-            await asyncio.shield(asyncio.gather(running, return_exceptions=True))
+        key = secrets.token_hex()
+        operation = self._operations.attach(key, pb.PoolProgress(), lambda _: work(), key if detach else "")
+        async with aclosing(self._follow(operation)) as responses:
+            async for response in responses:
+                yield response
+
+    async def _follow(self, operation: Operation[pb.PoolProgress]) -> Progress:
+        async with aclosing(self._operations.follow(operation)) as updates:
+            async for progress in updates:
+                yield progress
+        with self._convert_os_errors():
+            operation.get_result()
+        yield pb.PoolProgress(copied_bytes=operation.state.copied_bytes, done=True)
 
     def _require_disk(self, agent_id: str) -> None:
         if not self._runner.tasks_loaded:
@@ -158,5 +175,5 @@ def _decode(message: pb.PoolSnapshot) -> StoredSnapshot:
     return StoredSnapshot(**{name: getattr(message, name) for name in _SNAPSHOT_FIELDS})
 
 
-def _encode(snapshot: StoredSnapshot) -> pb.PoolSnapshot:
-    return pb.PoolSnapshot(**{name: getattr(snapshot, name) for name in _SNAPSHOT_FIELDS})
+def _encode(snapshot: StoredSnapshot, age_ms: int | None) -> pb.PoolSnapshot:
+    return pb.PoolSnapshot(age_ms=age_ms, **{name: getattr(snapshot, name) for name in _SNAPSHOT_FIELDS})

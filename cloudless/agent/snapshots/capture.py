@@ -6,6 +6,8 @@ The snapshot of a single subvolume is atomic. For several volumes, the tasks tha
 from __future__ import annotations
 
 import asyncio
+import math
+import time
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
@@ -33,6 +35,12 @@ class GroupCapture:
         self._pooled = pooled
         self._volumes = volumes
         self._runner = runner
+        self._started_s: dict[str, dict[str, float]] = {}
+
+    def find_age_ms(self, snapshot: StoredSnapshot) -> int | None:
+        """Return an upper bound of a snapshot's age, or None if this process has not captured it."""
+        started_s = self._started_s.get(snapshot.volume_id, {}).get(snapshot.name)
+        return None if started_s is None else math.ceil((time.monotonic() - started_s) * 1000)
 
     async def capture(self, snapshots: Sequence[StoredSnapshot], *, final: bool) -> None:
         """Take the snapshots, unless all of them exist.
@@ -46,10 +54,17 @@ class GroupCapture:
                 await stack.enter_async_context(self._store.lock_volume(volume_id))
                 if final:
                     stack.enter_context(self._runner.lock_volume_for_copy(volume_id))
-            existing = names & {snapshot.name for snapshot in await self._store.list_snapshots()}
-            if existing != names:
+            stored = {snapshot.name for snapshot in await self._store.list_snapshots()}
+            if (existing := names & stored) != names:
                 await self._store.delete(existing)  # an interrupted capture took these at a different instant
+                self._record_start(snapshots, stored)
                 await self._create(snapshots, final)
+
+    def _record_start(self, snapshots: Sequence[StoredSnapshot], stored_names: set[str]) -> None:
+        for snapshot in snapshots:
+            earlier = self._started_s.get(snapshot.volume_id, {})
+            retained = {name: at_s for name, at_s in earlier.items() if name in stored_names}
+            self._started_s[snapshot.volume_id] = retained | {snapshot.name: time.monotonic()}
 
     async def _create(self, snapshots: Sequence[StoredSnapshot], final: bool) -> None:
         sources = [await self._pooled.get_subvolume(snapshot.volume_id) for snapshot in snapshots]

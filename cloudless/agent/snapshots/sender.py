@@ -86,11 +86,12 @@ class SnapshotSender:
         offer.is_complete = True
 
     async def _record_progress(self, offer: _Offer, size_bytes: int) -> None:
-        """Count the bytes, and periodically check the free space."""
+        """Count the bytes, and periodically check the free space and that the snapshot has not been deleted."""
         offer.sent_bytes += size_bytes
         if self._clock.monotonic_s() >= offer.next_space_check_s:
             offer.next_space_check_s = self._clock.monotonic_s() + SPACE_CHECK_INTERVAL_S
             await self._require_space(offer.snapshot)
+            self._store.require_wanted(offer.snapshot.name)
 
     async def _use_snapshots(self, offer: _Offer, stack: AsyncExitStack) -> tuple[Path, Path | None]:
         path, parent = await stack.enter_async_context(self._store.use(offer.snapshot.name)), None

@@ -63,6 +63,11 @@ class SnapshotStore:
                 hint="free disk space on the node",
             )
 
+    def require_wanted(self, name: str) -> None:
+        """Raise NotFound if a snapshot remains on disk only because it is in use."""
+        if name in self._pending_deletions:
+            raise NotFound(f"snapshot {name} was deleted during its transfer")
+
     def has_volume(self, volume_id: str) -> bool:
         return (self.pool.subvolumes_dir / volume_id).exists()
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from loguru import logger
 
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
-from cloudless.coordinator.state.cluster_state_replica import Replica
+from cloudless.coordinator.state.cluster_state_replica import QUORUM_LOST_S, Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
@@ -20,7 +20,8 @@ class LivenessController:
     """Leader controller that updates a node's status when its reachability changes.
 
     Timeouts count from the start of the term, and restart after this process has been frozen. Otherwise a coordinator
-    that was suspended for a while would declare every node unreachable.
+    that was suspended for a while would declare every node unreachable. A long silence counts across terms, so that
+    frequent leader changes cannot hide a failed node.
     """
 
     PERIOD_MIN_S = 0.2
@@ -59,6 +60,8 @@ class LivenessController:
             listening_s = max(0.0, now_s - started_s - self.RECONNECT_GRACE_S)
             ages = self._heartbeats.heartbeat_ages_s().items()
             valid_ages = {node: age_s for node, age_s in ages if age_s < max(timeout_s, listening_s)}
+            if listening_s < timeout_s:
+                valid_ages |= self._find_long_silences(timeout_s)
             overdue_s = self._track_new_nodes(now_s, started_s)
             plan = plan_liveness(
                 self._replica.machine,
@@ -75,6 +78,14 @@ class LivenessController:
                     _log_status(change)
                 await commit_changes(committer, self._replica, plan.changes)  # a slow commit counts as a freeze
             await self._clock.sleep(delay_s)
+
+    def _find_long_silences(self, timeout_s: float) -> dict[str, float]:
+        """Return the silences that a freeze of this process cannot explain. A longer freeze resets the quorum's age."""
+        connected_s = min(self._replica.quorum_age_s, self._heartbeats.uptime_s())
+        limit_s, ages_s = QUORUM_LOST_S + self.RECONNECT_GRACE_S + timeout_s, self._heartbeats.heartbeat_ages_s()
+        reachable = (node.id for node in self._replica.machine.nodes.values() if node.reachable)
+        silences_s = {node_id: min(connected_s, ages_s.get(node_id, connected_s)) for node_id in reachable}
+        return {node_id: silence_s for node_id, silence_s in silences_s.items() if silence_s >= limit_s}
 
     def _track_new_nodes(self, now_s: float, started_s: float) -> dict[str, float]:
         """Return how many seconds overdue the first heartbeat of each new node is. This also records when each new node

@@ -9,12 +9,13 @@ from loguru import logger
 
 from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
+from cloudless.coordinator.standbys.unfinished_cycles import CycleStart
 from cloudless.core.standbys.fallbacks import plan_fallback_removal
 from cloudless.core.standbys.groups import VolumeGroup
 from cloudless.core.standbys.snapshot_cleanup import index_by_volume, select_abandoned, select_obsolete
 from cloudless.core.standbys.standby_records import plan_assignment, plan_received_snapshot
 from cloudless.core.standbys.unrecorded_standbys import build_standby_label
-from cloudless.errors import CloudlessError, InsufficientDiskSpace, Unavailable
+from cloudless.errors import CloudlessError, Fenced, InsufficientDiskSpace, LeaseLost, Unavailable
 
 COMMIT_ATTEMPTS_MAX = 5
 PRUNE_TIMEOUT_S = 5.0
@@ -22,15 +23,17 @@ PRUNE_TIMEOUT_S = 5.0
 
 
 class Cycle:
-    """`transfer_failed` is set if a failure may have been caused by the target."""
+    """`transfer_failed` is set if the target may have caused a failure. An `adopted` cycle skips the capture."""
 
-    def __init__(self, context: StandbyContext, group: VolumeGroup, target: Disk) -> None:
+    def __init__(
+        self, context: StandbyContext, group: VolumeGroup, target: Disk, adopted: CycleStart | None = None
+    ) -> None:
         self._context = context
         self._group = group
         self._source = Disk(group.node_id, group.agent_id)
-        self._id = context.build_snapshot_id()
-        # The times precede the capture, so they never understate the lag.
-        self._started_s, self._started_ms = context.clock.monotonic_s(), context.clock.wall_ms()
+        start = adopted or CycleStart(context.build_snapshot_id(), context.clock.monotonic_s(), context.clock.wall_ms())
+        self._id, self._started_s, self._started_ms = start.snapshot_id, start.at_s, start.at_ms
+        self._is_adopted = adopted is not None
         self._is_rejected = False
         self.target = target
         self.transfer_failed = False
@@ -42,10 +45,15 @@ class Cycle:
         try:
             await self._copy()
             await self._record()
+        except (Fenced, LeaseLost):
+            raise  # The next leader adopts the snapshot.
         except CloudlessError:
-            await self._prune(has_failed=True)
+            # A later leader can adopt any snapshot that the source still has, so the target must keep that snapshot.
+            if await self._prune(self._source, has_failed=True):
+                await self._prune(self.target, has_failed=True)
             raise
-        await self._prune(has_failed=False)
+        for disk in (self._source, self.target):
+            await self._prune(disk, has_failed=False)
 
     async def _assign(self) -> None:
         """Record the target of a first copy. Coordinators can measure the lag only from updates of that record."""
@@ -67,7 +75,8 @@ class Cycle:
             )
             for record in self._group.records
         ]
-        await storage.capture(self._source, snapshots)
+        if not self._is_adopted:
+            await storage.capture(self._source, snapshots)
         try:
             for snapshot in snapshots:
                 await storage.transfer(self._source, self.target, snapshot, lambda copied_bytes: None)
@@ -91,19 +100,22 @@ class Cycle:
         self._is_rejected = True
         raise Unavailable(f"the new snapshot of {self._group.describe()} could not be recorded in etcd")
 
-    async def _prune(self, *, has_failed: bool) -> None:
-        for disk in (self._source, self.target):
-            try:
-                async with asyncio.timeout(PRUNE_TIMEOUT_S):
-                    await self._prune_disk(disk, has_failed=has_failed)
-            except (CloudlessError, TimeoutError) as error:
-                logger.debug("cannot delete old snapshots on node {node}: {!r}", error, node=disk.node_id)
+    async def _prune(self, disk: Disk, *, has_failed: bool) -> bool:
+        """Return whether the unneeded snapshots were deleted."""
+        try:
+            async with asyncio.timeout(PRUNE_TIMEOUT_S):
+                await self._prune_disk(disk, has_failed=has_failed)
+        except (CloudlessError, TimeoutError) as error:
+            logger.debug("cannot delete old snapshots on node {node}: {!r}", error, node=disk.node_id)
+            return False
+        return True
 
     async def _prune_disk(self, disk: Disk, *, has_failed: bool) -> None:
         context, group = self._context, self._group
         listed = await context.storage.list_snapshots(disk)
         snapshots = [snapshot for snapshot in listed if snapshot.volume_id in group.ids]
         if has_failed:
+            await context.require_latest_term()
             unneeded = select_abandoned(
                 context.view, group, disk.node_id, snapshots, self._id, rejected=self._is_rejected
             )

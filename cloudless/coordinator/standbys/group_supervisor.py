@@ -42,7 +42,7 @@ class GroupSupervisor:
     def __init__(self, context: StandbyContext, lags: LagTracker) -> None:
         self._context = context
         self._lags = lags
-        self._replicator = Replicator(context)
+        self._replicator = Replicator(context, lags)
         self._failover_at_s = -math.inf
         self._failed_conversion_order = ""
         self._conversion_at_s = 0.0
@@ -74,7 +74,7 @@ class GroupSupervisor:
     def cancel(self) -> None:
         """Cancel the running cycle. The next cycle starts as soon as the primary is available."""
         self._replicator.cancel()
-        self._replicator = Replicator(self._context)
+        self._replicator = Replicator(self._context, self._lags)
 
     def _protect(self, group: VolumeGroup, protection: VolumeProtection, now_ms: int) -> Change | None:
         view, writer_stop = self._context.view, self._plan_writer_stop(group, protection)

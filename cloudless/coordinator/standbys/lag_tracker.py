@@ -22,6 +22,7 @@ class LagTracker:
         self._clock = clock
         self._started_s = clock.monotonic_s()
         self._received_s: dict[str, float] = {}
+        self._error_since_s: dict[str, float] = {}
         replica.listen(self._apply)
 
     def measure_lag_s(self, standby: VolumeStandby, protection: VolumeProtection, primary_id: str) -> float:
@@ -32,6 +33,11 @@ class LagTracker:
     def measure_age_s(self, standby: VolumeStandby, protection: VolumeProtection) -> float:
         """Return the age of the standby's snapshot, without any time during which all coordinators were down."""
         return standby.age_ms / 1000 + self._measure_record_age_s(standby, protection)
+
+    def measure_error_age_s(self, standby: VolumeStandby) -> float:
+        """Return for how long this coordinator has seen the standby's current error, or 0 if there is none."""
+        key, now_s = keys.volume_standby(standby.namespace, standby.name), self._clock.monotonic_s()
+        return now_s - self._error_since_s.get(key, self._started_s) if standby.error else 0.0
 
     def is_checkpoint_due(self, standby: VolumeStandby, protection: VolumeProtection, primary_id: str) -> bool:
         """Return whether the age must be rewritten. Beyond the lag limit, the period grows with the age."""
@@ -54,5 +60,8 @@ class LagTracker:
                 case VolumeStandby() as before, VolumeStandby() as after:
                     if (before.captured_at_ms, before.age_ms) != (after.captured_at_ms, after.age_ms):
                         self._received_s[transition.key] = self._clock.monotonic_s()
+                    if (before.node_id, before.error) != (after.node_id, after.error):
+                        self._error_since_s[transition.key] = self._clock.monotonic_s()
                 case VolumeStandby(), None:
                     self._received_s.pop(transition.key, None)
+                    self._error_since_s.pop(transition.key, None)

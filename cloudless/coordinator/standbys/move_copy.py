@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.cycle import Cycle
+from cloudless.coordinator.standbys.retries import retry
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
-from cloudless.coordinator.state.job_runner import compute_backoff_s
 from cloudless.core.model import HeldVolume
 from cloudless.core.orchestration.volumes.move_requests import has_full_pool
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby
@@ -16,15 +16,12 @@ from cloudless.core.standbys.incremental_moves import has_active_run
 from cloudless.core.standbys.snapshot_cleanup import index_by_volume
 from cloudless.core.standbys.snapshot_ids import build_snapshot_id
 from cloudless.core.volumes.moves import get_move
-from cloudless.errors import CloudlessError, Unavailable
+from cloudless.errors import Unavailable
 
 ROUNDS_MAX = 6
 SHORT_ROUND_S = 1.5
 """After a round this short, the remaining changes are few enough to copy while the tasks are stopped."""
 RUN_POLL_PERIOD_S = 5.0
-ATTEMPTS_MAX = 5
-RETRY_DELAY_S = 0.5
-"""The delay after the first failed attempt. It doubles after each further failure."""
 REPORT_TIMEOUT_S = 30.0
 
 
@@ -49,16 +46,16 @@ class MoveCopy:
         clock = self._context.clock
         for _ in range(ROUNDS_MAX):
             started_s = clock.monotonic_s()
-            await self._retry(self._copy_round)
+            await retry(clock, self._copy_round)
             if clock.monotonic_s() - started_s <= SHORT_ROUND_S:
                 break
         while has_active_run(self._context.view, self._group):
             await clock.sleep(RUN_POLL_PERIOD_S)
-            await self._retry(self._copy_round)
+            await retry(clock, self._copy_round)
 
     async def finish(self) -> None:
         """Create the new directories. The target's report completes the move, which cancels this call."""
-        await self._retry(self._copy_final)
+        await retry(self._context.clock, self._copy_final)
         await self._context.clock.sleep(REPORT_TIMEOUT_S)
         raise Unavailable(f"node {self._target.node_id} has not reported the new directory")
 
@@ -96,12 +93,3 @@ class MoveCopy:
             on_copied = partial(self.copied_bytes.__setitem__, snapshot.volume_id)
             await storage.transfer(self._source, self._target, snapshot, on_copied)
         return snapshots
-
-    async def _retry(self, operation: Callable[[], Awaitable[None]]) -> None:
-        for attempt in range(1, ATTEMPTS_MAX + 1):
-            try:
-                return await operation()
-            except CloudlessError as error:
-                if not error.retryable or attempt == ATTEMPTS_MAX:
-                    raise
-            await self._context.clock.sleep(compute_backoff_s(attempt, RETRY_DELAY_S))

@@ -6,6 +6,8 @@ import math
 
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.state.cluster_state_replica import Replica
+from cloudless.core import keys
+from cloudless.core.state import Applied
 from cloudless.core.volumes.volume_fencing import NodeOutage
 from cloudless.ports import Clock
 
@@ -14,13 +16,17 @@ BUFFERED_HEARTBEATS_S = 2.0
 
 
 class OutageTimer:
-    """Times an outage from the first call that observes it, so the result is never too long."""
+    """Times an outage from the moment at which this process sees it, so the result is never too long.
+
+    Followers time outages too. Otherwise, every leader change would restart the wait for a fence.
+    """
 
     def __init__(self, replica: Replica, heartbeats: HeartbeatTable, clock: Clock) -> None:
         self._replica = replica
         self._heartbeats = heartbeats
         self._clock = clock
         self._outages: dict[str, tuple[tuple[int, int], float]] = {}
+        replica.listen(self._apply)
 
     def observe(self, node_id: str) -> NodeOutage:
         """Return a node's outage. The result applies to the current view, so use it before the next await."""
@@ -34,6 +40,11 @@ class OutageTimer:
         if node_id not in self._outages or self._outages[node_id][0] != outage_id:
             self._outages[node_id] = (outage_id, now_s)
         return NodeOutage(unreachable_s=now_s - self._outages[node_id][1], quorum_age_s=self._quorum_age_s(node_id))
+
+    def _apply(self, applied: Applied) -> None:
+        for transition in applied.transitions if keys.Kind.NODE_STATUS in applied.kinds else ():
+            if transition.kind is keys.Kind.NODE_STATUS and (parsed := keys.parse(transition.key)):
+                self.observe(parsed.parts[0])
 
     def _quorum_age_s(self, node_id: str) -> float:
         quorum_age_s, heartbeat_age_s = self._replica.quorum_age_s, self._heartbeats.find_heartbeat_age_s(node_id)

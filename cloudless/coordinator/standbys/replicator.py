@@ -1,16 +1,21 @@
 """Schedule the replication cycles of one group, and replace a standby whose node remains unsuitable.
 
 Cycles start at a fixed rate, so the duration of a transfer does not add to the interval. The previous standby stays
-recorded, and can be promoted, until its replacement is complete.
+recorded, and can be promoted, until its replacement is complete. A new leader first continues the unfinished cycle of
+its predecessor.
 """
 
 from __future__ import annotations
 
 import math
+from functools import partial
 
 from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.cycle import Cycle
+from cloudless.coordinator.standbys.lag_tracker import LagTracker
+from cloudless.coordinator.standbys.retries import retry
 from cloudless.coordinator.standbys.storage_interface import Disk
+from cloudless.coordinator.standbys.unfinished_cycles import find_unfinished_cycle
 from cloudless.coordinator.state.job_runner import Job, compute_backoff_s, describe_failure
 from cloudless.core.model import VolumeProtection, VolumeStandby
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby, is_moving, is_stopped_for_shutdown
@@ -23,6 +28,7 @@ REPLACE_RETRY_S = 30.0
 RETRY_DELAY_S = 1.0
 """The delay after the first failed cycle. It doubles up to the interval, or up to `FULL_COPY_DELAY_MAX_S`."""
 FULL_COPY_DELAY_MAX_S = 60.0
+ADOPTION_ATTEMPTS_MAX = 3
 TARGET_POLL_PERIOD_S = 2.0
 SHUTDOWN_INTERVAL_S = 1.0
 """The interval while an agent delays the shutdown of its host until the standby has the last writes."""
@@ -31,8 +37,10 @@ SHUTDOWN_INTERVAL_S = 1.0
 class Replicator:
     """`error` is the reason why the standby is not usable, or None while this leader has no result yet."""
 
-    def __init__(self, context: StandbyContext) -> None:
+    def __init__(self, context: StandbyContext, lags: LagTracker) -> None:
         self._context = context
+        self._lags = lags
+        self._adoption: Job | None = None
         self._running: tuple[Cycle, Job] | None = None
         self._started_s = -math.inf
         self._retry_at_s: float | None = None
@@ -46,6 +54,12 @@ class Replicator:
     def reconcile(self, group: VolumeGroup, protection: VolumeProtection) -> float:
         """Start a cycle if one is due. Return the seconds until the next cycle."""
         now_s = self._context.clock.monotonic_s()
+        if self._adoption is None:
+            name = f"looking for an unfinished copy of {group.describe()}"
+            work = retry(self._context.clock, partial(self._adopt, group), ADOPTION_ATTEMPTS_MAX)
+            self._adoption = self._context.jobs.start(name, work)
+        if not self._adoption.done():
+            return math.inf
         if self._running is not None and _is_moving_to(group, self._running[0].target):
             self.cancel()
         if self._running is not None:
@@ -63,15 +77,24 @@ class Replicator:
         if target is None or _is_moving_to(group, target):
             self._retry_at_s = now_s + TARGET_POLL_PERIOD_S
             return TARGET_POLL_PERIOD_S
-        cycle = Cycle(self._context, group, target)
-        name = f"copying {group.describe()} to node {target.node_id}"
-        self._running, self._started_s = (cycle, self._context.jobs.start(name, cycle.run())), now_s
+        self._start_cycle(group, Cycle(self._context, group, target))
+        self._started_s = now_s
         return math.inf
 
     def cancel(self) -> None:
+        if self._adoption is not None:
+            self._adoption.cancel()
         if self._running is not None:
             self._running[1].cancel()
             self._running = None
+
+    async def _adopt(self, group: VolumeGroup) -> None:
+        if unfinished := await find_unfinished_cycle(self._context, group):
+            self._start_cycle(group, Cycle(self._context, group, *unfinished))
+
+    def _start_cycle(self, group: VolumeGroup, cycle: Cycle) -> None:
+        name = f"copying {group.describe()} to node {cycle.target.node_id}"
+        self._running = (cycle, self._context.jobs.start(name, cycle.run()))
 
     def _end_cycle(self, group: VolumeGroup, protection: VolumeProtection, cycle: Cycle, error: str) -> None:
         self.cancel()
@@ -103,12 +126,14 @@ class Replicator:
         elif self._is_replacement_due(standby, obstacle, now_s) and (replacement := self._choose_target(group)):
             return replacement
         if obstacle:
-            self.error = self._target_problem = f"the standby cannot take over, because {obstacle}"
+            self.error = self._target_problem = _describe_obstacle(obstacle)
         return None if outage else Disk(standby.node_id, standby.agent_id)
 
     def _is_replacement_due(self, standby: VolumeStandby, obstacle: str, now_s: float) -> bool:
         if self._unusable_since_s is None:
             self._unusable_since_s = now_s
+        if standby.error in (self.error, _describe_obstacle(obstacle)):  # An earlier leader may have reported it.
+            self._unusable_since_s = min(self._unusable_since_s, now_s - self._lags.measure_error_age_s(standby))
         if self._context.view.nodes[standby.node_id].spec.draining or (obstacle and not standby.snapshot_id):
             grace_s = 0.0
         else:
@@ -131,3 +156,7 @@ class Replicator:
 def _is_moving_to(group: VolumeGroup, target: Disk) -> bool:
     """Return whether a move sends its own snapshots to the target."""
     return any(is_moving(record, to_node_id=target.node_id) for record in group.records)
+
+
+def _describe_obstacle(obstacle: str) -> str:
+    return f"the standby cannot take over, because {obstacle}"

@@ -7,7 +7,7 @@ immutable. On every node, it is identified by the ID of the directory that it wa
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from cloudless.core.model import HeldVolume
@@ -30,6 +30,8 @@ class Snapshot:
     captured_at_ms: int = 0
     undo: bool = False
     label: str = ""
+    age_ms: int | None = field(default=None, compare=False)
+    """The time since the capture. It is listed only by the agent process that has captured the snapshot."""
 
 
 class StandbyStorage(Protocol):
@@ -42,7 +44,11 @@ class StandbyStorage(Protocol):
         """Take snapshots of several volumes at one instant. A `final` capture fails while a task uses a volume."""
 
     async def transfer(self, source: Disk, target: Disk, snapshot: Snapshot, on_copied: Callable[[int], None]) -> None:
-        """Copy a snapshot to another node, incrementally if both nodes have an earlier snapshot of the volume."""
+        """Copy a snapshot to another node, incrementally if both nodes have an earlier snapshot of the volume.
+
+        The transfer continues if this call is canceled, and a repeated call waits for it. It fails if the source's
+        snapshot is deleted, or if the target starts to receive another snapshot of the volume.
+        """
 
     async def clone(self, disk: Disk, volume_id: str, snapshot_id: str, directory: HeldVolume) -> None:
         """Create a new, writable volume directory from a snapshot. The node then reports the directory."""

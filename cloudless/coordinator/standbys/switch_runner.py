@@ -4,21 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 
 from cloudless.coordinator.standbys.context import StandbyContext
+from cloudless.coordinator.standbys.retries import retry
 from cloudless.coordinator.standbys.storage_interface import Disk
-from cloudless.coordinator.state.job_runner import Job, compute_backoff_s, describe_failure
+from cloudless.coordinator.state.job_runner import Job, describe_failure
 from cloudless.core.model import HeldVolume, SwitchKind, SwitchPhase, VolumeRecord
 from cloudless.core.plan import Change
 from cloudless.core.standbys.groups import VolumeGroup
 from cloudless.core.standbys.switch_records import abort_switch, get_switch
 from cloudless.core.standbys.switch_steps import SwitchFacts, plan_switch_step
 from cloudless.core.standbys.undo_snapshots import find_source_id
-from cloudless.errors import CloudlessError, Unavailable
+from cloudless.errors import Unavailable
 
-ATTEMPTS_MAX = 5
-RETRY_DELAY_S = 0.5
-"""The delay after the first failed call. It doubles after each further failure."""
 REPORT_TIMEOUT_S = 60.0
 
 
@@ -48,21 +47,11 @@ class SwitchRunner:
 
     async def _prepare(self, group: VolumeGroup) -> None:
         for record in group.records:
-            await self._call_with_retries(record)
+            await retry(self._context.clock, partial(self._call_agent, record))
         switch = get_switch(group.records[0])
         if switch.kind is not SwitchKind.CONVERT or switch.phase is SwitchPhase.STOPPING:
             await self._context.clock.sleep(REPORT_TIMEOUT_S)  # The node's report ends the phase, and cancels this job.
             raise Unavailable(f"node {switch.node_id} has not reported the new directory")
-
-    async def _call_with_retries(self, record: VolumeRecord) -> None:
-        for attempt in range(1, ATTEMPTS_MAX + 1):
-            try:
-                await self._call_agent(record)
-                return
-            except CloudlessError as error:
-                if not error.retryable or attempt == ATTEMPTS_MAX:
-                    raise
-            await self._context.clock.sleep(compute_backoff_s(attempt, RETRY_DELAY_S))
 
     async def _call_agent(self, record: VolumeRecord) -> None:
         storage, switch = self._context.storage, get_switch(record)

@@ -20,6 +20,10 @@ def build_standby_label(record: VolumeRecord, node_id: str) -> str:
     return f"{node_id}/{record.namespace}/{record.name}"
 
 
+def parse_standby_node(label: str) -> str:
+    return label.partition("/")[0]
+
+
 def plan_standby_recovery(view: View, found: RetiredStandby, label: str) -> Change | None:
     """Record a snapshot that would otherwise be deleted. Return None if the snapshot is not the only remaining data."""
     node_id, _, full_name = label.partition("/")

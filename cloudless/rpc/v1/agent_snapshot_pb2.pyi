@@ -30,11 +30,14 @@ class PoolSnapshot(_message.Message):
     CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
     UNDO_FIELD_NUMBER: _builtins.int
     LABEL_FIELD_NUMBER: _builtins.int
+    AGE_MS_FIELD_NUMBER: _builtins.int
     volume_id: _builtins.str
     id: _builtins.str
     captured_at_ms: _builtins.int
     undo: _builtins.bool
     label: _builtins.str
+    age_ms: _builtins.int
+    """Since 0.12."""
     def __init__(
         self,
         *,
@@ -43,12 +46,15 @@ class PoolSnapshot(_message.Message):
         captured_at_ms: _builtins.int = ...,
         undo: _builtins.bool = ...,
         label: _builtins.str = ...,
+        age_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_age_ms", b"_age_ms", "age_ms", b"age_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured_at_ms", b"captured_at_ms", "id", b"id", "label", b"label", "undo", b"undo", "volume_id", b"volume_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_age_ms", b"_age_ms", "age_ms", b"age_ms", "captured_at_ms", b"captured_at_ms", "id", b"id", "label", b"label", "undo", b"undo", "volume_id", b"volume_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__age_ms: _TypeAlias = _typing.Literal["age_ms"]  # noqa: Y015
+    _WhichOneofArgType__age_ms: _TypeAlias = _typing.Literal["_age_ms", b"_age_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__age_ms) -> _WhichOneofReturnType__age_ms | None: ...
 
 Global___PoolSnapshot: _TypeAlias = PoolSnapshot  # noqa: Y015
 

@@ -28,6 +28,7 @@ if _version_not_supported:
 class AgentSnapshotServiceStub:
     """Served by agents since 0.10. An agent rejects a request whose `agent_id` belongs to another data directory. Every
     response stream carries at least one message per second. If a stream breaks, the agent stops the operation.
+    Since 0.12, a capture or a download from another agent continues for two minutes, so that a new leader can adopt it.
     """
 
     def __init__(self, channel):
@@ -81,6 +82,7 @@ class AgentSnapshotServiceStub:
 class AgentSnapshotServiceServicer:
     """Served by agents since 0.10. An agent rejects a request whose `agent_id` belongs to another data directory. Every
     response stream carries at least one message per second. If a stream breaks, the agent stops the operation.
+    Since 0.12, a capture or a download from another agent continues for two minutes, so that a new leader can adopt it.
     """
 
     def ConvertVolume(self, request, context):
@@ -112,7 +114,7 @@ class AgentSnapshotServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def DeletePoolSnapshots(self, request, context):
-        """Delete snapshots. A snapshot that a transfer is using is deleted when the transfer ends.
+        """Delete snapshots, and stop sending them. The base of a running transfer is deleted when the transfer ends.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -134,6 +136,7 @@ class AgentSnapshotServiceServicer:
 
     def ReceiveSnapshot(self, request_iterator, context):
         """Store a snapshot, which the agent downloads from another agent or reads from the request stream.
+        If the agent is already receiving the snapshot, the call follows that transfer.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -193,6 +196,7 @@ def add_AgentSnapshotServiceServicer_to_server(servicer, server):
 class AgentSnapshotService:
     """Served by agents since 0.10. An agent rejects a request whose `agent_id` belongs to another data directory. Every
     response stream carries at least one message per second. If a stream breaks, the agent stops the operation.
+    Since 0.12, a capture or a download from another agent continues for two minutes, so that a new leader can adopt it.
     """
 
     @staticmethod

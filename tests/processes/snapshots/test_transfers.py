@@ -15,6 +15,7 @@ from cloudless.adapters.pki import bulk_socket
 from cloudless.agent.pool import pool_space
 from cloudless.agent.snapshots.receiver import download_chunks
 from cloudless.agent.snapshots.space_guard import SpaceGuard
+from cloudless.coordinator.api.storage.standby_storage import AgentStandbyStorage
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
 from cloudless.core.model import HeldVolume
 from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
@@ -147,6 +148,7 @@ async def test_an_interrupted_socket_transfer_cleans_up(pair, monkeypatch, is_ca
     await until(lambda: any(pair.target.store.pool.snapshots_dir.glob(".staging-*/data")))
     if is_canceled:
         transfer.cancel()
+        await pair.target.service._operations.close()
     else:
         reset.set()
     with pytest.raises(asyncio.CancelledError if is_canceled else errors.TemporaryError):
@@ -196,17 +198,42 @@ async def test_a_damaged_stream_leaves_the_last_copy_intact(pair, route, monkeyp
     assert pair.read_standby("s1") == TABLE
 
 
-async def test_a_canceled_transfer_cleans_up_and_completes_a_deferred_deletion(pair, route, monkeypatch):
-    send = streams.send
+@pytest.fixture
+def paused_sends(monkeypatch):
+    """Pause each stream after its first data. Return the events that resume the streams."""
+    send, events = streams.send, []
 
-    async def send_first_chunk(*arguments):
+    async def send_with_pause(*arguments):
+        events.append(resumed := asyncio.Event())
         async with aclosing(send(*arguments)) as chunks:
-            while not (chunk := await anext(chunks)):
-                continue
-            yield chunk
-            await asyncio.Event().wait()
+            async for chunk in chunks:
+                yield chunk
+                if chunk:
+                    await resumed.wait()
 
-    monkeypatch.setattr(streams, "send", send_first_chunk)
+    monkeypatch.setattr(streams, "send", send_with_pause)
+    return events
+
+
+async def test_later_leaders_follow_a_running_transfer(pair, route, paused_sends):
+    transfer = asyncio.create_task(pair.replicate("s1"))
+    await until(lambda: any(pair.target.store.pool.snapshots_dir.glob(".staging-*/data")))
+    for _ in range(2):
+        transfer.cancel()
+        await asyncio.wait([transfer])
+        storage, sizes = AgentStandbyStorage(pair.storage._view, pair.storage._dialer), []
+        (snapshot,) = await storage.list_snapshots(pair.source.disk)
+        assert snapshot.age_ms > 0
+        transfer = asyncio.create_task(storage.transfer(pair.source.disk, pair.target.disk, snapshot, sizes.append))
+        await until(sizes.__len__)
+    paused_sends[0].set()
+    await transfer
+    assert (len(paused_sends), pair.read_standby("s1")) == (1, TABLE)
+    assert [found.age_ms for found in await storage.list_snapshots(pair.target.disk)] == [None]
+
+
+async def test_deleting_a_snapshot_ends_its_transfer(pair, route, paused_sends, monkeypatch):
+    monkeypatch.setattr("cloudless.agent.snapshots.sender.SPACE_CHECK_INTERVAL_S", 0)
     transfer = asyncio.create_task(pair.replicate("s1"))
     await until(lambda: any(pair.target.store.pool.snapshots_dir.glob(".staging-*/data")))
     await pair.storage.delete_snapshots(pair.source.disk, {"v1": ["s1"]})
@@ -214,8 +241,10 @@ async def test_a_canceled_transfer_cleans_up_and_completes_a_deferred_deletion(p
     for node in (pair.source, pair.target):
         assert len(list_entries(node)) == 1
         assert await pair.storage.list_snapshots(node.disk) == []
-    transfer.cancel()
-    await until(lambda: transfer.done() and not list_entries(pair.source) and not list_entries(pair.target))
+    paused_sends[0].set()
+    with pytest.raises(errors.NotFound):
+        await transfer
+    await until(lambda: not list_entries(pair.source) and not list_entries(pair.target))
 
 
 async def test_an_interrupted_group_capture_is_repeated_for_all_volumes(pair):

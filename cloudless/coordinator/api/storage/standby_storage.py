@@ -40,12 +40,13 @@ OnCopied = Callable[[int], None]
 
 
 class AgentStandbyStorage:
-    """The pools of all nodes. Canceling a call stops the operation on the nodes."""
+    """The pools of all nodes. Canceling a call stops its operation, unless that is a capture or a transfer."""
 
     def __init__(self, view: View, dialer: Dialer) -> None:
         self._view = view
         self._dialer = dialer
         self._relay_until_s: dict[tuple[Disk, Disk], float] = {}
+        self._relays: dict[tuple[Disk, str, str], asyncio.Task[None]] = {}
 
     async def convert(self, disk: Disk, volume_id: str, *, final: bool) -> None:
         request = pb.ConvertVolumeRequest(agent_id=disk.agent_id, volume_id=volume_id, final=final)
@@ -103,7 +104,7 @@ class AgentStandbyStorage:
                 source_node_id=source.node_id,
                 source_address=source_address,
             )
-            await self._receive(source, target, start, on_copied)
+            await (self._receive if source_address else self._relay)(source, target, start, on_copied)
 
         if snapshot.id in existing_ids:
             return
@@ -136,6 +137,22 @@ class AgentStandbyStorage:
         async with self._connect(source, QUERY_TIMEOUT_S) as agent:
             offer: pb.SnapshotOffer = await agent.OfferSnapshot(request)
         return offer
+
+    async def _relay(
+        self, source: Disk, target: Disk, start: pb.ReceiveSnapshotRequest.Start, on_copied: OnCopied
+    ) -> None:
+        """Relay a snapshot, and continue after the end of the term, so that the next leader can adopt the transfer."""
+        key = (target, start.snapshot.volume_id, start.snapshot.id)
+
+        def end_relay(relay: asyncio.Task[None]) -> None:
+            del self._relays[key]
+            if not relay.cancelled() and (error := relay.exception()):
+                logger.debug("cannot relay a snapshot to node {node}: {}", error, node=target.node_id)
+
+        if key not in self._relays:
+            self._relays[key] = asyncio.create_task(self._receive(source, target, start, on_copied))
+            self._relays[key].add_done_callback(end_relay)
+        await asyncio.shield(self._relays[key])
 
     async def _receive(
         self, source: Disk, target: Disk, start: pb.ReceiveSnapshotRequest.Start, on_copied: OnCopied
@@ -207,4 +224,5 @@ def _decode(message: pb.PoolSnapshot) -> Snapshot:
         captured_at_ms=message.captured_at_ms,
         undo=message.undo,
         label=message.label,
+        age_ms=message.age_ms if message.HasField("age_ms") else None,
     )

@@ -41,6 +41,7 @@ class Pools:
         self.captures_s = []
         self.offline, self.failing = set(), set()
         self.delay_s = 0.2
+        self.transfer_ends_s = {}
 
     def _check(self, disk, *subjects):
         if disk.node_id in self.offline:
@@ -61,7 +62,8 @@ class Pools:
         self.snapshots[disk.node_id].update({(snapshot.volume_id, snapshot.id): snapshot for snapshot in snapshots})
 
     async def transfer(self, source, target, snapshot, on_copied):
-        await CLOCK.sleep(self.delay_s)
+        transfer, now_s = (target.node_id, snapshot.volume_id, snapshot.id), CLOCK.monotonic_s()
+        await CLOCK.sleep(max(0, self.transfer_ends_s.setdefault(transfer, now_s + self.delay_s) - now_s))
         self._check(source)
         self._check(target, "transfer", target.node_id, snapshot.volume_id)
         key = (snapshot.volume_id, snapshot.id)
@@ -75,7 +77,8 @@ class Pools:
 
     async def list_snapshots(self, disk):
         self._check(disk)
-        return list(self.snapshots[disk.node_id].values())
+        snapshots = self.snapshots[disk.node_id].values()
+        return [replace(found, age_ms=CLOCK.wall_ms() - found.captured_at_ms) for found in snapshots]
 
     async def delete_snapshots(self, disk, snapshot_ids):
         self._check(disk)
@@ -116,8 +119,13 @@ class ProtectedCluster(Serving):
         """Start a new term without any of the measurements of the previous leader."""
         await self.stop_leader()
         self.heartbeats = HeartbeatTable(CLOCK)
-        controller = StandbyController(self.cluster.replica, self.heartbeats, lambda: self.pools, CLOCK)
-        self.leader = asyncio.create_task(controller.run(next(self._terms), self.cluster.committer))
+        self._controller = StandbyController(self.cluster.replica, self.heartbeats, lambda: self.pools, CLOCK)
+        await self.transfer_leadership()
+
+    async def transfer_leadership(self):
+        """Start a new term on a coordinator that has been following the cluster state."""
+        await self.stop_leader()
+        self.leader = asyncio.create_task(self._controller.run(next(self._terms), self.cluster.committer))
 
     async def stop_leader(self):
         if self.leader is not None:

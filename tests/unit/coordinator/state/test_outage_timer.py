@@ -26,7 +26,7 @@ async def test_the_timer_restarts_with_a_new_outage_but_not_with_a_new_reliabili
     memory, store = build_store()
     async with following(store) as replica:
         timer = OutageTimer(replica, HeartbeatTable(CLOCK), CLOCK)
-        for since_ms, reliability, expected_s in ((1, 1.0, 0), (1, 0.5, 1), (2, 0.5, 0)):
+        for since_ms, reliability, expected_s in ((1, 1.0, 1), (1, 0.5, 2), (2, 0.5, 1)):
             await mark_unreachable(memory, since_ms=since_ms, reliability=reliability)
             assert timer.observe("n1").unreachable_s == pytest.approx(expected_s, abs=0.01)
 
