@@ -534,6 +534,12 @@ _ROWS: tuple[tuple[str, tuple[tuple[int, str, str], ...]], ...] = (
                 "The task writes to the standby within 45 s, and at most 15 s of writes are lost. When the host "
                 "returns, its data is kept as a copy, and the old task does not start.",
             ),
+            (
+                84,
+                "The leadership is transferred every 10 seconds",
+                "A backup that takes two minutes starts once, completes and is verified, both on another node and in "
+                "an external target. A standby stays within its allowed lag.",
+            ),
         ),
     ),
 )

@@ -5,7 +5,7 @@ import hashlib
 import os
 import socket
 from base64 import b64encode
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
@@ -21,7 +21,7 @@ from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.restic.rest_endpoint import UNAUTHENTICATED_MAX
 from cloudless.agent.api import node_storage
 from cloudless.agent.volume_backups.repository_files import RepositoryFiles
-from cloudless.agent.volume_backups.storage_relay import open_repository
+from cloudless.agent.volume_backups.storage_relay import RelayGrant, RenewableGrants, open_repository
 from cloudless.coordinator.api.grpc_services import SERVICES
 from cloudless.coordinator.api.storage.node_storage import NodeStorage
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
@@ -162,6 +162,60 @@ async def test_only_the_key_of_an_interrupted_initialization_is_deleted(rig, oth
         await send_once(rig.storage.open(ACCESS), "POST", path, CONTENT)
     await send_once(rig.storage.open(ACCESS), "POST", "/?create=true")
     assert os.listdir(rig.directory / "keys") == keys
+
+
+@pytest.mark.parametrize("former_leader", ["resigns", "crashes", "hangs"])
+async def test_requests_are_resumed_with_the_grant_of_the_next_leader(rig, former_leader):
+    """The leader changes after the storage node has run a request, but before the agent has the whole response."""
+    interruptions, seen = asyncio.Queue(), set()
+
+    async def relay(storage, request, context):
+        operation = request.operation
+        async for response in storage.RelayRepositoryOperation(request, context):
+            yield response
+            if response.data and not operation.offset and (operation.kind, 0) not in seen:
+                break
+        if (operation.kind, operation.offset) not in seen:
+            seen.add((operation.kind, operation.offset))
+            interruptions.put_nowait(None)
+            await asyncio.Event().wait()
+
+    async def elect(stack):
+        context = SimpleNamespace(access=SimpleNamespace(view=rig.cluster.machine), dialer=INSECURE)
+        server, storage = GrpcServer("127.0.0.1:0", "leader"), NodeStorage(context)
+        server.add(SERVICES["node_storage"], lambda _: partial(relay, storage))
+        context.settings = SimpleNamespace(advertise_address=f"127.0.0.1:{await server.start()}")
+        stack.push_async_callback(server.stop, 0)
+        term = await stack.enter_async_context(AsyncExitStack())
+        granted = await term.enter_async_context(storage.grant(ACCESS, "n1", writable=True, session_id="job"))
+        endings = {"resigns": term.aclose, "crashes": partial(server.stop, 0), "hangs": partial(asyncio.sleep, 0)}
+        return granted, endings[former_leader]
+
+    async def change_leaders(stack, end_term):
+        while True:
+            await interruptions.get()
+            await end_term()
+            renewed, end_term = await elect(stack)
+            grant.renew(renewed.relay_address, renewed.rest_password)
+
+    await rig.storage.start_session(ACCESS, "job")
+    async with AsyncExitStack() as stack:
+        first, end_term = await elect(stack)
+        grant = RelayGrant(first.relay_address, first.rest_password)
+        changes = asyncio.create_task(change_leaders(stack, end_term))
+        async with open_repository(first, INSECURE, RenewableGrants({first.rest_password: grant})) as access:
+            assert await send(access, "POST", f"/locks/{NAME}", CONTENT) == (200, b"")
+            assert await send(access, "GET", f"/locks/{NAME}") == (200, CONTENT)
+            assert (await send(access, "GET", "/locks/"))[1].count(NAME.encode()) == 1
+        changes.cancel()
+
+
+async def test_a_new_grant_does_not_revive_a_session_that_pruning_has_ended(rig):
+    await rig.storage.start_session(ACCESS, "job")
+    await send_once(rig.storage.open(ACCESS), "GET", "/locks/")
+    async with rig.storage.grant(ACCESS, "n1", writable=True, session_id="job") as grant:
+        with pytest.raises(TargetUnreachable, match="another operation"):
+            await send_once(open_repository(grant, INSECURE), "POST", PACK, CONTENT)
 
 
 async def test_idle_connections_do_not_block_restic(rig):

@@ -156,7 +156,7 @@ async def test_pruning_waits_for_an_adopted_backup_and_does_not_starve_the_next_
         assert (rig.active, rig.repository.pruning.phase) == (["backup"], "")
         await change_leaders(rig, lambda: rig.repository.pruning.phase)
         rig.skipped_s += DAY_S
-        await change_leaders(rig, lambda: rig.starts["backup"] == 4)
+        await change_leaders(rig, lambda: len(rig.repository.snapshots) == 4)
         assert "interrupted 3 times" in rig.problems["pruning-failed"].message
 
 
@@ -180,3 +180,19 @@ async def test_backup_that_fits_on_no_node_is_verified_by_reading(tmp_path):
         await change_leaders(rig, lambda: rig.repository.verification.finished_at_ms)
         assert [request.read_only for request in rig.agents.verifications[-3:]] == [False, False, True]
         assert rig.repository.snapshots[0].verified_by_reading
+
+
+@pytest.mark.parametrize("on_request", [True, False])
+@virtually
+async def test_long_check_completes_without_repeating_the_restore(tmp_path, on_request):
+    async with backup_rig(tmp_path) as rig:
+        await rig.upgrade()
+        await rig.protect(schedule="@yearly", verify_interval_s=30 * DAY_S)
+        rig.starts.clear()
+        rig.durations_s["check"] = 100
+        if on_request:
+            await rig.call("RunVolumeBackup", volume="data", verify=True)
+        else:
+            rig.skipped_s += 8 * DAY_S
+        await change_leaders(rig, lambda: rig.repository.checked_at_ms)
+        assert (rig.starts["check"], rig.starts["verify"], rig.problems) == (1, on_request, {})
