@@ -423,10 +423,10 @@ class Components:
         return VolumeRestorer(self.replica, downloads, self.clock)
 
     def _build_backup_reconciler(self) -> Controller:
+        from cloudless.coordinator.api.volume_backups.volume_profiles import fetch_profiles
         from cloudless.coordinator.volume_backups.agent_calls import BackupAgents
         from cloudless.coordinator.volume_backups.job_context import BackupDependencies
         from cloudless.coordinator.volume_backups.reconciler import VolumeBackupReconciler
-        from cloudless.coordinator.volume_backups.volume_profiles import fetch_profiles
 
         dependencies = BackupDependencies(
             replica=self.replica,

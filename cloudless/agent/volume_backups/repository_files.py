@@ -36,7 +36,8 @@ class RepositoryFiles:
         for file_type in _DIRECTORIES:
             _create_directory(self._directory / file_type)
 
-        if not (self._directory / "config").exists() and not any(map(self.list_sizes, ("snapshots", "index", "data"))):
+        has_config = "config" in os.listdir(self._directory)
+        if not has_config and not any(map(self.list_sizes, ("snapshots", "index", "data"))):
             for key in self._get_directory("keys").iterdir():
                 remove_durably(key)
 
@@ -53,10 +54,10 @@ class RepositoryFiles:
             shutil.rmtree(self._directory)
 
     def list_sizes(self, file_type: str) -> list[tuple[str, int]]:
-        sizes = []
-        with suppress(FileNotFoundError):
-            top = self._get_directory(file_type)
-            for directory in filter(Path.is_dir, top.iterdir()) if file_type == "data" else (top,):
+        """Raises OSError instead of omitting an unreadable directory, whose files would count as lost."""
+        sizes, top = [], self._get_directory(file_type)
+        for directory in (top / f"{prefix:02x}" for prefix in range(256)) if file_type == "data" else (top,):
+            with suppress(FileNotFoundError):
                 for path in directory.iterdir():
                     with suppress(FileNotFoundError):
                         sizes.append((path.name, path.stat().st_size))

@@ -251,7 +251,7 @@ def _is_pruning_due(view: View, repository: BackupRepository, policy: BackupPoli
         return schedule.compute_retry_ms(view, repository, repository.pruning) <= now_ms
     if checks or repository.deleting or any(snapshot.deleting for snapshot in repository.snapshots):
         return True
-    return policy is not None and bool(select_expired(repository, policy, now_ms))
+    return policy is not None and _is_retention_known(view) and bool(select_expired(repository, policy, now_ms))
 
 
 def select_removable(view: View, repository: BackupRepository, now_ms: int) -> frozenset[str]:
@@ -260,4 +260,10 @@ def select_removable(view: View, repository: BackupRepository, now_ms: int) -> f
     policy = placement.map_active_policies(assignments).get(repository_key(repository))
     if policy is None or (repository.namespace, repository.id) in catalog.list_restore_sources(view):
         return frozenset()
-    return select_expired(repository, policy, now_ms)
+    return select_expired(repository, policy, now_ms) if _is_retention_known(view) else frozenset()
+
+
+def _is_retention_known(view: View) -> bool:
+    """An unreadable policy may keep more backups, and an unreadable volume may be restoring one."""
+    unreadable = filter(None, map(keys.parse, sorted(view.quarantined)))
+    return not any(key.kind in (keys.Kind.BACKUP_POLICY, keys.Kind.VOLUME) for key in unreadable)

@@ -15,8 +15,8 @@ from cloudless.coordinator.api.volume_backups.recovery_key import (
     require_backup_support,
     with_recovery_key,
 )
+from cloudless.coordinator.api.volume_backups.volume_profiles import fetch_profiles
 from cloudless.coordinator.identity.caller import allowed_namespaces
-from cloudless.coordinator.volume_backups.volume_profiles import fetch_profiles
 from cloudless.core import keys
 from cloudless.core.model import BackupPolicy
 from cloudless.core.plan import Change, PutRecord
