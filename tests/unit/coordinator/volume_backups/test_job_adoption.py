@@ -157,6 +157,7 @@ async def test_pruning_waits_for_an_adopted_backup_and_does_not_starve_the_next_
         await change_leaders(rig, lambda: rig.repository.pruning.phase)
         rig.skipped_s += DAY_S
         await change_leaders(rig, lambda: len(rig.repository.snapshots) == 4)
+        await change_leaders(rig, lambda: "pruning-failed" in rig.problems)
         assert "interrupted 3 times" in rig.problems["pruning-failed"].message
 
 
