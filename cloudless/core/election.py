@@ -22,6 +22,7 @@ The following rules prevent failures that are known from other systems:
   unless a newer renewal is confirmed. The clock must keep running while the machine is suspended.
 - A new leader performs a fenced write and waits for its state replica to reach the latest revision before it acts.
 - A lost lease is never reused, because the term of its key ended with the lease.
+- A coordinator whose host is shutting down leaves the queue while it contains a coordinator that will keep running.
 """
 
 from __future__ import annotations
@@ -67,6 +68,7 @@ class ElectionView:
     `queue` lists the candidates in order, as of store revision `revision`. `own_key` is the coordinator's election key
     for the current lease. `campaigned_revision` is the revision of its last campaign under this lease, or 0 if it has
     not campaigned. `leading_term` is the term in which it currently acts as leader, or 0 if it is not the leader.
+    `has_successor` means that the coordinator's host is shutting down, and that another candidate's host is not.
     """
 
     now_s: float
@@ -77,6 +79,7 @@ class ElectionView:
     campaigned_revision: int
     leading_term: int
     stopping: bool = False
+    has_successor: bool = False
 
 
 class ElectionStep(Enum):
@@ -87,6 +90,7 @@ class ElectionStep(Enum):
     CAMPAIGN = "campaign"
     START_LEADING = "start-leading"
     STOP_LEADING = "stop-leading"
+    WITHDRAW = "withdraw"
     RESIGN = "resign"
     WAIT = "wait"
 
@@ -116,6 +120,9 @@ def decide(view: ElectionView) -> Decision:
     if view.lease.is_expired(view.now_s):
         return Decision(ElectionStep.DROP_LEASE, reason="the lease expired")
     own_candidate = _find_own_candidate(view)
+    if view.has_successor:
+        step = ElectionStep.WAIT if own_candidate is None else ElectionStep.WITHDRAW
+        return Decision(step, until_s=_lease_end_s(view.lease))
     if own_candidate is None:
         return _decide_when_not_queued(view)
     if view.queue[0] is not own_candidate or not view.lease.is_safely_valid(view.now_s):
@@ -127,6 +134,8 @@ def _decide_as_leader(view: ElectionView) -> Decision:
     own_candidate = _find_own_candidate(view)
     if view.stopping:
         return Decision(ElectionStep.STOP_LEADING, reason="stopping")
+    if view.has_successor:
+        return Decision(ElectionStep.STOP_LEADING, reason="its host is shutting down")
     if view.lease is None:
         return Decision(ElectionStep.STOP_LEADING, reason="the lease was lost")
     if not view.lease.is_safely_valid(view.now_s):

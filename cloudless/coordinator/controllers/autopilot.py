@@ -20,6 +20,7 @@ from loguru import logger
 
 from cloudless.adapters.etcd.admin_client import EtcdAdmin, MemberNotFound, MemberNotLearner, PeerUrlTaken
 from cloudless.coordinator.controllers.controller import wait_for_event
+from cloudless.coordinator.election.host_shutdowns import list_shutting_down
 from cloudless.coordinator.membership.members import REFRESH_PERIOD_S, Members
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
@@ -157,6 +158,8 @@ class Autopilot:
         views = tuple(
             self._with_progress(view, join_requests, responses, status.raft_index) for view in self._members.views()
         )
+        cooling_down = {id for id, until_s in self._members.leader_cooldown_until_s.items() if until_s > now_s}
+        shutting_down = list_shutting_down(machine)
         return MembershipObservation(
             members=views,
             own_member_id=status.member_id,
@@ -167,7 +170,7 @@ class Autopilot:
                 ReplacementView(r.record.id, r.record.member_id, r.record.new_id, r.record.voters)
                 for r in replacements_of(machine).values()
             ),
-            resting=frozenset(id for id, until_s in self._members.leader_cooldown_until_s.items() if until_s > now_s),
+            resting=frozenset(cooling_down | {view.id for view in views if view.name in shutting_down}),
         )
 
     @staticmethod

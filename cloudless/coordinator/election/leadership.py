@@ -20,13 +20,15 @@ from functools import partial
 from loguru import logger
 
 from cloudless.coordinator.election.failover_trace import FailoverTrace
+from cloudless.coordinator.election.host_shutdowns import list_shutting_down
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer, Fence
 from cloudless.coordinator.state.metric_counters import CommitCounters
 from cloudless.coordinator.state.retry import retry_change
 from cloudless.core import keys
 from cloudless.core.election import Decision, ElectionRole, ElectionStep, ElectionView, HeldLease, decide, role_of
-from cloudless.core.model import LeaderRecord
+from cloudless.core.model import LeaderRecord, NodeInfo
+from cloudless.core.model.node_condition import find_shutdown
 from cloudless.core.state import Applied, Candidate
 from cloudless.errors import CloudlessError, CommitUncertain, Fenced, LeaseLost, Unavailable
 from cloudless.observability.log_fields import bind
@@ -238,6 +240,8 @@ class Leadership:
             self._failover.observe_queue(self._replica.machine.candidates())
         if queue_changed or self._lease is None:  # without a lease, wake up in case the state has just been loaded
             self._wake.set()
+        if any(_announces_shutdown(transition.after) for transition in applied.transitions):
+            self._wake.set()
 
     async def _decide_until_resigned(self) -> None:
         while True:
@@ -274,7 +278,14 @@ class Leadership:
             campaigned_revision=self._campaigned_revision,
             leading_term=self._leading_term,
             stopping=self._stopping,
+            has_successor=self._has_successor(),
         )
+
+    def _has_successor(self) -> bool:
+        machine = self._replica.machine
+        shutting_down = list_shutting_down(machine)
+        candidates = {candidate.record.coordinator_id for candidate in machine.candidates()}
+        return self._own_id in shutting_down and bool(candidates - shutting_down)
 
     async def _perform(self, decision: Decision) -> bool:
         """Execute one election step, and return True if the election loop should exit."""
@@ -295,6 +306,8 @@ class Leadership:
                     term=self._leading_term,
                 )
                 await self._end_scope()
+            case ElectionStep.WITHDRAW:
+                await self._withdraw()
             case ElectionStep.RESIGN:
                 await self._resign()
                 return True
@@ -439,6 +452,12 @@ class Leadership:
             )
         return scope.done()
 
+    async def _withdraw(self) -> None:
+        """Leave the election queue, but keep the lease, so that this coordinator stays registered."""
+        txn = Txn(then=(Delete(keys.election(self.lease_id)),))
+        result = await self._store.txn(txn, timeout_s=self._settings.step_timeout_s)
+        await self._replica.wait_for(result.revision, timeout_s=self._settings.step_timeout_s)
+
     async def _resign(self) -> None:
         await self._end_scope()
         if self._lease is not None:
@@ -471,3 +490,7 @@ class Leadership:
                     self._lease = HeldLease(lease.id, float(ttl_s), sent_s)
                     if not lease.is_safely_valid(sent_s):
                         self._wake.set()
+
+
+def _announces_shutdown(record: object) -> bool:
+    return isinstance(record, NodeInfo) and find_shutdown(record.conditions) is not None

@@ -23,6 +23,7 @@ from cloudless.adapters.etcd.admin_client import (
     MemberStatus,
     NotRaftLeader,
 )
+from cloudless.coordinator.election.host_shutdowns import list_shutting_down
 from cloudless.coordinator.identity.credentials import CoordinatorCredentials
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.core.membership.member_status import MemberView
@@ -116,13 +117,21 @@ class Members:
         return reached.raft_index if reached is not None and reached.member_id == f"{member.id:x}" else 0
 
     async def run(self) -> None:
-        """Refresh the etcd member list and the local member's status periodically."""
+        """Refresh the etcd member list and the local member's status periodically, and give up the etcd leadership if
+        the host is shutting down.
+        """
         while True:
             try:
                 await self.refresh()
+                await self._hand_over_before_shutdown()
             except CloudlessError as error:
-                logger.debug("cannot refresh the etcd member list: {}", error)
+                logger.debug("cannot refresh the etcd member list or transfer the etcd leadership: {}", error)
             await self._clock.sleep(REFRESH_PERIOD_S)
+
+    async def _hand_over_before_shutdown(self) -> None:
+        shutting_down = list_shutting_down(self._replica.machine)
+        if self.raft_leader_name() in shutting_down and any(map(self._linked, self.voters() - shutting_down)):
+            await self.transfer_raft_leadership()
 
     async def refresh(self) -> None:
         """Fetch the status and the member list from etcd. On Unavailable, the old list is kept."""
@@ -154,7 +163,8 @@ class Members:
     async def transfer_raft_leadership(self) -> None:
         """Transfer etcd leadership to a healthy voter if the local member is the etcd leader.
 
-        The leading coordinator's member is the last choice, because its autopilot would start a second transfer.
+        A member whose host is shutting down is the last choice. The leading coordinator's member is also avoided,
+        because its autopilot would start a second transfer.
         """
         await self.refresh()
         status = self.status
@@ -166,7 +176,8 @@ class Members:
             return
         queue = self._replica.machine.candidates()
         leader_name = queue[0].record.coordinator_id if queue else ""
-        target = min(others, key=lambda view: (view.name == leader_name, view.id))
+        shutting_down = list_shutting_down(self._replica.machine)
+        target = min(others, key=lambda view: (view.name in shutting_down, view.name == leader_name, view.id))
         with contextlib.suppress(NotRaftLeader):  # the leadership has moved since the refresh
             await self._admin.move_leader(target.id)
 

@@ -52,7 +52,7 @@ def list_coordinator_ports(
     """
     default_ports = {number: purpose for record in running for number, purpose in _map_ports(record).items()}
     for record, ports in (*((record, {}) for record in running), *((record, default_ports) for record in stopped)):
-        node_ids = _find_nodes(record, nodes)
+        node_ids = find_colocated_nodes(record, nodes)
         for number, purpose in (ports | _map_ports(record)).items():
             affected_nodes = nodes.keys() if node_ids is None else node_ids
             yield NeededPort(number, f"{purpose} of coordinator {record.id}", affected_nodes, node_ids is not None)
@@ -68,7 +68,7 @@ def _map_ports(record: CoordinatorRecord) -> dict[int, str]:
     return UNRECORDED_PORTS | {number: purpose for address, purpose in addresses if (number := _parse_port(address))}
 
 
-def _find_nodes(record: CoordinatorRecord, nodes: Mapping[str, NodeInfo]) -> list[str] | None:
+def find_colocated_nodes(record: CoordinatorRecord, nodes: Mapping[str, NodeInfo]) -> list[str] | None:
     """Return the IDs of the nodes whose agent runs on the same machine as the given coordinator. Return None if this
     cannot be determined without a DNS lookup.
     """

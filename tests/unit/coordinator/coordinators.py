@@ -10,7 +10,8 @@ from cloudless.coordinator.election.leadership import Leadership, LeadershipSett
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.core import keys
-from cloudless.core.model import CoordinatorRecord, NodeSpec
+from cloudless.core.model import CoordinatorRecord, NodeCondition, NodeInfo, NodeSpec
+from cloudless.core.model.node_condition import SHUTTING_DOWN
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.errors import CloudlessError, Fenced
 from cloudless.ports import Put, Txn
@@ -115,7 +116,7 @@ class Election:
         written = [
             (event.kv.mod_revision, int(event.kv.key.split("/")[-2].split("-")[1]))
             for event in self.memory._log
-            if event.kv.key.startswith(keys.NODES)
+            if event.kv.key.startswith(keys.NODES) and event.kv.key.endswith("/spec")
         ]
         terms = [term for _, term in sorted(written)]
         assert terms == sorted(terms)
@@ -135,3 +136,9 @@ async def electing(count: int = 3) -> AsyncIterator[Election]:
     async with running(election.sweep_leases(), *(one.run() for one in election.all)):
         yield election
     election.assert_safe()
+
+
+async def announce_shutdown(store: MemoryStore, host: str, since_ms: int = 1) -> None:
+    condition = NodeCondition(kind=SHUTTING_DOWN, message="the host is rebooting", since_ms=since_ms)
+    record = encode_record(NodeInfo(id=host, conditions=(condition,)))
+    await store.txn(Txn(then=(Put(keys.node_info(host), record),)), timeout_s=1)

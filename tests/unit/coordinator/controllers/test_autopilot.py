@@ -19,6 +19,7 @@ from cloudless.errors import CommitUncertain
 from cloudless.ports import Delete, Txn
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from tests.harness.virtual_time import eventually, running, virtually
+from tests.unit.coordinator.coordinators import announce_shutdown
 from tests.unit.coordinator.leading import CLOCK, Cluster, leading
 from tests.unit.coordinator.scripted_etcd import ScriptedEtcd
 
@@ -247,3 +248,18 @@ async def test_a_removal_waits_for_members_that_have_just_connected_but_not_for_
             await at.members.remove("c2", force=True)
         assert SETTLING_S < CLOCK.monotonic_s() - began_s < SETTLING_S + 1.0
         assert at.etcd.changes == ["remove c3"]
+
+
+@pytest.mark.parametrize("is_own_host_shutting_down", [False, True])
+@virtually
+async def test_the_etcd_leadership_avoids_hosts_that_are_shutting_down(is_own_host_shutting_down: bool) -> None:
+    async with leading() as cluster:
+        at = Stage(cluster, "c1", "c2", "c3")
+        at.etcd.leader_id = 1
+        for host in ("c1", "c2") if is_own_host_shutting_down else ("c2",):
+            await announce_shutdown(cluster.memory, host)
+        await at.register("c1", "c2", "c3")
+        await eventually(lambda: "c3" in cluster.replica.machine.coordinators)
+        async with running(at.members.run() if is_own_host_shutting_down else at.autopilot.run(1, cluster.committer)):
+            await CLOCK.sleep(10)
+        assert (at.members.raft_leader_name(), len(at.etcd.changes)) == ("c3", 1)

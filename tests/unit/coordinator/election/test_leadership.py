@@ -23,7 +23,7 @@ from cloudless.ports import Delete, Txn
 from tests.harness.faulty_store import ANSWER_LOST, REFUSED, REQUEST_LOST, Fault, FaultyStore, always, script
 from tests.harness.memory_store import MemoryStore
 from tests.harness.virtual_time import eventually, freeze, run_virtually, running, virtually
-from tests.unit.coordinator.coordinators import CLOCK, LEASE_SWEEP_S, Coordinator, Election, electing
+from tests.unit.coordinator.coordinators import CLOCK, LEASE_SWEEP_S, Coordinator, Election, announce_shutdown, electing
 
 LEASE_TTL_S = 4
 SCHEDULES_A_BLOCK = 20
@@ -424,3 +424,29 @@ def test_random_faults_never_make_two_effective_leaders_and_one_leads_after_they
 
     for seed in range(block * SCHEDULES_A_BLOCK, (block + 1) * SCHEDULES_A_BLOCK):
         run_virtually(scenario(seed))
+
+
+@virtually
+async def test_a_host_that_is_shutting_down_leads_only_if_no_other_host_can() -> None:
+    async with electing() as election:
+        first = await election.leader()
+        second, third = election.others()
+        for coordinator in (second, first):
+            await announce_shutdown(election.memory, coordinator.id)
+        assert await election.leader(but=first, within_s=0.5) is third
+        await asyncio.sleep(30)
+        assert (len(first.terms), second.terms, len(election.memory_queue())) == (1, [], 1)
+        third.store.cut = True
+        last_resort = await election.leader(but=third)
+        terms = list(last_resort.terms)
+        await asyncio.sleep(30)
+        assert (election.leaders(), last_resort.terms) == ([last_resort], terms)
+
+
+@virtually
+async def test_a_shutdown_from_before_the_start_of_a_coordinator_is_ignored() -> None:
+    async with electing() as election:
+        leader = await election.leader()
+        await announce_shutdown(election.memory, leader.id, since_ms=-1)
+        await asyncio.sleep(10)
+        assert election.leaders() == [leader]
