@@ -1,16 +1,33 @@
-"""Raise the scheduling priority of a process, as far as the system allows.
+"""Raise or lower the scheduling priority of a process, as far as the system allows.
 
 Consensus is sensitive to latency. An etcd that is scheduled a few hundred milliseconds late loses its leader, which
 affects all agents. Both the niceness of the threads and the niceness of the session's autogroup are set, because
 without cgroups the kernel first divides CPU time between sessions (see sched(7)).
+
+The systemd units have high CPU and I/O weights. Niceness only applies within a cgroup, so bulk work must leave the
+unit's cgroup to give up those weights.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Iterator
 from pathlib import Path
 
+GUARD_NICENESS = -10
+"""The niceness of the processes that enforce a deadline from outside the agent's unit, and so lack its weights."""
+BACKGROUND_CGROUP = "cloudless-background"
+_BACKGROUND_WEIGHTS = {
+    "cpu.weight": 25,
+    "cpu.shares": 256,
+    "io.weight": 25,
+    "io.bfq.weight": 25,
+    "blkio.bfq.weight": 25,
+}
+"""A quarter of the default weight, so that a backup still progresses on a saturated host."""
+_UNITS = ("/cloudless-agent.service", "/cloudless-coordinator.service")
+_CGROUP_ROOT = Path("/sys/fs/cgroup")
 _PROC = Path("/proc")
 _PASSES = 3
 
@@ -41,3 +58,40 @@ def _set_session_niceness(pid: int, niceness: int) -> None:
     with contextlib.suppress(OSError):
         if os.getsid(pid) == pid:
             (_PROC / str(pid) / "autogroup").write_text(str(niceness), encoding="ascii")
+
+
+@contextlib.contextmanager
+def background_priority() -> Iterator[None]:
+    """Run this process and its new children with low CPU and I/O weights. Do nothing outside the systemd units."""
+    cgroups = _find_unit_cgroups()
+    for hierarchy in cgroups:
+        background = hierarchy / BACKGROUND_CGROUP
+        with contextlib.suppress(OSError):
+            background.mkdir(mode=0o755, exist_ok=True)
+        _write_control(background / "cgroup.procs", 0)
+        for name, weight in _BACKGROUND_WEIGHTS.items():
+            _write_control(background / name, weight)
+    try:
+        yield
+    finally:
+        for cgroup in cgroups.values():
+            _write_control(cgroup / "cgroup.procs", 0)
+
+
+def _find_unit_cgroups() -> dict[Path, Path]:
+    """Map each hierarchy that distributes CPU time or I/O to the cgroup of this process, if that is a unit's cgroup."""
+    cgroups = {}
+    with contextlib.suppress(OSError):
+        is_unified = (_CGROUP_ROOT / "cgroup.controllers").exists()
+        weighted = {""} if is_unified else {"cpu", "blkio"}
+        for line in os.fsdecode((_PROC / "self/cgroup").read_bytes()).splitlines():
+            _, controllers, path = line.split(":", 2)
+            if path.endswith(_UNITS) and weighted.intersection(controllers.split(",")):
+                cgroups[_CGROUP_ROOT / controllers] = _CGROUP_ROOT / controllers / path.lstrip("/")
+    return cgroups
+
+
+def _write_control(path: Path, value: int) -> None:
+    """Write to a cgroup file, if the host's cgroup version and I/O scheduler provide it."""
+    with contextlib.suppress(OSError), path.open("r+b", buffering=0) as file:
+        file.write(b"%d" % value)

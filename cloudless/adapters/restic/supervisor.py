@@ -3,8 +3,8 @@
 Usage: `python -I -S supervisor.py MARKER_PATH RESTIC ARGUMENT...`. The first line of output is restic's PID.
 
 A killed restic would leave its lock in the repository. The supervisor therefore interrupts restic first, and keeps
-reading its output, so that restic does not die of SIGPIPE while it removes the lock. This file imports only the
-standard library.
+reading its output, so that restic does not die of SIGPIPE while it removes the lock. This file cannot import
+third-party packages.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import sys
 import tempfile
 import threading
 from contextlib import suppress
+from pathlib import Path
 from typing import IO
 
 MARKER_MISSING_EXIT_CODE = 90
@@ -83,4 +84,8 @@ def _stop_at_end_of_input(restic: subprocess.Popen[bytes]) -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1], sys.argv[2:]))
+    sys.path.append(str(Path(__file__).absolute().parents[3]))
+    from cloudless.adapters.host.process_priority import background_priority
+
+    with background_priority():
+        sys.exit(main(sys.argv[1], sys.argv[2:]))

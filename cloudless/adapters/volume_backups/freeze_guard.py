@@ -21,6 +21,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import TypedDict
 
+from cloudless.adapters.host.process_priority import GUARD_NICENESS, set_niceness
 from cloudless.adapters.volume_backups import containerd_shims, freezer
 
 CHECK_PERIOD_S = 0.01
@@ -48,6 +49,7 @@ def main() -> None:
     if not (line := sys.stdin.readline()):
         return
     plan: FreezePlan = json.loads(line)
+    set_niceness(os.getpid(), GUARD_NICENESS)
     _leave_service_cgroup()
     containerd_shims.suspend_when_idle(plan["shims"])
     started_s, reason = time.monotonic(), ""

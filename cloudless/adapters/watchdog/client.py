@@ -29,6 +29,7 @@ from typing import Any
 from loguru import logger
 
 from cloudless.adapters.host import procfs
+from cloudless.adapters.host.process_priority import GUARD_NICENESS, set_niceness
 from cloudless.core.tasks.disconnect_timeout import TaskLimit
 from cloudless.core.tasks.fence_lease import FenceDeadline
 
@@ -89,6 +90,7 @@ class _WatchdogProcess:
             start_new_session=True,
             bufsize=0,
         )
+        set_niceness(self._process.pid, GUARD_NICENESS)
         assert self._process.stdin is not None
         with suppress(PermissionError):
             fcntl.fcntl(self._process.stdin, fcntl.F_SETPIPE_SZ, PIPE_BYTES)

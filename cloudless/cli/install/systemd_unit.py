@@ -38,6 +38,9 @@ KillMode=process
 {shutdown}OOMPolicy=continue
 # If memory runs out, the kernel kills tasks first. Tasks do not inherit this value.
 OOMScoreAdjust=-900
+# Each container competes with this unit at a weight of its own, by default 100. Tasks do not inherit these values.
+CPUWeight=5000
+IOWeight=1000
 Restart=always
 {pauses}
 # Do not restart if the settings are invalid or the host was removed from the cluster.
@@ -59,6 +62,7 @@ _AGENT_DEPENDENCIES = (
     "network.target",
     "tailscaled.service",
     "remote-fs.target",
+    "dbus.service",  # runc manages the scopes of containers through D-Bus
     "docker.service",
     "snap.docker.dockerd.service",
     unit_name(COORDINATOR),
