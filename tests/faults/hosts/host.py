@@ -68,10 +68,10 @@ class Host:
         wait_until(lambda: self._find_init() and self.run("systemctl is-active docker ssh", check=False).split()
                    == ["active", "active"], period_s=0.5)  # fmt: skip
 
-    def power_off(self) -> None:
-        """Shut the host down as an operator would, and wait until it is off."""
+    def power_off(self, command: str = "poweroff") -> None:
+        """Shut the host down as an operator would, and wait until it is off. It also stays off after a `reboot`."""
         assert self._process is not None
-        self.run("systemctl poweroff", check=False)
+        self.run(f"systemctl {command}", check=False)
         self._process.wait(COMMAND_TIMEOUT_S)
         self.cut_power()
 

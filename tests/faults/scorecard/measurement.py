@@ -27,6 +27,7 @@ class Measurement:
     def __init__(self, testbed: Testbed, row: Row, project: str) -> None:
         self._testbed, self._row, self._score = testbed, row, Score()
         self.shop = Shop(testbed, project)
+        self._score.notes = self.shop.notes
 
     def run(self) -> Score:
         with self._recording_errors("setup"):
@@ -37,14 +38,14 @@ class Measurement:
             with self._recording_errors("incident"), self.shop.visitor:
                 self._run_incident()
             self._score_visitor()
-        if self._score.missed_goals:
-            with self._recording_errors("diagnostics"):
-                self.shop.save_diagnostics()
+        with self._recording_errors("diagnostics"):
+            self.shop.save_diagnostics()
         with self._recording_errors("cleanup"):
             self.shop.compose("down", "--volumes", "--purge", "--yes")
         return self._score
 
     def _run_incident(self) -> None:
+        time.sleep(self.shop.warm_up_s)
         self._wait_for_writes()
         assert not self.shop.visitor.list_failures(), "requests failed before the incident"
         started_s = time.monotonic()
@@ -70,8 +71,12 @@ class Measurement:
         score.requests, score.failed_requests = len(visitor.reads + visitor.writes), len(visitor.list_failures())
         score.failed_s = count_failed_seconds(visitor.reads + visitor.writes)
         score.longest_gap_s = round(max(map(measure_longest_gap_s, (visitor.reads, visitor.writes))), 1)
-        score.acknowledged_writes, score.lost_writes = len(visitor.acknowledged), visitor.count_lost_writes()
-        score.missed_goals.extend(check_visitor_goals(score, self._row.outage_limit_s))
+        lost, limit_s = visitor.find_lost_writes(), self.shop.loss_limit_s
+        score.acknowledged_writes, score.lost_writes = len(visitor.acknowledged), None if lost is None else len(lost)
+        if lost:
+            score.lost_s = round(lost[-1].ended_s - lost[0].started_s, 1)
+            score.notes.append(f"The lost writes span {score.lost_s:g} s, and the limit is {limit_s:g} s.")
+        score.missed_goals.extend(check_visitor_goals(score, self._row.outage_limit_s, limit_s))
 
     def _find_notification(self, pattern: str, started_s: float) -> tuple[float, str] | None:
         """Return the delay and the text of the first line that names the project and matches the pattern."""

@@ -11,6 +11,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
+from tests.faults.scorecard.host_outage import OFF_S
 from tests.faults.scorecard.measurement import NOTIFICATION_WAIT_S, QUIET_PERIOD_S
 from tests.faults.scorecard.row import Row, Score
 from tests.faults.scorecard.rows import ROWS
@@ -33,9 +34,13 @@ _METHOD = f"""
 ### Method
 
 The site consists of one web server, one worker and PostgreSQL on three Debian hosts, which are Linux namespaces on one
-machine. It is deployed from a registry with `cloudless compose up -d`, and its Compose file has no `deploy` or
-`x-cloudless` keys. A release changes the web server and the worker, but only the web server has the defect. If a row
+machine. It is deployed from a registry with `cloudless compose up -d`, and its Compose file has no `deploy`
+keys. A release changes the web server and the worker, but only the web server has the defect. If a row
 kills the client or the leader's coordinator process, it sends SIGKILL when the new web container appears.
+
+In `power-cut`, `reboot` and `cpu-saturation`, the database and an uploads volume are protected with automatic failover.
+In the first two, the database's host is also the leader. It stays off for {OFF_S} s, and the visitor uses only the
+other two hosts. In `cpu-saturation`, no container of the site may stop and no volume may fail over.
 
 A visitor outside the cluster sends HTTPS requests to the three hosts in turn, each on a new connection and without
 retries. The visitor pauses for {READ_PAUSE_S:g} s between reads and for {WRITE_PAUSE_S:g} s between writes. \
@@ -50,7 +55,8 @@ not 200, if its connection fails, or after {TIMEOUT_S:g} s without a response.
 | Notified | The time from the start of the incident until a webhook receives the notification. "none" means that none \
 had arrived {NOTIFICATION_WAIT_S} s after the incident ended, or {QUIET_PERIOD_S} s if none was due. |
 
-Besides meeting its outage goal, a row must lose no write. After a bad release, both services must run the previous
+Besides meeting its outage goal, a row must lose no write. Only `power-cut` may lose writes, within the worst case
+that `volume protect` prints. After a bad release, both services must run the previous
 version, and `up` must name the cause and exit with an error unless it was killed. `compose history` must show the
 failed release and a healthy rollback, and the webhook must be notified, unless `up` refused the image without
 creating a release.
@@ -72,16 +78,20 @@ def save_score(path: Path, name: str, score: Score, environment: dict[str, Any])
 
 def format_line(row: Row, score: Score) -> str:
     line = _LINE.format(row.name, *_format_figures(score), "MISSED" if score.missed_goals else "met")
-    return "\n    ".join([line, *score.missed_goals])
+    return "\n    ".join([line, *score.missed_goals, *score.notes])
 
 
 def render_section(results: dict[str, Any]) -> str:
     table = "".join(_render_row(row, results.get(row.name)) for row in ROWS)
+    notes = {name: " ".join(Score(**result["score"]).notes) for name, result in results.items()}
+    table += "".join(f"\n`{name}`: {text}\n" for name, text in notes.items() if text)
     return _INTRODUCTION + table + _METHOD + "".join(sorted(set(map(_describe_run, results.values()))))
 
 
 def _render_row(row: Row, result: dict[str, Any] | None) -> str:
     goal = f"less than {row.outage_limit_s} s" if row.outage_limit_s else "no failed request"
+    if row.shorter_than:
+        goal = f"less than `{row.shorter_than}`"
     cells = ["", "", "", "", "**not measured**"]
     if result:
         score = Score(**result["score"])

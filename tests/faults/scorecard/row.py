@@ -27,8 +27,10 @@ class Row:
     incident: SiteIncident
     customize: Callable[[ComposeFile], None] | None = None
     """Changes the Compose file before the first deployment."""
-    outage_limit_s: int = 0
+    outage_limit_s: float = 0
     """The outage must be shorter than this. With 0, no request may fail."""
+    shorter_than: str = ""
+    """The name of a row whose outage in the same run replaces `outage_limit_s`."""
 
 
 @dataclass
@@ -41,19 +43,25 @@ class Score:
     longest_gap_s: float | None = None
     acknowledged_writes: int = 0
     lost_writes: int | None = None
+    lost_s: float = 0.0
+    """The time from the first lost write to the last one."""
     incident_s: float | None = None
     notified_s: float | None = None
     missed_goals: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+    @property
+    def outage_s(self) -> float:
+        return max(self.failed_s or 0, self.longest_gap_s or 0)
 
 
-def check_visitor_goals(score: Score, outage_limit_s: int) -> Iterator[str]:
+def check_visitor_goals(score: Score, outage_limit_s: float, loss_limit_s: float = 0) -> Iterator[str]:
     """Yield each missed goal."""
-    outage_s = max(score.failed_s or 0, score.longest_gap_s or 0)
-    if outage_limit_s and outage_s >= outage_limit_s:
-        yield f"The site was interrupted for {outage_s:g} s."
+    if outage_limit_s and score.outage_s >= outage_limit_s:
+        yield f"The site was interrupted for {score.outage_s:g} s."
     if not outage_limit_s and score.failed_requests:
         yield f"{score.failed_requests} of {score.requests} requests failed."
     if score.lost_writes is None:
         yield "The writes could not be read back."
-    elif score.lost_writes:
+    elif score.lost_writes and score.lost_s >= loss_limit_s:
         yield f"{score.lost_writes} of {score.acknowledged_writes} acknowledged writes were lost."

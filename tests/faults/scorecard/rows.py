@@ -4,10 +4,18 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from tests.faults.scorecard.cpu_saturation import CONTAINERS_PER_HOST, CpuSaturation
+from tests.faults.scorecard.host_outage import HostOutage
 from tests.faults.scorecard.images import FOREIGN_ARCHITECTURE
 from tests.faults.scorecard.release import Release
 from tests.faults.scorecard.row import Row
-from tests.faults.scorecard.shop import OLD_VERSION, add_health_check, add_uploads_volume, remove_restart_policies
+from tests.faults.scorecard.shop import (
+    OLD_VERSION,
+    add_health_check,
+    add_protected_volumes,
+    add_uploads_volume,
+    remove_restart_policies,
+)
 
 _CRASH = Release("crash", cause="PAYMENT_KEY is not set")
 _UPLOADS = {"customize": add_uploads_volume, "outage_limit_s": 30}
@@ -61,5 +69,25 @@ ROWS = (
         "A release with an uploads volume crashes, and the leader is killed",
         replace(_CRASH, kills_leader=True),
         **_UPLOADS,
+    ),
+    Row(
+        "power-cut",
+        "The database's host loses power",
+        HostOutage(is_reboot=False),
+        add_protected_volumes,
+        outage_limit_s=60,
+    ),
+    Row(
+        "reboot",
+        "The database's host is rebooted",
+        HostOutage(is_reboot=True),
+        add_protected_volumes,
+        shorter_than="power-cut",
+    ),
+    Row(
+        "cpu-saturation",
+        f"{CONTAINERS_PER_HOST} containers on each host saturate all CPUs",
+        CpuSaturation(),
+        add_protected_volumes,
     ),
 )

@@ -7,6 +7,7 @@ import os
 import shutil
 import sys
 import tempfile
+from dataclasses import replace
 from pathlib import Path
 
 from cloudless.etcd import binary_lookup
@@ -29,7 +30,7 @@ def main() -> int:
     options = _parse_options()
     if not sandbox.is_inside():
         _restart_in_sandbox()
-    rows = [_ROWS_BY_NAME[name] for name in options.rows or _ROWS_BY_NAME]
+    rows = select_rows(options.rows or list(_ROWS_BY_NAME))
     trial = Trial(_SCENARIO, Path(tempfile.mkdtemp(prefix="faults-site-")), binary_lookup.find().path)
     print(f"Starting three hosts in {trial.root}.", flush=True)
     try:
@@ -41,6 +42,16 @@ def main() -> int:
     if not missed and not options.keep:
         shutil.rmtree(trial.root)
     return int(missed > 0)
+
+
+def select_rows(names: list[str]) -> list[Row]:
+    """Return the named rows. A row that another row is compared with runs first, even if it is not named."""
+    rows: list[Row] = []
+    for row in (_ROWS_BY_NAME[name] for name in names):
+        if row.shorter_than and _ROWS_BY_NAME[row.shorter_than] not in rows:
+            rows.append(_ROWS_BY_NAME[row.shorter_than])
+        rows.append(row)
+    return rows
 
 
 def _parse_options() -> argparse.Namespace:
@@ -72,10 +83,13 @@ def _restart_in_sandbox() -> None:
 def _run_rows(testbed: Testbed, rows: list[Row], results: Path | None) -> int:
     """Print and save each score, and return the number of rows that missed a goal."""
     environment, missed = {"machine": machine_facts(), "versions": versions()}, 0
+    outages_s: dict[str, float] = {}
     print(report.HEADER, flush=True)
     for number, row in enumerate(rows, 1):
-        measurement = Measurement(testbed, row, f"shop{number:02}")
+        limit_s = outages_s[row.shorter_than] if row.shorter_than else row.outage_limit_s
+        measurement = Measurement(testbed, replace(row, outage_limit_s=limit_s), f"shop{number:02}")
         score = measurement.run()
+        outages_s[row.name] = score.outage_s
         print(report.format_line(row, score), flush=True)
         if score.missed_goals:
             print(f"    The logs are in {measurement.shop.directory}.", flush=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -24,6 +25,11 @@ def add_uploads_volume(compose: ComposeFile) -> None:
     compose["volumes"]["uploads"] = None
 
 
+def add_protected_volumes(compose: ComposeFile) -> None:
+    add_uploads_volume(compose)
+    compose["volumes"] = {name: {"x-cloudless": {"protect": {"failover": "auto"}}} for name in compose["volumes"]}
+
+
 def add_health_check(compose: ComposeFile) -> None:
     test = f"wget -q -O /dev/null http://127.0.0.1:{PORT}/"
     compose["services"]["web"]["healthcheck"] = {"test": test, "interval": "3s"}
@@ -40,6 +46,12 @@ class Shop:
         self.directory = testbed.directory / name
         self.directory.mkdir()
         self.visitor = Visitor(f"{name}.test", testbed.addresses, testbed.trust)
+        self.warm_up_s = 0.0
+        """How long the visitor uses the site before the incident."""
+        self.loss_limit_s = 0.0
+        """The longest period whose writes may be lost."""
+        self.notes: list[str] = []
+        """Measurements that have no column in the scorecard."""
         self._cluster = testbed.cluster
         self._compose = ("compose", "-f", str(self.directory / "compose.yaml"))
 
@@ -56,6 +68,12 @@ class Shop:
         self.compose("up", "-d")
         wait_until(lambda: self.visitor.sees_version(OLD_VERSION), POLL_S)
         wait_until(lambda: [release["status"] for release in self.list_releases()] == ["HEALTHY"], POLL_S)
+
+    def wait_for_standbys(self) -> str:
+        """Wait until all volumes can fail over, and return the guarantees that `volume protect` prints."""
+        volumes = self._cluster.cli("-n", self.name, "volume", "list", "-o", "json")
+        names = (f"{self.name}/{volume['name']}" for volume in json.loads(volumes))
+        return "".join(self._cluster.cli("volume", "protect", name, "--wait") for name in names)
 
     def write_variables(self, tag: str, routed_port: int = PORT) -> None:
         variables = f"REGISTRY={self.testbed.images.registry}\nTAG={tag}\nROUTED_PORT={routed_port}\n"

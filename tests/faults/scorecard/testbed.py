@@ -54,7 +54,9 @@ class Testbed:
         for host in self.cluster.hosts.values():
             settings = json.loads(host.run("cat /etc/docker/daemon.json", check=False) or "{}")
             settings["insecure-registries"] = [address]
-            host.run(f"echo '{json.dumps(settings)}' >/etc/docker/daemon.json; systemctl reload docker")
+            # This driver is the default with cgroup v2. It makes each container compete with the cloudless units.
+            settings["exec-opts"] = ["native.cgroupdriver=systemd"]
+            host.run(f"echo '{json.dumps(settings)}' >/etc/docker/daemon.json; systemctl restart docker")
         return address
 
     def _start_publisher(self, registry: str) -> ImagePublisher:

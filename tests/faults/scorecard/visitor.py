@@ -67,6 +67,10 @@ class Visitor:
         for thread in self._threads:
             thread.join()
 
+    def avoid(self, address: str) -> None:
+        """Send no requests to a host that is going to be off. Call this before the visitor starts."""
+        self._addresses = [other for other in self._addresses if other != address]
+
     def list_failures(self) -> list[Request]:
         return sorted(request for request in self.reads + self.writes if request.error)
 
@@ -77,11 +81,12 @@ class Visitor:
         except (OSError, HTTPException):
             return False
 
-    def count_lost_writes(self) -> int | None:
-        """Return how many acknowledged orders are missing, or None if no address can list the orders."""
+    def find_lost_writes(self) -> list[Request] | None:
+        """Return the acknowledged orders that are missing, oldest first, or None if no address can list the orders."""
         for address in self._addresses:
             try:
-                return len(self.acknowledged - set(self._send(address, "GET", _ORDERS).split()))
+                lost = self.acknowledged - set(self._send(address, "GET", _ORDERS).split())
+                return sorted(self.writes[int(number)] for number in lost)
             except (OSError, HTTPException):
                 continue
         return None

@@ -5,6 +5,7 @@ import pytest
 from tests.faults.scorecard import report
 from tests.faults.scorecard.release import Release
 from tests.faults.scorecard.row import Score, check_visitor_goals
+from tests.faults.scorecard.run import select_rows
 from tests.faults.scorecard.visitor import Request, count_failed_seconds, measure_longest_gap_s
 
 
@@ -33,6 +34,16 @@ def test_the_longest_gap_includes_delayed_responses_and_an_outage_that_never_end
 )
 def test_an_outage_or_a_lost_write_misses_the_goal(score, outage_limit_s, is_missed):
     assert any(check_visitor_goals(score, outage_limit_s)) == is_missed
+
+
+@pytest.mark.parametrize(("lost_s", "is_missed"), [(9, False), (85, True)])
+def test_a_power_cut_may_lose_writes_only_within_the_limit(lost_s, is_missed):
+    assert any(check_visitor_goals(Score(lost_writes=5, lost_s=lost_s), 60, loss_limit_s=84)) == is_missed
+
+
+@pytest.mark.parametrize("names", [["reboot"], ["power-cut", "reboot"]])
+def test_a_reboot_is_compared_with_a_power_cut_of_the_same_run(names):
+    assert [row.name for row in select_rows(names)] == ["power-cut", "reboot"]
 
 
 def test_up_must_fail_and_name_the_cause_only_for_a_bad_release():
