@@ -25,7 +25,7 @@ export function describeRetention({ keepLast, keepDaily, keepWeekly, keepMonthly
 
 export function describeFailover({ fromNodeId, toNodeId, completedAtMs, capturedAtMs, displacedId }) {
   return `The volume failed over from node ${fromNodeId} to node ${toNodeId} at ${moment(completedAtMs)}. `
-    + `The writes after ${moment(capturedAtMs)} exist only in copy ${displacedId} on node ${fromNodeId}.`;
+    + `The writes after ${moment(capturedAtMs)} were left in copy ${displacedId} on node ${fromNodeId}.`;
 }
 
 // Return [noun, operation] pairs. Replaced or deleted data is never backed up again, so its last attempt is omitted.
