@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import os
 import sys
 import time
 from collections import deque
@@ -43,6 +44,8 @@ class Command:
     work_dir: Path | None = None
     on_output: Callable[[str], None] | None = None
     on_error: Callable[[str], None] | None = None
+    ignores_error: Callable[[str], bool] = lambda line: False
+    """Receives each raw line of stderr, and returns whether to discard it."""
     is_waiting: Callable[[], bool] | None = None
     """Returns whether restic is waiting for its input, which is not a stall."""
     on_data: Callable[[bytes], Awaitable[None]] | None = None
@@ -129,6 +132,8 @@ class _RunningCommand:
         with suppress(OSError):
             counters = dict(line.split(": ") for line in Path(f"/proc/{self._restic_pid}/io").read_text().splitlines())
             self._stalls.record_io(int(counters["rchar"]) + int(counters["wchar"]), time.monotonic())
+            ticks = Path(f"/proc/{self._restic_pid}/stat").read_text().rpartition(")")[2].split()[11:13]
+            self._stalls.record_cpu(sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK"), time.monotonic())
         if self._stalls.is_stalled(time.monotonic()):
             cause, detail = find_cause(self._list_messages())
             detail = detail or f"no data was transferred for {self._command.stall_timeout_s:g} seconds"
@@ -153,7 +158,7 @@ class _RunningCommand:
 
     async def _read_errors(self) -> None:
         async for line in _read_lines(self._process.stderr):
-            if message := parse_error_line(line):
+            if not self._command.ignores_error(line) and (message := parse_error_line(line)):
                 self._forward(self._command.on_error, message)
                 message = message[:MESSAGE_LENGTH_MAX]
                 (self._first_messages if len(self._first_messages) < MESSAGES_MAX else self._messages).append(message)

@@ -27,6 +27,7 @@ from cloudless.adapters.restic.failures import (
 )
 from cloudless.adapters.restic.output import JsonOutput, OnProgress, build_snapshot
 from cloudless.adapters.restic.process import Command, Outcome, run_restic
+from cloudless.adapters.restic.source_races import SourceRaces
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
 from cloudless.errors import BackupError, NotFound, RepositoryMissing, TargetFull, WrongKey
@@ -101,6 +102,13 @@ class Repository:
         """
         return await self._save(("--", path.name), tags, time_ms, JsonOutput(on_progress), cwd=path.parent)
 
+    async def back_up_live(self, path: Path, tags: Sequence[str], time_ms: int, on_progress: OnProgress) -> Snapshot:
+        """Like `back_up`, but omit the files that vanish. A file that cannot be read still fails the backup."""
+        races, output = SourceRaces(), JsonOutput(on_progress)
+        return await self._save(
+            ("--", path.name), tags, time_ms, output, races.explains, cwd=path.parent, ignores_error=races.consume
+        )
+
     async def back_up_output(
         self, command: Sequence[str], name: str, tags: Sequence[str], time_ms: int, is_waiting: Callable[[], bool]
     ) -> Snapshot:
@@ -109,7 +117,13 @@ class Repository:
         return await self._save(source, tags, time_ms, JsonOutput(), is_waiting=is_waiting)
 
     async def _save(
-        self, source: Sequence[str], tags: Sequence[str], time_ms: int, output: JsonOutput, **settings: Any
+        self,
+        source: Sequence[str],
+        tags: Sequence[str],
+        time_ms: int,
+        output: JsonOutput,
+        accepts: Callable[[int], bool] = lambda exit_code: False,
+        **settings: Any,
     ) -> Snapshot:
         time_ms = time_ms or time.time_ns() // 1_000_000
         timestamp = f"{datetime.fromtimestamp(time_ms / 1000, UTC):%Y-%m-%d %H:%M:%S.%f}"
@@ -117,7 +131,7 @@ class Repository:
         options += [f"--tag={tag}" for tag in tags]
         outcome = await self._attempt("backup", *options, *source, on_output=output.read, **settings)
         snapshot_id = output.summary.get("snapshot_id")
-        if snapshot_id and outcome.exit_code == 0:
+        if snapshot_id and (outcome.exit_code == 0 or accepts(outcome.exit_code)):
             return build_snapshot(snapshot_id, time_ms, tuple(tags), output.summary)
         if snapshot_id:
             with suppress(BackupError):  # an append-only target keeps the incomplete snapshot

@@ -12,6 +12,8 @@ from cloudless.adapters.restic.failures import DENIED, DOWNLOAD_LIMIT, EXPIRED, 
 
 TRANSFER_BYTES_MIN = 64 << 10
 """The amount of I/O that counts as progress. An idle Go program also reads and writes a few bytes."""
+CPU_MIN_S = 3.0
+"""The CPU time that counts as progress. A restore sets the metadata of all files without any output or transfer."""
 OPEN_ATTEMPTS_MAX = 2
 _REQUEST_OUTCOME = re.compile(r"(\w+\(.*?\)) (returned error, retrying|operation successful|failed:)")
 _ELAPSED_TIME = re.compile(r'^\[[\d:]+\]|"seconds_\w+":\d+,?')
@@ -26,6 +28,7 @@ class StallDetector:
         self._status = ""
         self._output_bytes = 0
         self._transferred_bytes = 0
+        self._cpu_s = 0.0
         self._failing_since_s: dict[str, float] = {}
         self._open_failures = 0
         self._is_rejected = False
@@ -43,6 +46,10 @@ class StallDetector:
         transferred_bytes = total_bytes - self._output_bytes
         if transferred_bytes >= self._transferred_bytes + TRANSFER_BYTES_MIN:
             self._transferred_bytes, self._progress_at_s = transferred_bytes, now_s
+
+    def record_cpu(self, total_s: float, now_s: float) -> None:
+        if total_s >= self._cpu_s + CPU_MIN_S:
+            self._cpu_s, self._progress_at_s = total_s, now_s
 
     def record_error(self, message: str, now_s: float) -> None:
         match = _REQUEST_OUTCOME.match(message)

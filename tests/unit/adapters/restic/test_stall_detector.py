@@ -38,3 +38,11 @@ def test_a_full_target_is_not_retried():
     detector = StallDetector(60, 0)
     detector.record_error(RETRY + "client.PutObject: Bucket quota exceeded", 1)
     assert detector.is_stalled(1)
+
+
+def test_computation_is_progress_but_idling_is_not():
+    stalls = StallDetector(120, 0)
+    stalls.record_cpu(10, 100)
+    stalls.record_cpu(10.5, 200)
+    assert not stalls.is_stalled(200)
+    assert stalls.is_stalled(221)
