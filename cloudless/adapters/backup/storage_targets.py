@@ -28,7 +28,7 @@ from typing import Any, Protocol
 from cloudless.adapters.backup.file_format import check
 from cloudless.adapters.host.durable_files import remove_durably, sync_directory, write_durably
 from cloudless.core.backup import BackupName, parse_name
-from cloudless.errors import NotFound, TargetFailed
+from cloudless.errors import CorruptBackup, NotFound, TargetFailed
 
 _CHUNK_BYTES = 1 << 20
 
@@ -75,10 +75,27 @@ def read_back(target: BackupTarget, name: str, secret: bytes | None) -> None:
 
     Raises CorruptBackup, WrongKey, InvalidSpec (for a newer format), NotFound or TargetFailed.
     """
+    try:
+        _check_stored(target, name, secret)
+    except CorruptBackup:  # the data may have been altered in transit
+        _check_stored(target, name, secret)
+    target.mark(name, verified=True)
+
+
+def _check_stored(target: BackupTarget, name: str, secret: bytes | None) -> None:
     pieces = target.read(name)
     with contextlib.closing(pieces):  # type: ignore[type-var]  # every target returns a generator
-        check(_ChunkReader(pieces), secret)
-    target.mark(name, verified=True)
+        reader = _ChunkReader(pieces)
+        try:
+            check(reader, secret)
+        except CorruptBackup as error:
+            size_bytes = reader.received_bytes + sum(map(len, pieces))
+            if not any((stored.named.name, stored.size_bytes) == (name, size_bytes) for stored in target.list()):
+                raise TargetFailed(
+                    f"the download of backup {name} from {target.location} was incomplete",
+                    hint="check the connection to the backup target",
+                ) from error
+            raise
 
 
 class _ChunkReader:
@@ -87,10 +104,12 @@ class _ChunkReader:
     def __init__(self, pieces: Iterator[bytes]) -> None:
         self._pieces = pieces
         self._buffer = bytearray()
+        self.received_bytes = 0
 
     def read(self, size: int, /) -> bytes:
         while len(self._buffer) < size and (piece := next(self._pieces, b"")):
             self._buffer += piece
+            self.received_bytes += len(piece)
         taken = bytes(self._buffer[:size])
         del self._buffer[:size]
         return taken

@@ -15,6 +15,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import stat
 from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 
@@ -56,12 +57,16 @@ def build_name(volume_id: str, snapshot_id: str) -> str:
 
 
 def is_complete(directory: Path) -> bool:
-    return not directory.name.startswith(STAGING_PREFIX) and (directory / SUBVOLUME).is_dir()
+    """Incomplete snapshots are deleted, so this function avoids `is_dir`, which hides I/O errors since Python 3.14."""
+    try:
+        return not directory.name.startswith(STAGING_PREFIX) and stat.S_ISDIR(os.stat(directory / SUBVOLUME).st_mode)
+    except (FileNotFoundError, NotADirectoryError):
+        return False
 
 
 def read_all(root: Path) -> list[StoredSnapshot]:
     """Return the complete snapshots, oldest first."""
-    snapshots = [_read(directory) for directory in root.glob("*@*") if is_complete(directory)]
+    snapshots = [_read(root / name) for name in os.listdir(root) if "@" in name and is_complete(root / name)]
     return sorted(snapshots, key=lambda snapshot: (snapshot.id, snapshot.volume_id))
 
 

@@ -63,7 +63,8 @@ class ArtifactFiles:
         """List the artifacts that are fully stored on this node. If `suffix` is PART, list the incomplete artifacts
         instead.
         """
-        paths = self.root.glob(f"namespaces/*/indexes/*{suffix}")
+        indexes = (path for parent in _list_paths(self.root / "namespaces") for path in _list_paths(parent / "indexes"))
+        paths = (path for path in indexes if path.name.endswith(suffix))
         refs = (ArtifactRef(path.parent.parent.name, path.name.removesuffix(suffix)) for path in paths)
         return sorted(ref for ref in refs if DIGEST_PATTERN.fullmatch(ref.digest))
 
@@ -260,6 +261,14 @@ class ArtifactFiles:
 
     def _index_path(self, ref: ArtifactRef, suffix: str = "") -> Path:
         return self._namespace_dir(ref.namespace) / "indexes" / (ref.digest + suffix)
+
+
+def _list_paths(directory: Path) -> list[Path]:
+    """Unlike `glob`, raise OSError if the directory is unreadable. Otherwise, its blobs would appear to be unused."""
+    try:
+        return [directory / name for name in os.listdir(directory)]
+    except (FileNotFoundError, NotADirectoryError):
+        return []
 
 
 def _find_size(path: str) -> int | None:

@@ -395,7 +395,7 @@ class VolumeStore:
             path = volume_path(self._data_dir, pending_metadata.stem)
             if is_pooled(path) or path.is_dir():
                 pending_metadata.rename(pending_metadata.with_suffix(".json"))
-            else:
+            elif any(path.parent.glob(f"{STAGING_PREFIX}*")):  # otherwise, the copy may be on an unmounted disk
                 pending_metadata.unlink()
 
     def _create_directories(self) -> None:

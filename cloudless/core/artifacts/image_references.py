@@ -9,17 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, list_artifacts
 from cloudless.core.artifacts.names import normalize_image
-from cloudless.core.artifacts.references import list_specs
-from cloudless.core.keys import Kind
+from cloudless.core.artifacts.references import has_unreadable_specs, list_specs
 from cloudless.core.model import ArtifactKind, WorkloadSpec
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.registry_digests import ImageUser, build_reference
 from cloudless.errors import Conflict
-
-_KINDS_WITH_IMAGES = frozenset({Kind.WORKLOAD, Kind.REVISION, Kind.RELEASE, Kind.TASK_DESIRED})
 
 
 def list_registry_images(view: View) -> list[str]:
@@ -56,8 +52,7 @@ def _list_images(view: View) -> Iterator[tuple[str, ImageUser]]:
 
 
 def _require_readable_references(view: View) -> None:
-    parsed_keys = (keys.parse(key) for key in sorted(view.quarantined))
-    if any(parsed is not None and parsed.kind in _KINDS_WITH_IMAGES for parsed in parsed_keys):
+    if has_unreadable_specs(view):
         raise Conflict(
             "cannot determine which images are in use, because a workload, revision, release or task record cannot "
             "be decoded",

@@ -10,9 +10,11 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from cloudless.core.artifacts.artifact_catalog import StoredArtifact, find_artifact, require_readable
+from cloudless.core import keys
+from cloudless.core.artifacts.artifact_catalog import StoredArtifact, find_artifact, list_artifacts, require_readable
 from cloudless.core.artifacts.names import normalize_image, shorten_digest
 from cloudless.core.artifacts.pinned_versions import list_pins, list_task_digests
+from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind, ExecutorKind, ImagePullPolicy, TaskSpec, WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration.revisions import find_revision, is_rollout_complete
 from cloudless.core.plan import Change, Precondition
@@ -20,6 +22,8 @@ from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import list_released_services
 from cloudless.core.tasks.registry_digests import read_digests
 from cloudless.errors import Conflict, InvalidSpec, Problem
+
+_KINDS_WITH_SPECS = frozenset({Kind.WORKLOAD, Kind.REVISION, Kind.RELEASE, Kind.TASK_DESIRED})
 
 
 class Use(NamedTuple):
@@ -126,7 +130,14 @@ def map_uses(view: View) -> Uses:
     for namespace, workload, spec, live in list_specs(view):
         for pin in list_pins(spec):
             uses.setdefault((namespace, pin.kind, pin.name), []).append(Use(pin.digest, workload, live))
+    for stored in list_artifacts(view) if has_unreadable_specs(view) else ():  # these specs may refer to any version
+        possible = (Use(version.digest, "", live=False) for version in stored.record.versions)
+        uses.setdefault((stored.record.namespace, stored.record.kind, stored.record.name), []).extend(possible)
     return uses
+
+
+def has_unreadable_specs(view: View) -> bool:
+    return any(parsed and parsed.kind in _KINDS_WITH_SPECS for parsed in map(keys.parse, sorted(view.quarantined)))
 
 
 def find_uses(uses: Uses, stored: StoredArtifact) -> list[Use]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -20,7 +21,7 @@ from cloudless.core.model import ArtifactHolder
 from cloudless.core.state import View
 from cloudless.core.text.quantities import format_size
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
-from cloudless.errors import BackupError, CloudlessError
+from cloudless.errors import BackupError, CloudlessError, CorruptBackup
 from cloudless.offline.backup_verification import require_free_space
 from cloudless.rpc.v1.artifact_pb2 import ArtifactRef
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -48,19 +49,28 @@ class ArtifactRecovery:
     async def _restore_namespace(self, namespace: str, entries: Sequence[RetainedVersion]) -> None:
         repository = self.open_path(layout.format_artifact_repository(namespace))
         try:
-            snapshots = layout.index_artifacts(await repository.list_snapshots())
+            snapshots = await repository.list_snapshots()
         except BackupError as error:
             self.errors.update({(namespace, entry.version.digest): str(error) for entry in entries})
             return
         for entry in entries:
             try:
-                await self._restore(repository, snapshots.get(entry.version.digest), entry)
+                await self._restore_newest_intact(repository, snapshots, entry)
             except BackupError as error:
                 self.errors[namespace, entry.version.digest] = str(error)
 
-    async def _restore(self, repository: Repository, snapshot: Snapshot | None, entry: RetainedVersion) -> None:
-        if snapshot is None:
+    async def _restore_newest_intact(
+        self, repository: Repository, snapshots: Sequence[Snapshot], entry: RetainedVersion
+    ) -> None:
+        copies = [snapshot for snapshot in snapshots if entry.version.digest in layout.index_artifacts([snapshot])]
+        if not copies:
             raise BackupError("the target has no backup of it", hint="push it again, or run `cloudless compose up`")
+        for snapshot in reversed(copies[1:]):
+            with suppress(CorruptBackup):
+                return await self._restore(repository, snapshot, entry)
+        await self._restore(repository, copies[0], entry)
+
+    async def _restore(self, repository: Repository, snapshot: Snapshot, entry: RetainedVersion) -> None:
         step, total = f"restoring {entry.artifact.title}", format_size(snapshot.size_bytes)
         self.report(f"{step} ({total})")
         async with staging_directory(self.work_dir) as directory:

@@ -163,7 +163,7 @@ class ClusterRecovery:
         listed: Sequence[Snapshot] = ()
         with suppress(RepositoryMissing):
             async with self._repositories.open(record) as repository:
-                listed = await repository.list_snapshots()
+                listed = await repository.list_snapshots(snapshot.id for snapshot in record.snapshots)
         await self._write(partial(self._plan_listing, record, listed))
 
     def _plan_listing(self, record: BackupRepository, listed: Sequence[Snapshot], view: View) -> Change | None:

@@ -76,6 +76,14 @@ def test_a_backup_comes_back_byte_for_byte_and_is_verified(target: BackupTarget,
     assert [kept.verified for kept in target.list()] == [False]
 
 
+def test_a_download_that_ends_early_is_not_damage(target, tmp_path, monkeypatch):
+    write_backup(tmp_path / NAMES[0], manifest_of(CONTENTS), pieces_of(CONTENTS), SECRET)
+    target.put(tmp_path / NAMES[0])
+    monkeypatch.setattr(target, "read", lambda name, read=target.read: (piece[:-1] for piece in read(name)))
+    with pytest.raises(TargetFailed, match="incomplete"):
+        read_back(target, NAMES[0], SECRET)
+
+
 def test_nothing_is_left_of_a_deleted_backup(tmp_path: Path, bucket: dict[str, bytes]) -> None:
     for target in (open_target("s3://bucket", tmp_path), open_target(str(tmp_path / "there"), tmp_path)):
         target.put(file_of(tmp_path, NAMES[0]))

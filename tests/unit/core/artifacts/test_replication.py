@@ -20,7 +20,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.plan import Change
 from cloudless.errors import Conflict, InvalidSpec
-from tests.harness.builders import TestCluster, build_spec, build_workload
+from tests.harness.builders import TestCluster, build_malformed, build_spec, build_workload
 
 KEY = keys.artifact("default", "image", "team/web:latest")
 WEB = {"executor": ExecutorKind.DOCKER, "image": "team/web"}
@@ -70,6 +70,13 @@ def test_old_versions_go_after_their_grace_unless_a_workload_or_its_history_name
     assert list_versions(cluster) == ["earlier", "running", "newest"]
     with pytest.raises(Conflict, match="deleted"):
         require_pushed(cluster.machine, build_workload(image_digest="unused", **WEB))
+
+
+def test_no_version_is_removed_while_a_workload_is_unreadable():
+    view = build_cluster("old", "new").machine
+    assert plan_replication(view, NOW_MS).changes
+    view.apply(view.revision + 1, [build_malformed(keys.workload("default", "web"), view.revision + 1)])
+    assert not plan_replication(view, NOW_MS).changes
 
 
 def test_a_version_is_not_dropped_and_pinned_at_the_same_moment():
