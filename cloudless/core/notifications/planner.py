@@ -45,6 +45,10 @@ NAMESPACED_PROBLEMS_MAX = 500
 """Bounds the size of the delivery state. Problems of nodes and of the cluster are sent regardless of this limit."""
 _OUTLASTING_KINDS = FAILED_ATTEMPTS | {"volume-failed-over"}
 """These problems remain after a node has recovered, so they do not delay its all-clear."""
+_FAILOVER_RISKS = frozenset({"volume-failover-suspended", "volume-standby-broken", "volume-standby-lagging"})
+"""These problems matter most while nodes are failing, so an outage does not delay them."""
+FAILOVER_RISK_GAP_S = 300.0
+"""The gap that resets the timer of such a problem. Each completed transfer hides a lag for up to the lag limit."""
 
 
 @dataclass(slots=True)
@@ -120,8 +124,14 @@ class NotificationPlanner:
             if key in self._unsent:
                 timer.total_s += now_s - timer.last_seen_s
             timer.last_seen_s = now_s
-        self._timers = {key: timer for key, timer in self._timers.items() if now_s - timer.last_seen_s < CLEAR_DELAY_S}
+        self._timers = {
+            key: timer for key, timer in self._timers.items() if now_s - timer.last_seen_s < self._find_gap_s(key)
+        }
         self._unsent, self._now_s = unsent, now_s
+
+    def _find_gap_s(self, key: str) -> float:
+        is_risk = key.partition("/")[0] in _FAILOVER_RISKS and key not in self._notified
+        return FAILOVER_RISK_GAP_S if is_risk else CLEAR_DELAY_S
 
     def _is_unsent(self, problem: ClusterProblem) -> bool:
         notified = self._notified.get(key_of(problem))
@@ -151,6 +161,8 @@ class NotificationPlanner:
     def _select_delay_s(self, problem: ClusterProblem, outages: Sequence[NotifiedProblem]) -> float:
         if (problem.kind, problem.severity) == ("release-failed", WARNING):  # A rollback is final, so it cannot flap.
             return 0.0
+        if problem.kind in _FAILOVER_RISKS:
+            return DELAY_S
         if problem.kind in FAILED_ATTEMPTS and any(outage.key not in self._groups for outage in outages):
             return RECOVERY_DELAY_S
         return OUTAGE_DELAY_S if any(may_result_from(problem, outage) for outage in outages) else DELAY_S

@@ -7,16 +7,18 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from cloudless.core.cluster_problem import WARNING, ClusterProblem
-from cloudless.core.model import VolumeFailover
+from cloudless.core.model import VolumeFailover, VolumeRecord
 from cloudless.core.model.node_condition import DISK_PRESSURE, POOL_BROKEN, POOL_FULL, SHUTTING_DOWN
 from cloudless.core.problems.catalog import build_problem, join_names
-from cloudless.core.standbys.groups import list_volume_records
+from cloudless.core.standbys.failover import find_suspension, is_being_replaced
+from cloudless.core.standbys.groups import find_directory, list_volume_records
 from cloudless.core.standbys.standby_status import StandbyState, StandbyStatus, list_standby_statuses
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.standby_state import describe_pending_failover, suggest_failover
 
-_CAUSES = frozenset({"node-offline", SHUTTING_DOWN, DISK_PRESSURE, POOL_FULL, POOL_BROKEN})
+_OUTAGES = frozenset({"node-offline", SHUTTING_DOWN})
+_CAUSES = _OUTAGES | {DISK_PRESSURE, POOL_FULL, POOL_BROKEN}
 """The kinds of node problems that can stop replication."""
 _KINDS = {
     StandbyState.PREPARING: ("volume-standby-incomplete", "{volumes} cannot fail over yet"),
@@ -31,27 +33,51 @@ def find_standby_problems(
     view: View, now_ms: int, may_see: Callable[[str], bool], node_problems: Sequence[ClusterProblem]
 ) -> Iterator[ClusterProblem]:
     for status in list_standby_statuses(view, now_ms):
-        if status.state in _KINDS and may_see(status.group.namespace):
+        if not may_see(status.group.namespace):
+            continue
+        if status.state in _KINDS:
             yield _report_standby(view, status, node_problems)
-    names: dict[tuple[str, tuple[VolumeFailover, ...]], list[str]] = {}
+        elif reason := find_suspension(view, status.group, status.lag_s or 0.0):
+            yield _report_suspension(status, reason)
+    groups: dict[tuple[str, tuple[VolumeFailover, ...]], list[VolumeRecord]] = {}
     for record in list_volume_records(view):
         if record.failovers and may_see(record.namespace):
             history = tuple(replace(failover, displaced_id="") for failover in record.failovers)
-            names.setdefault((record.namespace, history), []).append(record.name)
-    for (namespace, history), group in names.items():
-        yield _report_failovers(namespace, group, history)
+            groups.setdefault((record.namespace, history), []).append(record)
+    for records in groups.values():
+        yield _report_failovers(view, records)
 
 
 def _report_standby(view: View, status: StandbyStatus, node_problems: Sequence[ClusterProblem]) -> ClusterProblem:
     group, (kind, summary) = status.group, _KINDS[status.state]
     volumes = [f"{group.namespace}/{name}" for name in group.names]
-    failures = (problem for problem in node_problems if problem.kind in _CAUSES and problem.severity != WARNING)
+    causes, is_behind = _CAUSES, status.state in (StandbyState.LAGGING, StandbyState.BROKEN)
+    if is_behind and find_suspension(view, group, status.lag_s or 0.0):
+        # A problem is notified only together with its cause, and a full disk may have been notified long ago.
+        causes, summary = _OUTAGES, f"{summary}, so automatic failover is suspended"
+    failures = (problem for problem in node_problems if problem.kind in causes and problem.severity != WARNING)
     return build_problem(
         kind,
         status.subject,
         ": ".join(filter(None, (summary.format(volumes=_format_volumes(volumes)), status.message))),
         _suggest_fix(view, status),
         causes=[problem.id for problem in failures if problem.subject in (group.node_id, status.node_id)],
+        volumes=volumes,
+    )
+
+
+def _report_suspension(status: StandbyStatus, reason: str) -> ClusterProblem:
+    group = status.group
+    volumes = [f"{group.namespace}/{name}" for name in group.names]
+    is_expected = any(map(is_being_replaced, group.records))
+    return build_problem(
+        "volume-failover-suspended",
+        status.subject,
+        f"automatic failover of {_format_volumes(volumes)} is suspended: {reason}",
+        "Wait for the operation to finish."
+        if is_expected
+        else "Fix the reported cause; automatic failover then resumes.",
+        severity=WARNING if is_expected else "",
         volumes=volumes,
     )
 
@@ -78,18 +104,22 @@ def _suggest_fix(view: View, status: StandbyStatus) -> str:
     return f"Wait, and run `cloudless volume get {argument}` to see the progress."
 
 
-def _report_failovers(namespace: str, names: Sequence[str], failovers: Sequence[VolumeFailover]) -> ClusterProblem:
+def _report_failovers(view: View, records: Sequence[VolumeRecord]) -> ClusterProblem:
+    namespace, names, failovers = records[0].namespace, [record.name for record in records], records[0].failovers
     volumes, argument = [f"{namespace}/{name}" for name in names], qualified(namespace, names[0])
     latest = failovers[-1]
     captured_at = datetime.fromtimestamp(latest.captured_at_ms / 1000, UTC)
     count = f" {len(failovers)} times, most recently" if len(failovers) > 1 else ""
+    if any(find_directory(view, latest.from_node_id, record.failovers[-1].displaced_id) for record in records):
+        location = f"They exist only in the copy on node {latest.from_node_id} (see `cloudless volume get {argument}`)"
+    else:
+        location = f"The copy on node {latest.from_node_id} that contained them is no longer available"
     return build_problem(
         "volume-failed-over",
         volumes[0],
         f"{_format_volumes(volumes)} failed over{count} from node {latest.from_node_id} to node {latest.to_node_id}, "
         f"and lost any writes after {captured_at:%Y-%m-%d %H:%M:%S} UTC",
-        f"Check the application for missing writes. They exist only in the copy on node {latest.from_node_id} (see "
-        f"`cloudless volume get {argument}`). Then run `cloudless volume acknowledge {argument}`.",
+        f"Check the application for missing writes. {location}. Then run `cloudless volume acknowledge {argument}`.",
         since_ms=latest.completed_at_ms,
         volumes=volumes,
     )

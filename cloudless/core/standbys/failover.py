@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from cloudless.core.model import FailoverMode, SwitchKind, VolumeStandby, VolumeSwitch
+from cloudless.core.model import FailoverMode, SwitchKind, VolumeRecord, VolumeStandby, VolumeSwitch
 from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
 from cloudless.core.plan import Change
 from cloudless.core.standbys.groups import (
@@ -14,6 +14,7 @@ from cloudless.core.standbys.groups import (
     find_volume_group,
     is_moving,
 )
+from cloudless.core.standbys.lag_bound import bound_lag_s
 from cloudless.core.standbys.standby_choice import check_pool, check_workloads
 from cloudless.core.standbys.standby_records import build_standby_precondition, is_failing_over
 from cloudless.core.standbys.switch_records import get_switch, merge_changes, start_switch, update_switch
@@ -110,11 +111,27 @@ def find_failover_obstacle(view: View, group: VolumeGroup) -> str:
             "the node is permanently lost, run `cloudless node remove`"
         )
     for record in group.records:
-        if is_moving(record) or find_restore(record) or (find_switch(record) and not is_failing_over(record)):
+        if is_being_replaced(record):
             return f"volume {record.name} is being moved, restored or reverted"
         if newer := describe_newer_copy(view, record):
             return newer
     return ""
+
+
+def is_being_replaced(record: VolumeRecord) -> bool:
+    return bool(is_moving(record) or find_restore(record) or (find_switch(record) and not is_failing_over(record)))
+
+
+def find_suspension(view: View, group: VolumeGroup, lag_s: float) -> str:
+    """Return why a group with automatic failover would not fail over if its primary failed now, or ""."""
+    protection, standby = group.protection, find_complete_standby(view, group)
+    if protection is None or not is_automatic(group):
+        return ""
+    bound_s = bound_lag_s(standby, protection) if standby is not None else 0.0
+    wait = find_fence_wait(view, group.records, NodeOutage(), automatic=True)
+    return find_automatic_obstacle(view, group, max(lag_s, bound_s)) or (
+        wait.message if wait.needs_confirmation else ""
+    )
 
 
 def find_automatic_obstacle(view: View, group: VolumeGroup, lag_s: float) -> str:

@@ -13,6 +13,7 @@ from cloudless.coordinator.controllers.volume_protection import ProtectionContro
 from cloudless.coordinator.metrics_collector import collect_standby_metrics
 from cloudless.coordinator.problems.monitor import ProblemMonitor
 from cloudless.core import keys
+from cloudless.core.problems.catalog import build_problem
 from cloudless.core.problems.standby_problems import find_standby_problems
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.errors import Conflict, InvalidSpec, NotFound
@@ -167,6 +168,40 @@ async def test_a_broken_or_lagging_standby_appears_in_events_problems_and_metric
         assert list(api.list_problems()) == ["volume-standby-lagging"]
         assert api.read_metric("volume_standby_ready") == {("default", NAME): 0}
         assert api.read_metric("volume_standby_lag_seconds")["default", NAME] > 60
+
+
+@virtually
+async def test_a_suspended_failover_is_a_problem_although_the_standby_is_current():
+    async with serving(AUTO) as (cluster, api):
+        assert not api.list_problems()
+        await cluster.set_online("n2", False)
+        await cluster.cluster.put(keys.node_info("n2"), replace(cluster.view.nodes["n2"].info, stale=True))
+        await CLOCK.sleep(1)
+        assert "node n2 has not reported" in api.list_problems()["volume-failover-suspended"].message
+
+
+@virtually
+async def test_a_full_disk_does_not_absorb_the_notification_of_a_suspended_failover():
+    async with serving(AUTO) as (cluster, _):
+        cluster.pools.failing.add("transfer")
+        full = build_problem("pool-full", "n3", "full", "", severity="error")
+        for is_suspended in (False, True):
+            await CLOCK.sleep(35)
+            (problem,) = find_standby_problems(cluster.view, CLOCK.wall_ms(), bool, [full])
+            assert ("failover is suspended" in problem.message, not problem.causes) == (is_suspended, is_suspended)
+
+
+@virtually
+async def test_the_advice_after_a_failover_does_not_refer_to_a_wiped_disk():
+    async with serving(AUTO) as (cluster, api):
+        await cluster.set_online("n1", False)
+        await cluster.wait_for_task("n3")
+        assert "exist only in the copy on node n1" in api.list_problems()["volume-failed-over"].fix
+        await cluster.cluster.put(
+            keys.node_info("n1"), replace(cluster.view.nodes["n1"].info, agent_id="new", volumes=())
+        )
+        await CLOCK.sleep(1)
+        assert "no longer available" in api.list_problems()["volume-failed-over"].fix
 
 
 @virtually

@@ -21,6 +21,7 @@ def problem(kind, subject, severity=ERROR, **fields):
 
 OFFLINE = problem("node-offline", "h1", workloads=["shop/db"])
 CRASH = problem("workload-crash-looping", "shop/web")
+LAG = problem("volume-standby-lagging", "shop/data")
 FAILED_RUN = problem("run-failed", "shop/report")
 
 
@@ -61,6 +62,17 @@ def test_a_workload_that_alternates_between_failures_is_one_message(ops):
         ops.run(20, problem("workload-degraded", "shop/web"))
         ops.run(40)
     assert len(ops.messages) == 1
+
+
+def test_a_lagging_standby_is_sent_promptly_after_an_outage(ops):
+    ops.run(100, OFFLINE)
+    assert ops.run(70, LAG) == [f"Error: {LAG.message}"]
+
+
+def test_a_recurring_lag_is_sent_but_a_brief_lag_is_not(ops):
+    assert ops.run(50, LAG) + ops.run(310) + ops.run(50, LAG) + ops.run(70) == []
+    assert ops.run(50, LAG) + ops.run(70) == [f"Error: {LAG.message}", f"Resolved: {LAG.message}"]
+    assert ops.run(50, LAG) == []
 
 
 def test_a_higher_severity_is_sent_once(ops):
