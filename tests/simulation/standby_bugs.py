@@ -54,6 +54,16 @@ STANDBY_BUGS = (
         Patch(f"{_STANDBYS}.failover:find_automatic_obstacle", "lag_s > protection.max_lag_s", "False"),
     ),
     _bug(
+        "the lag stays constant after the writers have resumed",
+        "LossBounded",
+        "shutdown",
+        Patch(
+            f"{_STANDBYS}.writer_stops:_find_valid_stop",
+            "attempts is not None and set(attempts) <= set(stop.attempts)",
+            "True",
+        ),
+    ),
+    _bug(
         "the recorded snapshot is pruned",
         "CopiesKept",
         "none",

@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from tests.harness.sim.options import OUTAGES, draw_standbys
 from tests.harness.sim.report import explain
 from tests.harness.sim.run import run_seed
+
+
+def draw_with_outage(seed, outage):
+    options = draw_standbys(seed, coordinators=seed % 2)
+    return replace(options, standbys=replace(options.standbys, outage=outage))
 
 
 @pytest.mark.parametrize("seed", range(1, 2 * len(OUTAGES) + 1))
@@ -16,16 +23,16 @@ def test_a_protected_volume_keeps_its_guarantees_under_faults(seed: int) -> None
 
 
 def test_a_failed_move_does_not_prolong_the_backoff_of_a_failed_conversion() -> None:
-    result = run_seed(draw_standbys(1360))
+    result = run_seed(draw_with_outage(1360, "freeze-agent"))
     assert not result.failed, "\n".join(explain(result))
 
 
 @pytest.mark.parametrize("seed", [1841, 2233])
 def test_nodes_that_fail_together_are_replaced_as_predicted(seed: int) -> None:
-    result = run_seed(draw_standbys(seed))
+    result = run_seed(draw_with_outage(seed, "power-cut"))
     assert not result.failed, "\n".join(explain(result))
 
 
 def test_what_if_applies_the_same_lag_bound_as_the_leader():
-    result = run_seed(draw_standbys(1907))
+    result = run_seed(draw_with_outage(1907, "freeze-runtime"))
     assert not result.failed, "\n".join(explain(result))

@@ -26,7 +26,7 @@ from cloudless.agent.state.volumes import VolumeMetadata
 from cloudless.agent.tasks.file_injection import TaskFiles
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.model import Port, Resources
+from cloudless.core.model import NodeCondition, Port, Resources
 from cloudless.core.tasks.network_drives import MOUNT
 from cloudless.core.tasks.node_features import (
     FIELDS_OF_0_3,
@@ -213,6 +213,7 @@ class AgentLife:
         self.process = Process(host.node_id, world.loop)
         self.runner: TaskRunner | None = None
         self.volumes: SimVolumes | None = None
+        self.conditions: tuple[NodeCondition, ...] = ()
         self.links: SessionPool | None = None
         self.kernel = FakeNetworkPart(takes_s=0.01)
         self.certificates = world.find_agent_certificates(self.process, host.clock)
@@ -277,7 +278,11 @@ class AgentLife:
         if self.reports_incarnation:
             info = replace(info, incarnation=head.incarnation)
         parts = SessionDependencies(
-            info=lambda: replace(info, volumes=self.volumes.volumes) if self.volumes is not None else info,
+            info=lambda: (
+                replace(info, volumes=self.volumes.volumes, conditions=self.conditions)
+                if self.volumes is not None
+                else info
+            ),
             limits=limits,
             clock=host.clock,
             random=random,

@@ -37,7 +37,17 @@ KINDS = (
 KINDS_WITH_VOLUMES = ("cut-power",)
 """Additional faults for runs with volumes and secrets, which exercise task restarts."""
 
-OUTAGES = ("power-cut", "partition", "freeze-agent", "freeze-runtime", "lag-then-partition", "site-power-cut", "none")
+OUTAGES = (
+    "power-cut",
+    "partition",
+    "freeze-agent",
+    "freeze-runtime",
+    "lag-then-partition",
+    "site-power-cut",
+    "none",
+    "shutdown",
+    "short-terms",
+)
 VOLUME_COMMANDS = (
     "move",
     "cancel-move",
@@ -231,7 +241,9 @@ def draw_standbys(seed: int, *, size: str = SMALL, coordinators: int = 0) -> Opt
         drawn,
         standbys=Standbys(outage=outage, commands=commands, automatic=automatic),
         # Heartbeats between coordinators are a large part of the cost of a run.
-        coordinators=drawn.coordinators if coordinators or size == FULL or seed % 2 == 0 else 1,
+        coordinators=drawn.coordinators
+        if coordinators or size == FULL or seed % 2 == 0 or outage == "short-terms"
+        else 1,
         agents=drawn.agents + 1 if size == FULL else random.choice((2, 3, 3)),
         fault_pause_s=random.choice((2.0, 5.0, 15.0)),
         operation_pause_s=random.choice((1.0, 3.0, 6.0)),

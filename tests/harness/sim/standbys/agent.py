@@ -6,13 +6,17 @@ import asyncio
 from collections.abc import Callable, Sequence
 from random import Random
 from signal import SIGKILL, SIGTERM
+from types import SimpleNamespace
 from typing import Any
 
 from cloudless.adapters.watchdog.program import TICK_S, UPDATE_DELAY_S
 from cloudless.agent.coordinators.assignments import AssignmentGate
 from cloudless.agent.coordinators.fence_monitor import FenceMonitor
+from cloudless.agent.snapshots.files import StoredSnapshot
+from cloudless.agent.snapshots.final_replication import wait_for_replication
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.model import TaskDesired
+from cloudless.core.model import NodeCondition, TaskDesired, TaskState
+from cloudless.core.model.node_condition import SHUTTING_DOWN
 from cloudless.core.tasks.fence_lease import FenceDeadline
 from cloudless.core.tasks.node_features import FIELD_RELEASES, PROTECT_VOLUMES, SERVICE_MAP, field_feature_of
 from cloudless.ports import StartRequest
@@ -21,6 +25,9 @@ from tests.harness.sim.events import Tell
 from tests.harness.sim.standbys.data import Pool
 from tests.harness.sim.surroundings import Surroundings
 from tests.harness.sim.volumes import SimVolumes
+
+NOTICE_TIMEOUT_S = 2.0
+_ALIVE = (TaskState.STARTING, TaskState.RUNNING, TaskState.STOPPING)
 
 
 class Runtime:
@@ -93,7 +100,30 @@ class StandbyAgent(AgentLife):
     def __init__(self, host: Host, life: int, world: Surroundings, seed: str, *, pool: Pool, runtime: Runtime) -> None:
         super().__init__(host, life, world, seed)
         self.pool = pool
+        self.captured_s: dict[tuple[str, str], float] = {}
+        self.transfers: dict[str, tuple[str, asyncio.Task[Any]]] = {}
         self._runtime = runtime
+
+    async def shut_down(self) -> None:
+        """Perform the steps of `HostShutdown` that concern volumes. The caller must limit the wait."""
+        runner, volumes, clock = self.runner, self.volumes, self.host.clock
+        if runner is None or volumes is None or self.links is None:
+            return
+        runner.suspend_starts()
+        self.conditions = (NodeCondition(kind=SHUTTING_DOWN, since_ms=clock.wall_ms(), transient=True),)
+        await self.links.publish_node_info(NOTICE_TIMEOUT_S)
+        while alive := [task.id for task in runner.tasks.values() if task.state in _ALIVE]:
+            for task_id in alive:
+                runner.interrupt(task_id)
+            await asyncio.sleep(TICK_S)
+
+        async def list_snapshots() -> list[StoredSnapshot]:
+            return [StoredSnapshot(volume_id=volume_id, id=id) for volume_id, id in self.pool.captures]
+
+        store: Any = SimpleNamespace(
+            list_snapshots=list_snapshots, has_volume=volumes.has, lock_volume=lambda _: asyncio.Lock()
+        )
+        await wait_for_replication(store, [volume.id for volume in volumes.volumes if volume.pooled], clock)
 
     def _build_executor(self, random: Random) -> SimExecutor:
         return _FreezableExecutor(self.host, random, self._world.tell, self._runtime)

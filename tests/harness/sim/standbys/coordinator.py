@@ -37,10 +37,18 @@ class StandbyCoordinator(CoordinatorLife):
     publishes_service_map = False
 
     def __init__(
-        self, own_id: str, life: int, world: Surroundings, clock: SimClock, seed: str, *, trace: Trace
+        self,
+        own_id: str,
+        life: int,
+        world: Surroundings,
+        clock: SimClock,
+        seed: str,
+        *,
+        trace: Trace,
+        coverage: set[str],
     ) -> None:
         super().__init__(own_id, life, world, clock, seed)
-        self._storage = SimStandbyStorage(own_id, world, trace, Random(f"{seed}-pools"))
+        self._storage = SimStandbyStorage(own_id, world, trace, Random(f"{seed}-pools"), coverage)
         self._standbys = StandbyController(self.replica, self.heartbeats, lambda: self._storage, clock)
         context: Any = SimpleNamespace(access=self.access, dialer=None)
         self.protection = ProtectionHandlers(context)

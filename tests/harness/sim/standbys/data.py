@@ -63,6 +63,7 @@ class Pool:
     captures: dict[tuple[str, str], Capture] = field(default_factory=dict)
     pooled_ids: set[str] = field(default_factory=set)
     is_full: bool = False
+    send_delay_s: float = 0.0
 
 
 def measure_loss_s(original: Content, copy: Content) -> float:

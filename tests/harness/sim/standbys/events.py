@@ -38,4 +38,6 @@ class Switched:
     def describe(self) -> str:
         if self.is_failover:
             return "automatic failover" if self.is_automatic else "manual failover"
+        if self.switch is None and self.before.move is not None and self.before.move.for_shutdown:
+            return "move for a shutdown"
         return "revert" if self.switch else "planned move"

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
+from contextlib import suppress
 from random import Random
+from typing import Any
 
+from cloudless.agent.host_shutdown import STANDBY_WAIT_S
+from cloudless.errors import CloudlessError
 from tests.harness.sim.standbys.users import StandbyUsers
 from tests.harness.sim.standbys.world import StandbyWorld
 
@@ -81,6 +85,51 @@ class Outages:
         world.power_on([name for name in world.clocks if name not in primary])
         await self._wait_for_return(node_id)
         world.power_on(primary)
+
+    async def _shutdown(self, node_id: str) -> None:
+        """Shut down the primary's host or all hosts. If the pools are full, the final replication fails."""
+        world, random = self._world, self._random
+        node_ids, is_full = world.node_ids if random.random() < 0.25 else [node_id], random.random() < 0.3
+        for pool in world.pools.values():
+            pool.is_full = is_full
+        await asyncio.gather(*map(self._shut_down_host, node_ids))
+        await self._wait_for_return(node_id)
+        world.power_on([name for id in node_ids for name in world.list_colocated(id)])
+        if is_full:  # The writers resume, so the lag at their stop must no longer permit a failover.
+            await self._lag_then_partition(node_id)
+
+    async def _shut_down_host(self, node_id: str) -> None:
+        world, random = self._world, self._random
+        await asyncio.sleep(random.uniform(0, 1))
+        agent: Any = world.agents[node_id]
+        if agent.process.running:
+            stopping = agent.process.spawn(agent.shut_down())
+            ends_s = world.loop.now_s + random.choice((random.uniform(0, 2), STANDBY_WAIT_S, STANDBY_WAIT_S))
+            while not stopping.done() and world.loop.now_s < ends_s:
+                await asyncio.sleep(POLL_PERIOD_S)
+        world.power_off(world.list_colocated(node_id))
+
+    async def _short_terms(self, node_id: str) -> None:
+        """Make transfers outlast the terms of the leaders, before and during another outage."""
+        for pool in self._world.pools.values():
+            pool.send_delay_s = self._random.uniform(0.5, 4)
+        changing = asyncio.create_task(self._keep_changing_leader())
+        await asyncio.sleep(self._random.uniform(4, 12))
+        await self._inject(self._random.choice(("power-cut", "partition", "shutdown")))
+        changing.cancel()
+        for pool in self._world.pools.values():
+            pool.send_delay_s = 0.0
+
+    async def _keep_changing_leader(self) -> None:
+        async def transfer(coordinator: Any) -> None:
+            with suppress(CloudlessError):
+                await coordinator.leadership.transfer("", timeout_s=2.0)
+
+        while True:
+            await asyncio.sleep(self._random.uniform(0.5, 3))
+            for coordinator in self._world.coordinators.values():
+                if coordinator.process.running:
+                    coordinator.process.spawn(transfer(coordinator))
 
     async def _cut(self, links: list[tuple[str, str]], duration: Awaitable[None]) -> None:
         for link in links:

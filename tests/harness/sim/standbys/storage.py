@@ -2,20 +2,23 @@
 
 Each operation is a call over the simulated network and runs in the agent's process. An operation can therefore take
 effect although its response is lost, or after its caller has lost the leadership.
+A transfer runs on its target, and continues while no leader follows it.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from random import Random
 from typing import Any
 
 from cloudless.coordinator.standbys.storage_interface import Disk, Snapshot
 from cloudless.core.model import HeldVolume
-from cloudless.errors import AgentUnreachable, Conflict, NoSpace, NotFound, TemporaryError
+from cloudless.errors import AgentUnreachable, CloudlessError, Conflict, NoSpace, NotFound, TemporaryError, Unavailable
 from tests.harness.sim.connections.streams import call_unary
 from tests.harness.sim.standbys.data import Capture, Directory, Pool
 from tests.harness.sim.surroundings import Surroundings
@@ -23,6 +26,7 @@ from tests.harness.sim.trace import Trace
 from tests.harness.sim.volumes import SIZE_BYTES
 
 TIMEOUT_S = 10.0
+PROGRESS_PERIOD_S = 1.0
 OPERATION_MAX_S = 0.05
 INCREMENT_MAX_S = 0.2
 FULL_COPY_MAX_S = 1.0
@@ -31,7 +35,8 @@ FULL_COPY_MAX_S = 1.0
 class SimStandbyStorage:
     """The pools of all nodes, as one coordinator process reaches them."""
 
-    def __init__(self, own_id: str, world: Surroundings, trace: Trace, random: Random) -> None:
+    def __init__(self, own_id: str, world: Surroundings, trace: Trace, random: Random, coverage: set[str]) -> None:
+        self._coverage = coverage
         self._own_id = own_id
         self._world = world
         self._trace = trace
@@ -57,30 +62,57 @@ class SimStandbyStorage:
                 for snapshot in snapshots:
                     content = agent.pool.directories[snapshot.volume_id].read(now_s)
                     agent.pool.captures.setdefault((snapshot.volume_id, snapshot.id), Capture(snapshot, content, now_s))
+                    agent.captured_s.setdefault((snapshot.volume_id, snapshot.id), agent.host.clock.monotonic_s())
 
         await self._call(disk, capture, f"captures {[(item.volume_id, item.id) for item in snapshots]}, final={final}")
 
     async def transfer(self, source: Disk, target: Disk, snapshot: Snapshot, on_copied: Callable[[int], None]) -> None:
-        existing_ids = [
-            other.id for other in await self.list_snapshots(target) if other.volume_id == snapshot.volume_id
-        ]
-        if snapshot.id in existing_ids:
-            return
+        async def attach(agent: Any) -> asyncio.Task[Any]:
+            if (running := agent.transfers.get(snapshot.volume_id)) and not running[1].done():
+                if running[0] == snapshot.id:
+                    self._coverage.add("adopted transfer")
+                    return running[1]
+                running[1].cancel()
+            started = asyncio.create_task(self._download(agent, source, snapshot))
+            agent.transfers[snapshot.volume_id] = (snapshot.id, started)
+            return started
+
+        async def follow(agent: Any) -> bool:
+            if agent.transfers.get(snapshot.volume_id) == (snapshot.id, download):
+                await asyncio.wait([download], timeout=PROGRESS_PERIOD_S)
+            if agent.transfers.get(snapshot.volume_id) != (snapshot.id, download):
+                raise Unavailable("the transfer was interrupted")
+            if download.done() and (error := download.result()):
+                raise error
+            return bool(download.done())
+
+        download = await self._call(target, attach)
+        while not await self._call(target, follow):
+            on_copied(0)
+        on_copied(SIZE_BYTES)
+
+    async def _download(self, target: Any, source: Disk, snapshot: Snapshot) -> CloudlessError | None:
+        """Return the error instead of raising it, because no leader may be left to collect it."""
+        key = (snapshot.volume_id, snapshot.id)
 
         async def send(agent: Any) -> Capture:
-            capture = _get_capture(agent.pool, snapshot.volume_id, snapshot.id)
-            has_parent = any((snapshot.volume_id, id) in agent.pool.captures for id in existing_ids)
+            has_parent = any(other[0] == snapshot.volume_id and other in agent.pool.captures for other in existing)
+            await asyncio.sleep(agent.pool.send_delay_s)
+            capture = _get_capture(agent.pool, *key)
             await asyncio.sleep(self._random.uniform(0, INCREMENT_MAX_S if has_parent else FULL_COPY_MAX_S))
             return capture
 
-        async def receive(agent: Any) -> None:
-            if agent.pool.is_full:
-                raise NoSpace(f"the pool of node {agent.id} is full")
-            agent.pool.captures.setdefault((snapshot.volume_id, snapshot.id), sent)
-
-        sent = await self._call(source, send)
-        await self._call(target, receive, f"receives {snapshot.volume_id}@{snapshot.id}")
-        on_copied(SIZE_BYTES)
+        if key in (existing := list(target.pool.captures)):
+            return None
+        try:
+            sent = await self._call(source, send, caller_id=target.id)
+        except CloudlessError as error:
+            return error
+        if target.pool.is_full:
+            return NoSpace(f"the pool of node {target.id} is full")
+        target.pool.captures.setdefault(key, sent)
+        self._trace.note(target.id, f"receives {snapshot.volume_id}@{snapshot.id}")
+        return None
 
     async def clone(self, disk: Disk, volume_id: str, snapshot_id: str, directory: HeldVolume) -> None:
         async def clone(agent: Any) -> None:
@@ -97,7 +129,10 @@ class SimStandbyStorage:
 
     async def list_snapshots(self, disk: Disk) -> Sequence[Snapshot]:
         async def list_snapshots(agent: Any) -> list[Snapshot]:
-            return [capture.snapshot for capture in agent.pool.captures.values()]
+            return [
+                replace(capture.snapshot, age_ms=_find_age_ms(agent, key))
+                for key, capture in agent.pool.captures.items()
+            ]
 
         return list(await self._call(disk, list_snapshots))
 
@@ -110,7 +145,9 @@ class SimStandbyStorage:
 
         await self._call(disk, delete, f"deletes {keys}")
 
-    async def _call(self, disk: Disk, operation: Callable[[Any], Awaitable[Any]], note: str = "") -> Any:
+    async def _call(
+        self, disk: Disk, operation: Callable[[Any], Awaitable[Any]], note: str = "", caller_id: str = ""
+    ) -> Any:
         world = self._world
 
         async def handle(agent: Any) -> Any:
@@ -129,7 +166,7 @@ class SimStandbyStorage:
 
         try:
             return await call_unary(
-                world.loop, world.network, self._own_id, disk.node_id, find_handler, None, TIMEOUT_S
+                world.loop, world.network, caller_id or self._own_id, disk.node_id, find_handler, None, TIMEOUT_S
             )
         except TimeoutError as error:
             raise AgentUnreachable(f"node {disk.node_id} does not respond") from error
@@ -139,3 +176,8 @@ def _get_capture(pool: Pool, volume_id: str, snapshot_id: str) -> Capture:
     if (volume_id, snapshot_id) not in pool.captures:
         raise NotFound(f"snapshot {snapshot_id} of volume {volume_id} does not exist")
     return pool.captures[volume_id, snapshot_id]
+
+
+def _find_age_ms(agent: Any, key: tuple[str, str]) -> int | None:
+    at_s = agent.captured_s.get(key)
+    return None if at_s is None else math.ceil((agent.host.clock.monotonic_s() - at_s) * 1000)

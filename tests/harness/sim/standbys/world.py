@@ -114,7 +114,9 @@ class StandbyWorld(World):
         return StandbyAgent(self.hosts[name], self._lives, self.surroundings, seed, pool=pool, runtime=runtime)
 
     def _build_coordinator(self, name: str, seed: str) -> StandbyCoordinator:
-        return StandbyCoordinator(name, self._lives, self.surroundings, self.clocks[name], seed, trace=self.trace)
+        return StandbyCoordinator(
+            name, self._lives, self.surroundings, self.clocks[name], seed, trace=self.trace, coverage=self.coverage
+        )
 
     @property
     def _zoned(self) -> bool:
