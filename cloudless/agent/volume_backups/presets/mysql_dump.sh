@@ -65,7 +65,8 @@ require_complete_dump() {
 
 describe_server() {
   write_header data_dir "$data_dir"
-  write_header owner "$(stat -c %U mysql)"
+  owner=$(stat -c %U mysql)
+  write_header owner "$owner"
   write_header version "$version"
   # These variables determine the format of the files or the contents of indexes.
   variables=$(query "SHOW GLOBAL VARIABLES WHERE variable_name IN ('lower_case_table_names', 'character_set_server',

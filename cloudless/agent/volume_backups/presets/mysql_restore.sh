@@ -1,6 +1,5 @@
 # Load a dump from stdin into a new data directory. The arguments are the memory in MB, and "restore" or "check".
 memory_mb=$1 mode=$2
-PATH=$PATH:/usr/sbin:/sbin
 server=$(find_program mariadbd mysqld)
 client=$(find_program mariadb mysql)
 

@@ -1,5 +1,4 @@
 # Dump the PostgreSQL server that runs on the volume. The arguments are the volume's mount paths.
-PATH=$PATH:/usr/sbin:/sbin
 
 find_server() {
   [ "$#" != 0 ] || set -- "${PGDATA:-/var/lib/postgresql}"
@@ -12,14 +11,16 @@ find_server() {
   cd "$data_dir"
   owner=$(stat -c %U PG_VERSION)
   programs=$(sed -n '1s|/post[a-z]*\( ".*\)\{0,1\}$||p' postmaster.opts)
-  PATH=${programs:-/usr/bin}:$PATH
   PGPORT=$(sed -n 4p postmaster.pid)
   PGHOST=$(sed -n 5p postmaster.pid)
   unset PGHOSTADDR PGSERVICE PGCLIENTENCODING
   export PGPORT PGHOST="${PGHOST:-127.0.0.1}"
 }
 
-query() { as_owner psql -XAtqw -c "$1"; }
+# The path of the programs comes from the volume, so root must not use it.
+run_client() { as_owner env PATH="${programs:-/usr/bin}:$PATH" "$@"; }
+
+query() { run_client psql -XAtqw -c "$1"; }
 
 log_in() {
   PGPASSWORD=$(read_variable POSTGRES_PASSWORD PGPASSWORD)
@@ -70,4 +71,4 @@ skipped=$(query "SELECT datname FROM pg_database WHERE NOT datallowconn AND datn
 [ -z "$skipped" ] || fail "cannot dump databases that accept no connections: $skipped; set their ALLOW_CONNECTIONS"
 describe_server
 # Without --clean, the dump lacks the privileges and settings of the databases postgres and template1.
-as_owner pg_dumpall --no-password --clean --if-exists --no-tablespaces
+run_client pg_dumpall --no-password --clean --if-exists --no-tablespaces

@@ -54,7 +54,7 @@ read_header
 owner=$(get_header owner)
 data_dir=$(get_header data_dir)
 if [ -n "$(get_header uses_pgdata)" ]; then data_dir=${PGDATA:-$data_dir}; fi
-PATH=$(get_header programs):$PATH:/usr/sbin:/sbin
+PATH=$(get_header programs):$PATH
 for programs in /usr/lib/postgresql/*/bin; do PATH=$PATH:$programs; done
 PGUSER=$(get_header superuser)
 unset PGHOSTADDR PGSERVICE PGOPTIONS

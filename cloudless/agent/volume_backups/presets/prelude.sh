@@ -1,5 +1,6 @@
 # The functions that precede every script. They use $data_dir, its $owner, and a temporary directory $work.
 set -eu
+PATH=$PATH:/usr/sbin:/sbin
 newline='
 '
 
@@ -33,13 +34,13 @@ as_owner() {
   fi
 }
 
-write_header() { printf '%s\n' "-- cloudless $*"; }
+write_header() { printf '%s\n' "-- cloudless $1${2:+ $2}"; }
 
 # Add files to the header. Their paths are relative to the data directory, which must be the working directory.
 write_files() {
   for file; do
     [ -f "$file" ] || continue
-    content=$(base64 <"$file")
+    content=$(as_owner base64 "./$file")
     write_header file "$(printf %s "$content" | tr -d '\n'):$file"
   done
 }
