@@ -9,7 +9,7 @@ The sessions, the service network and the task runner keep running during these 
    ports and finishes its requests.
 4. The frontend tasks, and then all other tasks, are drained and stopped as in a rollout. They resume after the boot,
    unless their restart policy is NEVER.
-5. The standbys of protected volumes receive the last writes, so that a failover loses nothing.
+5. The standbys of protected volumes receive the last writes, and take over if their failover is automatic.
 
 Every step has a time limit, so the shutdown also completes without a coordinator or without Docker.
 """
