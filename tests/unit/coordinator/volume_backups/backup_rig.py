@@ -223,7 +223,7 @@ class Rig:
         async with self.lead():
             await CLOCK.sleep(10)
 
-    async def call(self, method, **fields):
+    async def call(self, method, /, **fields):
         classes = (targets.TargetHandlers, RecoveryKeyHandlers, PolicyHandlers, VolumeBackupHandlers)
         (handler_class,) = (candidate for candidate in classes if hasattr(candidate, method))
         handler = handler_class(SimpleNamespace(access=self.service.access, issuer=self.service.issuer, dialer=None))
