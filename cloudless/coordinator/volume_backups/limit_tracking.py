@@ -59,7 +59,17 @@ async def _update_profiles(context: JobContext, volumes: list[VolumeRecord]) -> 
     profiles = {record.volume_id: record.profile for record in records if record.profile is not None}
     if fetch is not None and not context.has_completed("measure"):  # a measurement can outlast every term
         await context.complete_steps("measure")
-        profiles.update(await fetch(volumes, PROFILE_TIMEOUT_S))
+        for volume_id, profile in (await fetch(volumes, PROFILE_TIMEOUT_S)).items():
+            profiles[volume_id] = replace(profile, staging_bytes=profile.staging_bytes + _sum_verified_bytes(context))
     for record in records:
         await context.update(record, replace, profile=profiles.get(record.volume_id))
     return profiles
+
+
+def _sum_verified_bytes(context: JobContext) -> int:
+    """Return the space that running verifications may occupy on the job's node, which is only temporarily in use."""
+    return sum(
+        other.snapshots[-1].size_bytes
+        for other in catalog.list_repositories(context.view)
+        if other.snapshots and other.verification.phase and other.verification.node_id == context.job.node_id
+    )

@@ -30,12 +30,6 @@ def is_requested(operation: BackupOperation) -> bool:
     return operation.requested > operation.completed
 
 
-def is_full_check_due(repository: BackupRepository, now_ms: int) -> bool:
-    """Return whether to read the whole repository. A verification reads only the data of the newest backup."""
-    last_ms = repository.checked_at_ms or repository.created_at_ms
-    return any(not snapshot.damage for snapshot in repository.snapshots) and now_ms >= last_ms + FULL_CHECK_INTERVAL_MS
-
-
 def compute_retry_ms(view: View, repository: BackupRepository, operation: BackupOperation) -> int:
     """Return when a failed operation is retried. A new setting, a returning node or an expiring lock ends the delay."""
     storage, target = find_storage_node(repository), find_target(view, repository.target)
