@@ -415,9 +415,18 @@ LAYOUTS = (
             ("Restore time relative to plain restic", "restore_to_plain"),
             ("Peak memory of the agent, without restic and other child processes", "memory"),
         ))),
+        Table(("Measurement", "200,000 files"), (
+            ("Time to create the staging copy, including the freeze", "staging_files"),
+            ("Time for which the task is frozen", "freeze_files"),
+            ("Time to delete the staging copy", "cleanup_files"),
+            ("Time to upload the staging copy", "backup_files"),
+            ("Time to verify the backup", "verify_files"),
+            ("Time to restore the volume", "restore_files"),
+            ("Peak memory of the agent, without restic and other child processes", "memory_files"),
+        ), "One directory contains files of 1 kB, and the task adds up to 20 files per second."),
     ), method=(
         "Half of the data is compressible. Each backup goes to an empty repository, and both restores include the time "
-        "to flush the files to disk. The benchmark raises the freeze timeout, which is 10 seconds by default. "
+        "to flush the files to disk. Only a small log file changes during the backups of 1 GB and 5 GB. "
         "The 1 GB figures are medians of three rounds. The 5 GB figures come from one round, and vary with the speed "
         "of the disk."
     )),

@@ -15,6 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from cloudless.adapters.host.process_priority import background_priority
 from cloudless.adapters.volume_backups import copy_on_write
 from cloudless.adapters.volume_backups.clock_steps import ClockSteps
 from cloudless.adapters.volume_backups.source_tree import TreeUsage, open_entry
@@ -33,7 +34,8 @@ INDEX_MEMORY_SHARE = 0.125
 
 def run_live_passes(run_pass: Callable[[], float]) -> float:
     """Repeat a pass, which returns its duration, while that shortens the freeze. Return the shortest duration."""
-    durations_s = [run_pass()]
+    with background_priority():  # the later passes predict the freeze, so they need its priority
+        durations_s = [run_pass()]
     while durations_s[-1] > SHORT_PASS_S and len(durations_s) <= CATCH_UP_PASSES_MAX:
         durations_s.append(run_pass())
         if len(durations_s) > 2 and durations_s[-1] > 0.75 * durations_s[-2]:
@@ -59,7 +61,7 @@ class CopyWorker:
 
     def copy_live(self) -> dict[str, Any]:
         for source in self._trees:
-            with open_entry(source) as top:
+            with background_priority(), open_entry(source) as top:
                 self._usage.add(top, lambda: self._advance(0))
         can_clone = self._reflinks and self._usage.devices == {self._snapshot.parent.stat().st_dev}
         self._space.require(0 if can_clone else self._usage.disk_bytes, self._usage.inodes)
@@ -71,8 +73,11 @@ class CopyWorker:
             self._clock_steps = ClockSteps()
             self._reset_indexes()
         pass_s = run_live_passes(lambda: self._run_pass(live=True))
+        if self._reset_after_clock_step():  # the frozen pass would otherwise compare everything
+            pass_s = run_live_passes(lambda: self._run_pass(live=True))
         return {"method": "reflink" if can_clone else "freeze", "pass_s": pass_s}
 
+    @background_priority()
     def update_live(self) -> dict[str, Any]:
         self._run_pass(live=True)
         return {"updated": True}
@@ -89,16 +94,21 @@ class CopyWorker:
 
     def _run_pass(self, *, live: bool) -> float:
         started_s = time.monotonic()
-        if self._clock_steps and self._clock_steps.poll():
-            self._reset_indexes()
+        self._reset_after_clock_step()
         for source, tree in self._trees.items():
             tree.run(source, live=live)
         return time.monotonic() - started_s
+
+    def _reset_after_clock_step(self) -> bool:
+        if has_stepped := self._clock_steps is not None and self._clock_steps.poll():
+            self._reset_indexes()
+        return has_stepped
 
     def _reset_indexes(self) -> None:
         for source, tree in self._trees.items():
             tree.reset_index(TimestampTrust(source))
 
+    @background_priority()
     def _copy_from_snapshot(self) -> bool:
         """Clone the volumes out of one snapshot. The snapshot is not kept, because it retains unrelated data too."""
         subvolume = copy_on_write.try_snapshot(self._snapshot)

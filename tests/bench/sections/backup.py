@@ -105,6 +105,10 @@ async def measure_small_files(restic: Path, count: int) -> list[Figure]:
         async with grpc.aio.insecure_channel(address) as channel:
             times = await _time_agent(AgentBackupServiceStub(channel), volume, "restored", verify=True)
         peak_mb = _read_peak_mb(agent.pid)
+    return build_small_file_figures(count, times, peak_mb)
+
+
+def build_small_file_figures(count: int, times: dict[str, float], peak_mb: float) -> list[Figure]:
     label, texts = f"{count:,} small files", _TIMES | {"verify": "time to verify the backup"}
     pause = f"{texts.pop('freeze')}, {label}"
     return [

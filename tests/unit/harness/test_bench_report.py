@@ -53,7 +53,7 @@ def build_budget_figures() -> list[Figure]:
 
 def build_backup_figures() -> list[Figure]:
     rounds = [dict.fromkeys((*backup._TIMES, "plain backup", "plain restore"), 1.0)]
-    return backup.add_memory_growth(
+    return backup.build_small_file_figures(1000, rounds[0] | {"verify": 1.0}, 80) + backup.add_memory_growth(
         [figure for size_gb in backup.ROUNDS_BY_SIZE_GB for figure in backup.build_figures(size_gb, 1000, rounds, 80)]
     )
 
