@@ -72,7 +72,7 @@ def test_backups_in_a_remote_target_expire_and_can_be_deleted(ledger, tmp_path, 
             endpoint = access.location.removeprefix("s3:").partition("/backups")[0]
             credentials = {name: getattr(access, name) for name in ("s3_access_key_id", "s3_secret_access_key")}
             ledger.add_target(url="s3://backups/prefix", s3_endpoint=endpoint, credentials=credentials)
-        ledger.enable(**KEEP_ONE)
+        ledger.enable(verify_interval_s=0, **KEEP_ONE)
         first = ledger.wait_until_verified()
         assert not ledger.run()
         ledger.wait_until_pruned()

@@ -19,8 +19,8 @@ from cloudless.errors import UserError
 
 RETRY_DELAYS_S = (15, 60, 300, 900, 1_800, 3_600, 4 * 3_600)
 """The delay after each consecutive failure. The last delay repeats."""
-FAILED_CHECK_DELAYS_S = (60, 3_600, 86_400)
-"""The delays for a backup that fails its check in a target that limits verifications. Each attempt downloads it."""
+COSTLY_RETRY_DELAYS_S = (15, 300, 3_600, 86_400)
+"""The delays for verifications in a target that limits them, because each attempt may download a whole backup."""
 REVERIFY_INTERVAL_MS = 7 * 86_400_000
 FULL_CHECK_INTERVAL_MS = 7 * 86_400_000
 FALLBACK_INTERVAL_MS = 86_400_000
@@ -41,7 +41,7 @@ def compute_retry_ms(view: View, repository: BackupRepository, operation: Backup
         *(node.status.since_ms for node in nodes if node.status is not None and node.reachable),
     ]
     is_costly = operation is repository.verification and target and target.verify_interval_s
-    delays_s = FAILED_CHECK_DELAYS_S if is_costly and _has_failed_last_check(repository) else RETRY_DELAYS_S
+    delays_s = COSTLY_RETRY_DELAYS_S if is_costly else RETRY_DELAYS_S
     backoff_end_ms = operation.finished_at_ms + 1000 * delays_s[min(operation.failures, len(delays_s)) - 1]
     return min([backoff_end_ms, *(at_ms for at_ms in changes_ms if at_ms > operation.finished_at_ms)])
 
@@ -97,11 +97,6 @@ def compute_next_verification_ms(
     verified_methods = [other.method for other in repository.snapshots if other.verified_at_ms]
     has_verified = verified_methods[-1:] == [snapshot.method]
     return max(snapshot.captured_at_ms, last.finished_at_ms + interval_ms if has_verified else 0)
-
-
-def _has_failed_last_check(repository: BackupRepository) -> bool:
-    checked = [snapshot for snapshot in repository.snapshots if snapshot.check_failed or snapshot.verified_at_ms]
-    return bool(checked) and checked[-1].check_failed
 
 
 @functools.lru_cache(maxsize=4_096)

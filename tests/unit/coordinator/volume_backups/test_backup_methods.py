@@ -233,7 +233,7 @@ async def test_a_backup_that_fails_its_check_is_not_downloaded_all_day(tmp_path)
     async with method_rig(tmp_path, FILES) as rig:
         await rig.enable(schedule="@hourly")
         rig.faults["verify"] = BackupVerificationFailed("no such table")
-        for _ in range(6):
+        for _ in range(8):
             await rig.settle(4 * 3600)
-        assert rig.repository.verification.failures == 3
+        assert rig.repository.verification.failures == 4
         assert "unverified" in rig.problems
