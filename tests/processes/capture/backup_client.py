@@ -1,0 +1,45 @@
+"""Back up, verify and restore the volume of a test node with real restic."""
+
+from contextlib import nullcontext
+
+from cloudless.adapters.restic.repository import Repository
+from cloudless.agent.state.volumes import volume_path
+from cloudless.agent.volume_backups.command_runner import CommandRunner
+from cloudless.agent.volume_backups.download import SnapshotDownloader
+from cloudless.agent.volume_backups.operations import Progress
+from cloudless.agent.volume_backups.upload import VolumeUploader
+from cloudless.rpc import codec
+from cloudless.rpc.v1 import agent_backup_pb2 as pb
+from cloudless.rpc.v1 import objects_pb2
+from tests.restic_repository import create_repository
+
+
+class BackupClient:
+    def __init__(self, node, spec, repository_path):
+        self.node, self.spec = node, spec
+        access = create_repository(repository_path)
+        self.repository = Repository(access)
+        self._volume = {"volume_name": "web.data", "repository": codec.to_message(access, pb.RepositoryAccess)}
+        self._downloader = SnapshotDownloader(
+            node.volumes, 0, CommandRunner(node.data_dir, 0, node.runner), nullcontext
+        )
+
+    async def back_up(self, **fields):
+        request = pb.BackUpVolumesRequest(volumes=[{"volume_id": "data", **self._volume}], run_id="r1", **fields)
+        result = await VolumeUploader(self.node.capture, nullcontext).back_up(request, Progress())
+        return result.snapshots[0].snapshot_id
+
+    async def verify(self, snapshot_id, **fields):
+        request = pb.VerifySnapshotRequest(source=self._build_source(snapshot_id), **fields)
+        return await self._downloader.verify(request, Progress())
+
+    async def restore(self, snapshot_id, volume_id="restored", **fields):
+        volume = {"id": volume_id, "namespace": "default", "name": "web.data"}
+        source = self._build_source(snapshot_id, **fields)
+        request = pb.RestoreSnapshotRequest(source=source, volume=volume, allow_dump_file=True)
+        await self._downloader.restore(request, Progress())
+        return volume_path(self.node.data_dir, volume_id)
+
+    def _build_source(self, snapshot_id, **fields):
+        spec = codec.to_message(self.spec, objects_pb2.TaskSpec)
+        return {**self._volume, "snapshot_id": snapshot_id, "namespace": "default", "spec": spec, **fields}
