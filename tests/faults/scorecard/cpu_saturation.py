@@ -25,10 +25,10 @@ _LIST_LOAD_PIDS = f"docker ps -q --filter ancestor={IMAGE} | xargs docker inspec
 
 class CpuSaturation:
     def prepare(self, shop: Shop) -> None:
-        shop.wait_for_standbys()
         services = {name: _build_service(name) for name in shop.testbed.cluster.hosts}
         (shop.directory / "load.yaml").write_text(yaml.safe_dump({"name": "load", "services": services}))
         _run_compose(shop, "up", "-d")
+        shop.wait_for_standbys()
 
     def run(self, shop: Shop) -> Iterator[str]:
         cluster = shop.testbed.cluster
@@ -67,7 +67,11 @@ def _saturate_cpus(shop: Shop) -> Iterator[str]:
 
 
 def _build_service(node: str) -> dict[str, object]:
-    deploy = {"replicas": CONTAINERS_PER_HOST, "placement": {"constraints": [f"node.hostname == {node}"]}}
+    deploy = {
+        "replicas": CONTAINERS_PER_HOST,
+        "placement": {"constraints": [f"node.hostname == {node}"]},
+        "resources": {"reservations": {"memory": "6M"}},
+    }
     return {"image": IMAGE, "pull_policy": "never", "command": ["sh", "-c", _LOAD], "deploy": deploy}
 
 
