@@ -80,3 +80,10 @@ class TreeUsage:
             for name in list_names(entry.proc_path):
                 with suppress(FileNotFoundError), open_entry(name, entry) as child:
                     self.add(child, on_entry)
+
+
+def measure_tree(path: Path) -> TreeUsage:
+    usage = TreeUsage()
+    with open_entry(path) as top:
+        usage.add(top, lambda: None)
+    return usage

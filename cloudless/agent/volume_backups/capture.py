@@ -27,10 +27,10 @@ from loguru import logger
 from cloudless.adapters.btrfs.subvolumes import has_nested_subvolumes
 from cloudless.adapters.host.durable_files import sync_filesystem
 from cloudless.adapters.volume_backups.live_view import open_view
+from cloudless.adapters.volume_backups.source_tree import measure_tree
 from cloudless.adapters.volume_backups.staging_copy import OnProgress, start_copy
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
 from cloudless.adapters.volume_backups.tree_sync import COPY_NAME, remove_tree
-from cloudless.agent.pool.volume_operations import run_to_completion
 from cloudless.agent.state.pool_layout import POOL, POOL_FILE, SUBVOLUMES
 from cloudless.agent.state.volumes import STAGING_PREFIX, VOLUMES, VolumeStore, volume_path
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
@@ -42,11 +42,11 @@ from cloudless.agent.volume_backups.pool_snapshots import BackupSnapshots
 from cloudless.agent.volume_backups.space_monitor import abort_if_disk_fills
 from cloudless.agent.volume_backups.writers import VolumeWriters
 from cloudless.core.model import HeldVolume
+from cloudless.core.volume_backups.snapshot_tags import DUMP_FILE, LIVE_METHOD
 from cloudless.errors import BackupError, Unavailable
 
 FREEZE_TIMEOUT_S = 10.0
 DUMP_TIMEOUT_S = 6 * 3600.0
-DUMP_FILE = "dump"
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +56,8 @@ class CapturedVolume:
     path: Path
     file_count: int
     size_bytes: int
+    disk_bytes: int = 0
+    """Set only for a live copy, because `du` can abort if the tree changes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,25 +119,17 @@ class VolumeCapture:
 
     @asynccontextmanager
     async def open_live(self, volume_ids: Sequence[str]) -> AsyncIterator[Capture]:
-        """Provide the volumes without a freeze or a copy. The totals are 0, because the files keep changing."""
+        """Provide the volumes without a freeze or a copy. The totals are estimates, because the files change."""
         volumes = [self._get_volume(volume_id) for volume_id in sorted(set(volume_ids))]
         if len(volumes) == 1 and await self._can_use_snapshots(volumes):
             async with self._open_snapshots(volumes, FREEZE_TIMEOUT_S) as capture:
                 yield capture
             return
-        views = {}
-
-        def add_view(volume: HeldVolume, resources: ExitStack) -> None:
-            path = open_view(volume_path(self._data_dir, volume.id), self._staging_path(volume) / COPY_NAME, resources)
-            views[volume.id] = CapturedVolume(path, 0, 0)
-
         async with AsyncExitStack() as stack:
             with _convert_os_errors():
-                for volume in volumes:
-                    await self._require_complete(volume)
-                    await stack.enter_async_context(self._open_staging(volume))
-                    await run_to_completion(asyncio.to_thread(add_view, volume, stack.enter_context(ExitStack())))
-            yield Capture("live", time.time_ns() // 1_000_000, 0.0, 0.0, views, partial(self._require_unmoved, volumes))
+                views = {volume.id: await self._open_view(volume, stack) for volume in volumes}
+            require_source = partial(self._require_unmoved, volumes)
+            yield Capture(LIVE_METHOD, time.time_ns() // 1_000_000, 0.0, 0.0, views, require_source)
 
     @asynccontextmanager
     async def dump(
@@ -175,6 +169,17 @@ class VolumeCapture:
             self._require_unmoved([volume])
             captured[volume.id] = CapturedVolume(self._staging_path(volume) / COPY_NAME, file_count, size_bytes)
         return Capture(copy.method, copy.captured_at_ms, freeze_s, time.monotonic() - started_s, captured)
+
+    async def _open_view(self, volume: HeldVolume, stack: AsyncExitStack) -> CapturedVolume:
+        await self._require_complete(volume)
+        source, mount_point = volume_path(self._data_dir, volume.id), self._staging_path(volume) / COPY_NAME
+        usage = await asyncio.to_thread(measure_tree, source)
+        await stack.enter_async_context(self._open_staging(volume))
+        opening = asyncio.create_task(
+            asyncio.to_thread(open_view, source, mount_point, stack.enter_context(ExitStack()))
+        )
+        stack.push_async_callback(asyncio.wait, {opening})  # cancellation does not stop the thread
+        return CapturedVolume(await asyncio.shield(opening), usage.file_count, usage.size_bytes, usage.disk_bytes)
 
     def _require_unmoved(self, volumes: Sequence[HeldVolume]) -> None:
         """A deletion or a conversion during the copy would have left the copy incomplete."""

@@ -12,7 +12,7 @@ from pathlib import Path
 from loguru import logger
 
 from cloudless.adapters.btrfs.subvolumes import create_snapshot, delete_subvolume
-from cloudless.adapters.volume_backups.source_tree import TreeUsage, open_entry
+from cloudless.adapters.volume_backups.source_tree import TreeUsage, measure_tree
 from cloudless.agent.state.pool_layout import CONTENT, POOL_STAGING, SUBVOLUMES
 
 
@@ -36,7 +36,7 @@ class BackupSnapshots:
             await asyncio.wrap_future(self._thread.submit(create_snapshot, source, snapshot, read_only=False))
 
     async def measure(self, volume_id: str) -> TreeUsage:
-        return await asyncio.to_thread(_measure, self.path_of(volume_id))
+        return await asyncio.to_thread(measure_tree, self.path_of(volume_id))
 
     async def delete(self) -> None:
         deletion = asyncio.wrap_future(self._thread.submit(self._delete))
@@ -49,10 +49,3 @@ class BackupSnapshots:
                 delete_subvolume(snapshot)
             except OSError as error:
                 logger.warning("cannot delete the temporary snapshot {}: {}", snapshot, error)
-
-
-def _measure(path: Path) -> TreeUsage:
-    usage = TreeUsage()
-    with open_entry(path) as top:
-        usage.add(top, lambda: None)
-    return usage

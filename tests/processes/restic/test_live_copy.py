@@ -69,13 +69,13 @@ async def test_a_changing_volume_is_backed_up_verified_and_restored(node, root, 
     assert describe(root.with_name("new") / "kept") == describe(root / "kept")
 
 
-async def test_an_unreadable_file_fails_the_backup(node, root, access):
+async def test_an_unreadable_file_fails_the_backup(root, access):
     with mounted_filesystem(root, "ext4", 8) as disk:
         (disk / "damaged").write_text("data")
         script = "umount disk && debugfs -w -R 'clri damaged' disk.img && mount -o loop disk.img disk"
         subprocess.run(script, shell=True, cwd=root, check=True)
         with pytest.raises(BackupError, match="disk/damaged"):
-            await back_up(node, access)
+            await Repository(access).back_up_live(root, (), 0, lambda _: None)
     assert await Repository(access).list_snapshots() == []
 
 
