@@ -114,7 +114,7 @@ class VolumeUploader:
             captured_at_ms=capture.captured_at_ms,
             file_count=volume.file_count,
             size_bytes=volume.size_bytes,
-            disk_bytes=await measure(volume.path),
+            disk_bytes=volume.disk_bytes or await measure(volume.path),
             streamed=capture.method == LIVE_METHOD,
         )
         async with self._connect(codec.from_message(source.repository, RepositoryAccess)) as access:
