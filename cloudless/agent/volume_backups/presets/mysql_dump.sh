@@ -68,11 +68,11 @@ describe_server() {
   owner=$(stat -c %U mysql)
   write_header owner "$owner"
   write_header version "$version"
-  # These variables determine the format of the files or the contents of indexes.
+  # These variables determine the format of the files, the contents of indexes, or whether a table can be loaded.
   variables=$(query "SHOW GLOBAL VARIABLES WHERE variable_name IN ('lower_case_table_names', 'character_set_server',
     'collation_server', 'innodb_page_size', 'innodb_data_file_path', 'innodb_file_per_table', 'innodb_undo_tablespaces',
     'innodb_default_row_format', 'innodb_ft_min_token_size', 'innodb_ft_max_token_size', 'innodb_ft_enable_stopword',
-    'ngram_token_size', 'aria_block_size')")
+    'ngram_token_size', 'aria_block_size', 'max_heap_table_size')")
   for variable in $variables; do write_header option "--loose-$(printf %s "$variable" | tr '\t' =)"; done
   write_files .my-healthcheck.cnf mysqld-auto.cnf *.pem
   if [ -n "$is_admin" ]; then write_files *_upgrade_info; else write_header time_zones missing; fi
