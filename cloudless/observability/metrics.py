@@ -348,7 +348,7 @@ COORDINATOR: tuple[MetricDefinition, ...] = (
     ),
     gauge(
         "volume_standby_lag_seconds",
-        "The age of the data on the volume's standby, or -1 if there is no complete standby.",
+        "The time from the standby's data to the volume's last possible write, or -1 without a complete standby.",
         label="namespace volume",
         bound=_STANDBY_BOUND,
     ),

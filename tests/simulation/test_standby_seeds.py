@@ -36,3 +36,9 @@ def test_nodes_that_fail_together_are_replaced_as_predicted(seed: int) -> None:
 def test_what_if_applies_the_same_lag_bound_as_the_leader():
     result = run_seed(draw_with_outage(1907, "freeze-runtime"))
     assert not result.failed, "\n".join(explain(result))
+
+
+def test_the_simulation_reaches_a_move_for_a_shutdown():
+    assert any(
+        "move for a shutdown" in run_seed(draw_with_outage(seed, "shutdown")).coverage for seed in range(1, 30, 2)
+    )

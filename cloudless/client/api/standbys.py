@@ -20,7 +20,7 @@ class Standby:
         failover: `manual` or `auto`.
         node_id: The node that stores the standby, or `None` until a node has been chosen.
         captured_at: The time of the standby's data, or `None` until the first copy is complete.
-        lag: The age of that data in seconds.
+        lag: The seconds from that data to the volume's last possible write.
     """
 
     state: str

@@ -181,7 +181,7 @@ class StandbyStatus(_message.Message):
     node_id: _builtins.str
     """Empty until a node has been chosen."""
     captured_at_ms: _builtins.int
-    """The time and the age of the newest complete snapshot on the standby. Absent if there is no such snapshot."""
+    """The time and the lag of the newest complete snapshot on the standby. Absent if there is no such snapshot."""
     lag_s: _builtins.float
     message: _builtins.str
     """The reason for a state other than READY."""
