@@ -161,7 +161,7 @@ class Repository:
     async def forget(self, snapshot_ids: Iterable[str], prune: bool = False) -> None:
         """Remove snapshots. A snapshot that no longer exists is ignored."""
         if ids := sorted(map(_require_id, snapshot_ids)):
-            await self._remove("forget", *ids, on_error=self._reject_skipped_snapshot)
+            await self._remove("forget", *ids, on_error=partial(self._reject_skipped_snapshot, skip_invalid=False))
         if prune:  # `forget --prune` would also delete the data of a snapshot that it failed to remove
             await self.prune()
 
@@ -209,7 +209,7 @@ class Repository:
             raise self._build_error(outcome)
         return output.snapshots
 
-    def _reject_skipped_snapshot(self, message: str, *, skip_invalid: bool = True) -> None:
+    def _reject_skipped_snapshot(self, message: str, *, skip_invalid: bool) -> None:
         """restic skips a snapshot that it cannot download, and still exits with code 0."""
         is_gone = re.match(rf"Ignoring .*({NOT_FOUND}$|no matching ID)", message)
         is_invalid = skip_invalid and message.endswith("invalid data returned")

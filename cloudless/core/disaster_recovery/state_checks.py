@@ -14,6 +14,7 @@ from cloudless.core.volume_backups.requests import require_not_paused
 from cloudless.errors import Conflict, NotFound
 
 FIRST_RETRY_DELAY_MS = 60_000
+RETRY_HOURS_MAX = 12
 _UPGRADE_NEEDED = "some snapshots are damaged; to replace or delete them, run `cloudless cluster upgrade --finish`"
 
 
@@ -34,12 +35,13 @@ def record_check(view: View, status: StateBackupStatus, now_ms: int, damaged_ids
 
 
 def record_failed_check(view: View, status: StateBackupStatus, now_ms: int, error: str) -> StateBackupStatus:
-    """The first failure is retried soon, and is not reported."""
+    """The first failure is retried soon, and is not reported. Later retries back off, because downloads are billed."""
     if can_record_checks(view):
         status = replace(status, maintenance_failures=status.maintenance_failures + 1)
     if status.maintenance_failures == 1:
         return replace(status, maintenance_due_ms=now_ms + FIRST_RETRY_DELAY_MS)
-    return record_maintenance(replace(status, attempted_at_ms=0), now_ms, error)
+    delay_ms = min(max(1, status.maintenance_failures - 1), RETRY_HOURS_MAX) * 3_600_000
+    return replace(status, attempted_at_ms=0, maintenance_due_ms=now_ms + delay_ms, maintenance_error=error)
 
 
 def request_deletion(view: View, target_name: str, now_ms: int) -> StateBackupStatus:

@@ -106,11 +106,6 @@ def drop_externally_pruned(repository: BackupRepository, listed: Sequence[Snapsh
     return drop_snapshots(repository, {snapshot.id for snapshot in repository.snapshots} - kept)
 
 
-def mark_corrupted(repository: BackupRepository, error: str, now_ms: int) -> BackupRepository:
-    damage = escape_controls(error)[:ERROR_LENGTH_MAX]
-    return replace(repository, damage=damage, damaged_at_ms=now_ms, needs_repair=True)
-
-
 def request_check(repository: BackupRepository) -> BackupRepository:
     """Record a suspicion of damage. Pruning that keeps failing does not read all data again for each attempt."""
     return replace(repository, needs_repair=repository.needs_repair or not repository.pruning.failures)
