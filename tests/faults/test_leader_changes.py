@@ -8,10 +8,11 @@ from contextlib import closing, suppress
 import pytest
 
 from cloudless.adapters.btrfs.support import check_pool_support
-from cloudless.client.transport.rpc_catalog import GET_VOLUME, LIST_NODES, TRANSFER_LEADER
+from cloudless.client.transport.rpc_catalog import GET_VOLUME, LIST_NODES, SET_BACKUP_TARGET, TRANSFER_LEADER
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.cluster_pb2 import TransferLeaderRequest
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
+from cloudless.rpc.v1.volume_backup_pb2 import SetBackupTargetRequest
 from cloudless.rpc.v1.volume_pb2 import GetVolumeRequest
 from tests.faults.rig.leading import pass_time
 from tests.faults.rig.scenario import Need, scenario
@@ -43,7 +44,7 @@ def test_backups_and_replication_continue_across_leader_changes(trial):
         ledger = Ledger(cluster)
         ledger.enable(dump_command={"args": ["sh", "-c", _DUMP]}, check_command={"args": ["sh", "-c", _CHECK]})
         back_up_while_leaders_change(trial, ledger, "node")
-        ledger.add_target("external")
+        cluster.call(SET_BACKUP_TARGET, SetBackupTargetRequest(name="external", url=str(ledger.target)), timeout_s=180)
         back_up_while_leaders_change(trial, ledger, "external")
 
 
@@ -85,7 +86,7 @@ def back_up_while_leaders_change(trial, ledger, target):
         pass_time(cluster, 1)
     trial.figure(f"{target}_terms", len(terms))
     trial.figure(f"{target}_verified_after_s", time.monotonic() - started_s)
-    trial.figure("standby_lag_max_s", lag_max_s)
+    trial.figure(f"{target}_standby_lag_max_s", lag_max_s)
     (snapshot,), dumps = repository.snapshots, ledger.rows.with_name("dumps")
     assert snapshot.verified_at_ms, repository
     assert dumps.read_text().split() == ["started"]
