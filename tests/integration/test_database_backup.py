@@ -92,7 +92,9 @@ def cluster(tmp_path, binary):
 
 
 def run(cluster, *words):
-    print(must(run_cli(cluster, *words)), flush=True)
+    output = must(run_cli(cluster, *words))
+    print(output, flush=True)
+    assert "not backed up" not in output
 
 
 def list_snapshots(cluster):

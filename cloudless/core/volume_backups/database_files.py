@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 
 _POSTGRESQL = re.compile(
     r"(base|global|log|pg_\w+)/.*|PG_VERSION|current_logfiles|postmaster\.\w+|backup_(label|manifest)[^/]*"
-    r"|[^/]*\.(conf|signal)"
+    r"|[^/]*\.(conf|signal|crt|crl|key|pem)|conf\.d/[^/]+|\.s\.PGSQL\.\d+\.lock"
 )
 _MYSQL = re.compile(
     r"([^/]+/)?[^/]+\.(ibd|frm|sdi|opt|par|MA[DI]|MY[DI]|CS[MV]|TR[GN])|#innodb_\w+/.*"
