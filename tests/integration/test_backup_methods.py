@@ -116,12 +116,12 @@ def test_snapshots_need_no_standby_and_outlast_changes_to_the_volume(ledger):
     ledger.cluster.start(AGENTS[1])
     ledger.cluster.wait_ready()
     for command in (
-        "backup restore --wait",
+        "backup restore --wait --yes",
         f"volume move --wait --to {AGENTS[1]}",
-        "volume protect",
-        "volume unprotect",
+        "volume protect --yes",
+        "volume unprotect --yes",
     ):
-        run(ledger, f"{command} {VOLUME} --yes")
+        run(ledger, f"{command} {VOLUME}")
         assert not ledger.run()
         assert {snapshot.method for snapshot in ledger.repository.snapshots} == {"snapshot"}
     assert not [problem for problem in ledger.cluster.status().cluster_problems if problem.kind.startswith("volume")]

@@ -15,11 +15,11 @@ _MYSQL = re.compile(
     r"|[^/]*\.(\d{6}|index|idx|state|info|cnf|pem|pid|lock|err|log|flag)"
 )
 _SERVER_FILES = {"PostgreSQL": _POSTGRESQL, "MySQL": _MYSQL, "MariaDB": _MYSQL}
-_CLIENT_HISTORY = re.compile(r"\.(\w+_history|lesshst)")
+_DISPOSABLE = re.compile(r"\.(\w+_history|lesshst|s\.PGSQL\.\d+\.lock)")
 
 
 def belongs_to_database(file: PurePosixPath, kind: str, data_directory: PurePosixPath) -> bool:
-    if _CLIENT_HISTORY.fullmatch(file.name):  # the volume is often the home directory of the server's user
+    if _DISPOSABLE.fullmatch(file.name):  # the volume is often the home directory of the server's user
         return True
     if not file.is_relative_to(data_directory):
         return False

@@ -78,7 +78,9 @@ def advise(view: View, volumes: Sequence[VolumeRecord], profiles: Profiles, limi
         return f"run `{enable} --freeze-timeout {raised_s}s` to allow a longer pause"
     remedy = "free up or add disk space" if limit is Limit.SPACE else "reduce the load"
     retry = f"cloudless backup run {name}" if policy.enabled and policy.method != methods.LIVE else enable
-    return f"{remedy} on node {largest.node_id}, and run `{retry}`"
+    preset = methods.PRESET_BY_DATABASE.get(profiles.get(largest.id, VolumeProfile()).database)
+    caveat = f"; the method {preset} may not cover all data in this volume" if preset else ""
+    return f"{remedy} on node {largest.node_id}, and run `{retry}`{caveat}"
 
 
 def _measure_demand(profiles: Sequence[VolumeProfile], limit: Limit) -> tuple[float, int]:

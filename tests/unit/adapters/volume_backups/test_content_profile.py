@@ -10,7 +10,7 @@ from cloudless.adapters.volume_backups.content_profile import profile_contents
     [
         ("a.jpg b/c.jpg", "", False),
         ("PG_VERSION base/1/2 pg_wal/0001 postgresql.auto.conf", "PostgreSQL", False),
-        ("18/docker/PG_VERSION .psql_history", "PostgreSQL", False),
+        ("18/docker/PG_VERSION .psql_history .s.PGSQL.5432.lock", "PostgreSQL", False),
         ("PG_VERSION uploads/a.jpg", "PostgreSQL", True),
         ("db/PG_VERSION a.jpg", "PostgreSQL", True),
         ("15/PG_VERSION 16/PG_VERSION", "PostgreSQL", True),
