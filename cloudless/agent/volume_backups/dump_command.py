@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from cloudless.adapters.docker.exec_session import COMMAND_ERROR_CODES
-from cloudless.adapters.volume_backups.pipes import Write
+from cloudless.adapters.restic.pipes import Write
 from cloudless.adapters.volume_backups.staging_copy import OnProgress
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
 from cloudless.agent.tasks.probes import ProbeTarget

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from cloudless.adapters.volume_backups.pipes import PipeWriter, Write, run_together
+from cloudless.adapters.restic.pipes import PipeWriter, Write, run_together
 from cloudless.agent.state.registry_logins import to_login
 from cloudless.agent.volume_backups.command_runner import STDIN_PIPE, TIMEOUT_S, CommandRequest, CommandRunner
 from cloudless.agent.volume_backups.presets import build_restore_command

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+from cloudless.adapters.restic.pipes import Write
 from cloudless.adapters.restic.repository import Repository
-from cloudless.adapters.volume_backups.pipes import Write
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
 from cloudless.adapters.volume_backups.tree_sync import COPY_NAME
 from cloudless.agent.volume_backups.operations import Progress

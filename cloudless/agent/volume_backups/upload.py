@@ -8,9 +8,9 @@ from contextlib import AbstractAsyncContextManager, suppress
 from functools import partial
 
 from cloudless.adapters.host.tar_stream import measure
+from cloudless.adapters.restic.pipes import Write
 from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.restic.streams import back_up_stream
-from cloudless.adapters.volume_backups.pipes import Write
 from cloudless.agent.tasks.probes import ProbeTarget
 from cloudless.agent.volume_backups.capture import DUMP_TIMEOUT_S, Capture, VolumeCapture
 from cloudless.agent.volume_backups.dump_command import run_dump

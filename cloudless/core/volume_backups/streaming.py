@@ -16,7 +16,8 @@ def can_stream(view: View, node_id: str) -> bool:
     """Return whether a node may write and read streamed backups, and verify a backup without storing it."""
     node = view.nodes.get(node_id)
     capabilities = node.info.capabilities if node is not None and node.info is not None else ()
-    return has_reached(view.cluster.feature_level, LEVEL) and field_feature_of(LEVEL) in capabilities
+    is_upgraded = view.cluster is not None and has_reached(view.cluster.feature_level, LEVEL)
+    return is_upgraded and field_feature_of(LEVEL) in capabilities
 
 
 def can_stream_dumps(view: View) -> bool:
