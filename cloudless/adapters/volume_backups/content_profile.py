@@ -9,9 +9,9 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
 from cloudless.adapters.host.database_detection import find_databases
+from cloudless.adapters.volume_backups.database_files import belongs_to_database
 from cloudless.adapters.volume_backups.source_tree import SourceEntry, list_names, open_entry
 from cloudless.core.model import VolumeProfile
-from cloudless.core.volume_backups.database_files import belongs_to_database
 from cloudless.core.volumes.database_detection import SQLITE
 from cloudless.errors import BackupError
 

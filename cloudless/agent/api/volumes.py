@@ -68,7 +68,7 @@ class AgentVolumes:
         return pb.MeasureVolumesResponse(size_bytes=sizes, free_bytes=max(0, await self._get_free_bytes()))
 
     async def _profile(self, request: pb.MeasureVolumesRequest) -> pb.MeasureVolumesResponse:
-        from cloudless.agent.volume_backups.volume_profiles import profile_volumes
+        from cloudless.agent.api.volume_profiles import profile_volumes
 
         volumes = [self._volumes.get(id) for id in request.volume_ids if self._volumes.has(id)]
         timeout_s = request.profile_timeout_s

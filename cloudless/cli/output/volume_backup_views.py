@@ -19,7 +19,7 @@ from cloudless.rpc.v1 import volume_backup_pb2 as pb
 from cloudless.rpc.v1.objects_pb2 import BackupOperation, BackupPolicy, BackupRepository, VolumeSnapshot
 
 COMMAND_LENGTH_MAX = 60
-READ_ONLY_VERIFICATION = "all data was read, but no node had room for a test restore, so no check ran"
+READ_ONLY_VERIFICATION = "all data was read, but no node had space for a test restore, so no check ran"
 
 
 def warn_about_errors(response: pb.ListVolumeBackupsResponse) -> None:

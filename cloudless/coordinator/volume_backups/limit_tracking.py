@@ -7,10 +7,11 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 from cloudless.coordinator.volume_backups.job_context import JobContext
+from cloudless.core.backup_methods import copy_limits
+from cloudless.core.backup_methods.copy_limits import Limit
+from cloudless.core.backup_methods.method_advice import Profiles, advise, get_freeze_timeout_s, select_profiles
 from cloudless.core.model import VolumeRecord
-from cloudless.core.volume_backups import catalog, copy_limits, freeze_timeouts, methods
-from cloudless.core.volume_backups.copy_limits import Limit
-from cloudless.core.volume_backups.method_advice import Profiles, advise, get_freeze_timeout_s, select_profiles
+from cloudless.core.volume_backups import catalog, freeze_timeouts, methods
 from cloudless.errors import FreezeTimeout, InsufficientDiskSpace
 
 PROFILE_TIMEOUT_S = 60.0

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from cloudless.core.backup_methods import copy_limits, pool_conversion
+from cloudless.core.backup_methods.method_advice import Profiles, advise, get_freeze_timeout_s, select_profiles
+from cloudless.core.backup_methods.method_selection import advise_other_method
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.model import BackupRepository, VolumeRecord
 from cloudless.core.problems.catalog import build_problem
@@ -12,10 +15,9 @@ from cloudless.core.standbys.standby_choice import check_disk
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.quantities import format_size
-from cloudless.core.volume_backups import copy_limits, methods, pool_conversion
-from cloudless.core.volume_backups.method_advice import Profiles, advise, get_freeze_timeout_s, select_profiles
-from cloudless.core.volume_backups.method_selection import advise_other_method
+from cloudless.core.volume_backups import methods
 from cloudless.core.volume_backups.placement import Assignment
+from cloudless.core.volume_backups.pool_requirements import needs_pool
 from cloudless.core.volume_backups.presets import PRESETS
 
 OMITTED_BYTES_MIN = 1 << 20
@@ -41,7 +43,7 @@ def _check_limits(
     group = methods.list_captured_together(view, volume)
     freeze_s, timeout_s = repository.snapshots[-1].freeze_s, get_freeze_timeout_s(view, group)
     shortage = copy_limits.find_shortage(select_profiles(group, profiles), freeze_s, timeout_s)
-    if shortage is not None and not pool_conversion.needs_pool(view, volume):
+    if shortage is not None and not needs_pool(view, volume):
         advice = advise(view, group, profiles, shortage.limit)
         finding = f"is outgrowing its backup method: {shortage.description}"
         yield _build(volume, finding, f"{advice[0].upper()}{advice[1:]}.")

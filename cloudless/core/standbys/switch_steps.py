@@ -27,7 +27,7 @@ from cloudless.core.standbys.switch_records import (
     update_switch,
 )
 from cloudless.core.state.cluster_view import View
-from cloudless.core.volume_backups.pool_conversion import needs_pool
+from cloudless.core.volume_backups.pool_requirements import needs_pool
 from cloudless.core.volumes.volume_fencing import NodeOutage, find_fence_wait
 
 

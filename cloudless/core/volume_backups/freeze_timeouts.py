@@ -11,10 +11,10 @@ import hashlib
 from dataclasses import replace
 
 from cloudless.core.model import BackupRepository
-from cloudless.core.standbys.groups import is_pooled
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volume_backups import catalog
 from cloudless.core.volume_backups.methods import list_captured_together
+from cloudless.core.volume_backups.pool_requirements import list_unpooled
 
 RETRY_DELAYS_S = (900, 4 * 3_600)
 SUSPENSION_COUNT = len(RETRY_DELAYS_S) + 1
@@ -47,9 +47,9 @@ def clear_timeouts(repository: BackupRepository) -> BackupRepository:
 def hash_settings(view: View, repository: BackupRepository) -> str:
     if (volume := catalog.find_source_volume(view, repository)) is None:
         return ""
-    node = view.nodes.get(volume.node_id)
+    node, unpooled = view.nodes.get(volume.node_id), list_unpooled(view, volume)
     settings = [
-        (other.id, is_pooled(view, other), catalog.resolve_policy(view, other.namespace, other.name).updated_at_ms)
+        (other.id, other in unpooled, catalog.resolve_policy(view, other.namespace, other.name).updated_at_ms)
         for other in list_captured_together(view, volume)
     ]
     version = node.info.version if node is not None and node.info is not None else ""

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from cloudless.core.backup_methods import method_notes
+from cloudless.core.backup_methods.method_advice import Profiles
 from cloudless.core.state import View
-from cloudless.core.volume_backups import method_notes
 from cloudless.core.volume_backups.download_estimate import estimate_monthly_download_bytes, estimate_size_bytes
-from cloudless.core.volume_backups.method_advice import Profiles
 from cloudless.core.volume_backups.placement import Assignment
 from cloudless.core.volume_backups.presets import PRESETS
 from cloudless.core.volume_backups.schedule import resolve_verify_interval_s

@@ -18,13 +18,14 @@ from cloudless.coordinator.api.volume_backups.recovery_key import (
 from cloudless.coordinator.api.volume_backups.volume_profiles import fetch_profiles
 from cloudless.coordinator.identity.caller import allowed_namespaces
 from cloudless.core import keys
+from cloudless.core.backup_methods import method_notes, method_selection
+from cloudless.core.backup_methods.method_advice import Profiles
 from cloudless.core.model import BackupPolicy
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.standbys.switch_records import merge_changes
 from cloudless.core.state import View
-from cloudless.core.volume_backups import catalog, method_notes, method_selection, methods, placement
+from cloudless.core.volume_backups import catalog, methods, placement
 from cloudless.core.volume_backups.commands import get_command_workload
-from cloudless.core.volume_backups.method_advice import Profiles
 from cloudless.core.volume_backups.policies import COMMAND_FIELDS, KEEP_FIELDS, list_uncovered, validate_policy
 from cloudless.core.volume_backups.presets import PRESETS
 from cloudless.core.volume_backups.requests import explain_missing_volume

@@ -9,14 +9,15 @@ import math
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
+from cloudless.core.backup_methods import copy_limits
+from cloudless.core.backup_methods.copy_limits import Limit
+from cloudless.core.backup_methods.pool_conversion import find_conversion_error
 from cloudless.core.model import BackupPolicy, VolumeProfile, VolumeRecord, WorkloadRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volume_backups import catalog, copy_limits, methods
+from cloudless.core.volume_backups import catalog, methods
 from cloudless.core.volume_backups.commands import get_command_workload
-from cloudless.core.volume_backups.copy_limits import Limit
 from cloudless.core.volume_backups.policies import FREEZE_TIMEOUT_MAX_S
-from cloudless.core.volume_backups.pool_conversion import find_conversion_error
 from cloudless.core.volume_backups.presets import MYSQL
 from cloudless.core.volumes.database_detection import SQLITE
 from cloudless.errors import Conflict

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from cloudless.core.backup_methods import copy_limits, method_advice
+from cloudless.core.backup_methods.method_advice import Profiles
 from cloudless.core.model import BackupPolicy, VolumeProfile, VolumeRecord
 from cloudless.core.plan import Change
 from cloudless.core.standbys.standby_choice import check_disk, check_pool
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volume_backups import catalog, copy_limits, method_advice, methods, placement
-from cloudless.core.volume_backups.method_advice import Profiles
+from cloudless.core.volume_backups import catalog, methods, placement
 from cloudless.core.volume_backups.presets import PRESETS
 from cloudless.core.volume_backups.transitions import Operation, add_request
 from cloudless.errors import Conflict

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.core.backup_methods import pool_conversion
+from cloudless.core.backup_methods.method_advice import Profiles, advise, lacks_root_login, select_profiles
+from cloudless.core.backup_methods.method_selection import predict_shortage
 from cloudless.core.model import VolumeProfile
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volume_backups import methods, pool_conversion
-from cloudless.core.volume_backups.method_advice import Profiles, advise, lacks_root_login, select_profiles
-from cloudless.core.volume_backups.method_selection import predict_shortage
+from cloudless.core.volume_backups import methods
 from cloudless.core.volume_backups.placement import Assignment, find_capture_group
+from cloudless.core.volume_backups.pool_requirements import needs_pool
 from cloudless.core.volume_backups.presets import PRESETS
 from cloudless.core.volume_backups.snapshot_tags import DUMP_METHOD
 
@@ -20,7 +22,7 @@ PRESET_SELECTED = "The database is too large to freeze or to copy on its node, s
 def predict_method(view: View, entry: Assignment, profiles: Profiles) -> str:
     if entry.policy.dump_command:
         return DUMP_METHOD
-    if entry.policy.method or pool_conversion.needs_pool(view, entry.volume):
+    if entry.policy.method or needs_pool(view, entry.volume):
         return entry.policy.method or methods.SNAPSHOT
     group = select_profiles(methods.list_captured_together(view, entry.volume), profiles)
     supported = {profile.method for profile in group if profile.method}
@@ -39,7 +41,9 @@ def list_notes(view: View, entry: Assignment, method: str) -> Iterator[str]:
         yield f"A dump omits {PRESETS[method].omits}."
         if lacks_root_login(view, volume, method):
             yield "Without the root password, it contains only the databases and the account of the application's user."
-    elif entry.policy.method == methods.SNAPSHOT and (names := pool_conversion.list_unpooled(view, volume).names):
+    elif entry.policy.method == methods.SNAPSHOT and (
+        names := pool_conversion.build_unpooled_group(view, volume).names
+    ):
         yield f"The tasks that use {', '.join(names)} restart once, when the data moves into the node's Btrfs pool."
         yield "The move needs space for a second copy. The pool never shrinks, and can halve database throughput."
     if methods.is_captured_alone(entry.policy) and (others := find_capture_group(view, volume) - {volume.name}):
