@@ -166,8 +166,8 @@ async def _download(reader: SnapshotReader, tags: SnapshotTags) -> _Restored:
 
 
 async def _open_dump(reader: SnapshotReader, tags: SnapshotTags, phase: str) -> Dump:
-    """A user's command gets a file if there is room, because it may seek in its input or read it twice."""
-    if tags.method not in PRESETS and await reader.has_room((1 + LOADED_SIZE_FACTOR) * tags.size_bytes):
+    """A user's command gets a file if there is space, because it may seek in its input or read it twice."""
+    if tags.method not in PRESETS and await reader.has_space((1 + LOADED_SIZE_FACTOR) * tags.size_bytes):
         return (await _download(reader, tags)).tree / DUMP_FILE
     return partial(reader.stream_dump, tags, phase)
 

@@ -40,7 +40,7 @@ class SnapshotReader:
             self._download.cancel()
             await asyncio.gather(self._download, return_exceptions=True)
 
-    async def has_room(self, size_bytes: int) -> bool:
+    async def has_space(self, size_bytes: int) -> bool:
         try:
             await asyncio.to_thread(self.space.require, size_bytes)
         except InsufficientDiskSpace:
