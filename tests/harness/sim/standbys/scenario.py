@@ -81,6 +81,7 @@ class StandbyScenario:
 
     async def _verify_prediction(self) -> None:
         world = self._world
+        await self._wait_for("Convergence", self._find_unrecorded, RECOVERY_MAX_S)
         experiment, cut_s = LossExperiment(world, self._draw_lost_nodes()), world.loop.now_s
         experiment.cut_power()
         await self._wait_for("WhatIfAgrees", experiment.find_difference, FAILOVER_MAX_S)
@@ -102,6 +103,14 @@ class StandbyScenario:
     def _find_unrecovered(self) -> str:
         offline = [node.id for node in self._world.truth.nodes.values() if not node.reachable]
         return f"{offline} are offline" if offline else self._find_unprotected() or find_trouble(self._world)
+
+    def _find_unrecorded(self) -> str:
+        """Find a snapshot whose record could be committed after the power cut, which would outdate the prediction."""
+        for standby in filter(None, map(self._world.find_standby, self._world.list_volumes())):
+            for volume_id, snapshot_id in self._world.pools[standby.node_id].captures:
+                if volume_id == standby.source_id and snapshot_id > standby.snapshot_id:
+                    return f"snapshot {snapshot_id} has not been recorded: {standby}"
+        return ""
 
     def _find_unprotected(self) -> str:
         world = self._world
