@@ -20,7 +20,7 @@ State = TypeVar("State")
 
 @dataclass(slots=True, eq=False)
 class Operation(Generic[State]):
-    """`state` is shared between the work and the calls. `term` is that of the newest leader that has attached."""
+    """`state` is shared between the work and the calls. `term` belongs to the newest leader that has attached."""
 
     key: Hashable
     id: str

@@ -20,6 +20,7 @@ from cloudless.coordinator.volume_backups.job_context import BackupDependencies,
 from cloudless.coordinator.volume_backups.job_steps import cancel_step
 from cloudless.coordinator.volume_backups.pruning_job import prune
 from cloudless.coordinator.volume_backups.verification_job import verify
+from cloudless.core.backup_methods.pool_conversion import plan_conversions
 from cloudless.core.keys import VOLUME_BACKUP_KINDS, Kind
 from cloudless.core.model import BackupAttempt, BackupRepository
 from cloudless.core.volume_backups.attempts import drop_attempt, record_interruption, record_result, stores_attempts
@@ -56,6 +57,7 @@ class VolumeBackupReconciler:
         self._collect_jobs(runner)
         self._adopt_jobs(runner, term)
         await runner.commit(*plan_records(view, self._list_jobs(), clock.wall_ms()))
+        await runner.commit(*plan_conversions(view, clock.wall_ms()))
         self._adopt_jobs(runner, term)  # the commit can reveal the last writes of the previous term
         for job in plan_jobs(view, self._list_jobs(), clock.wall_ms()):
             self._start(runner, self._build_context(runner, term, job))

@@ -18,7 +18,7 @@ from cloudless.core.volume_backups.attempts import record_interruption
 from cloudless.core.volume_backups.catalog import repository_key
 from cloudless.core.volume_backups.checks import is_check_due
 from cloudless.core.volume_backups.methods import is_captured_alone
-from cloudless.core.volume_backups.pool_conversion import awaits_conversion, plan_conversions
+from cloudless.core.volume_backups.pool_requirements import awaits_conversion
 from cloudless.core.volume_backups.retention import select_expired
 from cloudless.core.volume_backups.schedule import is_requested
 from cloudless.core.volume_backups.transitions import Operation, get_status, update_status
@@ -72,7 +72,6 @@ def _list_members(
 
 def plan_records(view: View, running: Sequence[Job], now_ms: int) -> Iterator[Change]:
     """Create the records of new repositories, remove obsolete records, and clear the progress of interrupted jobs."""
-    yield from plan_conversions(view, now_ms)
     for assignment in () if catalog.is_paused(view) else placement.list_assignments(view, now_ms):
         new = assignment.repository
         if new is None or not assignment.policy.enabled or catalog.find_repository(view, new.namespace, new.id):
