@@ -139,7 +139,9 @@ def test_other_file_systems_and_nested_mounts_are_not_trusted(volume):
         assert not covers(build_trust(top), volume.source / "file")
 
 
-@pytest.mark.parametrize(("ctime_ms", "is_trusted"), [(5496, True), (5500, False), (5000, False), (4000, True), (9001, False)])
+@pytest.mark.parametrize(
+    ("ctime_ms", "is_trusted"), [(5496, True), (5500, False), (5000, False), (4000, True), (9001, False)]
+)
 def test_a_ctime_must_be_in_an_earlier_tick_or_second(volume, monkeypatch, ctime_ms, is_trusted):
     monkeypatch.setattr(timestamp_trust.time, "clock_gettime_ns", lambda _: 5500 * 10**6)
     status = os.stat_result(tuple(volume.source.stat()), {"st_ctime_ns": ctime_ms * 10**6})
