@@ -12,7 +12,7 @@ Either of two checks excludes the last two kinds:
 - No process has the file open for writing, which the kernel confirms by granting a read lease
   (`check_conflicting_open`). A mapping and a request of AIO or io_uring keep their file open. This holds on ext4 and
   XFS, also with DAX or `data=journal`.
-- The file is on ext4, and had been idle for `IDLE_S` when the backup began. `syncfs` writes all dirty pages, which
+- The file is on ext4, and had been idle for `IDLE_S` when the backup started. `syncfs` writes all dirty pages, which
   makes them read-only in every mapping (`mpage_submit_folio`, `folio_clear_dirty_for_io`, `page_vma_mkclean_one`).
   DAX and `data=journal` write back differently, and are excluded. A buffered write holds the inode's lock
   (`ext4_buffered_write_iter`), for which SEEK_DATA waits (`ext4_llseek`). A reader cannot wait for direct I/O, so files
