@@ -50,6 +50,7 @@ async def test_the_task_stops_only_for_the_final_snapshot(node_id):
         await wait_for_stop(cluster)
         await cluster.wait_for_task(node_id, within_s=2)
         assert {cluster.pools.origins[id] for id in cluster.group.ids} == complete_ids
+        await eventually(lambda: cluster.standby and cluster.standby.snapshot_id, within_s=30)
         await eventually(lambda: sum(cluster.pools.count_snapshots()) == 4, within_s=30)
         assert not cluster.pools.directories["n1"]
 
