@@ -21,7 +21,7 @@ _MISSING_PACK = re.compile(r"pack (\w{64}): does not exist$")
 _WRONG_SIZE = re.compile(r"pack (\w{64}): unexpected file size: got (\d+),")
 _WRONG_HASH = re.compile(r"pack (\w{64}) contains \d+ errors: .*unexpected pack id (\w{64})\]$")
 """restic computes this hash only after it has received as many bytes as the index specifies."""
-_WRONG_BLOB = re.compile(r"(?:decrypting|decompressing|read) blob \S+ from (\w{8})(?: failed|: wrong data returned)")
+_WRONG_BLOB = re.compile(r"(?:decrypting|decompressing|read) blob \S+ from (?:pack )?(\w{8})\w*( failed|: wrong data)")
 _INVALID_FILE = re.compile(r"error: .*LoadRaw\(<(index|snapshot)/(\w+)>\): invalid data returned$")
 _UNINDEXED_BLOB = re.compile(r"(tree \w+: file .* blob \w+ not found in index|id \w+ not found in repository)$")
 _NEUTRAL = re.compile(

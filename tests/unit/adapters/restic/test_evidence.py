@@ -28,3 +28,10 @@ def test_a_missing_pack_needs_both_the_listing_and_a_read(order):
     messages = [f"pack {PACK}: does not exist", "Load(<data/ababababab>, 9, 0) failed: file does not exist"]
     evidence = Evidence()
     assert [evidence.add(message) and evidence.is_consistent() for message in messages[::order]] == [False, True]
+
+
+@pytest.mark.parametrize("name", [PACK[:8], f"pack {PACK}"], ids=["0.18", "0.19"])
+def test_a_wrong_blob_is_attributed_to_its_pack(name):
+    evidence = Evidence()
+    assert evidence.add(f"decrypting blob <tree/01234567> from {name} failed: ciphertext verification failed")
+    assert evidence == Evidence(unreadable_packs={PACK[:8]})
