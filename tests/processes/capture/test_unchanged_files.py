@@ -57,7 +57,7 @@ def covers(trust, path):
         return trust.covers_content(file.fileno(), path.stat())
 
 
-@pytest.mark.parametrize("volume", ["ext4", "xfs"], indirect=True)
+@pytest.mark.parametrize("volume", ["ext4", pytest.param("xfs", marks=pytest.mark.slow)], indirect=True)
 def test_only_changed_files_are_compared(volume, compared):
     top = volume.source
     for name in ("a/swapped", "b/swapped", "c/rewritten", "c/kept", "recreated", "removed"):
