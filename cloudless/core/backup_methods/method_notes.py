@@ -15,6 +15,7 @@ from cloudless.core.volume_backups.placement import Assignment, find_capture_gro
 from cloudless.core.volume_backups.pool_requirements import needs_pool
 from cloudless.core.volume_backups.presets import PRESETS
 from cloudless.core.volume_backups.snapshot_tags import DUMP_METHOD
+from cloudless.core.volumes.database_detection import SQLITE
 
 PRESET_SELECTED = "The database is too large to freeze or to copy on its node, so it is backed up as a dump."
 
@@ -59,6 +60,11 @@ def list_method_warnings(view: View, entry: Assignment, method: str, profiles: P
         yield f"volume {name} also contains files that are not part of its database, and they are not backed up"
     elif method == methods.LIVE and not profile.method:
         yield f"node {volume.node_id} could not check volume {name} for databases, which a live copy would corrupt"
+    elif method == methods.LIVE and (databases := _list_copied_databases(view, entry, profiles)):
+        yield (
+            f"volume {name} is not captured together with the database in volume {', '.join(databases)}; if it "
+            "contains that database's log or tables, the backups are unusable, and you need `--method auto`"
+        )
     elif entry.policy.method == methods.SNAPSHOT and (error := pool_conversion.find_conversion_error(view, volume)):
         yield f"volume {name} cannot be moved into the pool yet: {error}"
     elif method in (methods.FREEZE, methods.REFLINK):
@@ -67,3 +73,12 @@ def list_method_warnings(view: View, entry: Assignment, method: str, profiles: P
             names = ", ".join(qualified(other.namespace, other.name) for other in group)
             advice = advise(view, group, profiles, shortage.limit)
             yield f"the backups of volume {names} may fail, because {shortage.description}; {advice}"
+
+
+def _list_copied_databases(view: View, entry: Assignment, profiles: Profiles) -> list[str]:
+    """Return the related volumes from which the files of a database server are copied."""
+    return [
+        other.name
+        for other in methods.list_captured_together(view, entry.volume)
+        if other.id != entry.volume.id and profiles.get(other.id, VolumeProfile()).database not in ("", SQLITE)
+    ]

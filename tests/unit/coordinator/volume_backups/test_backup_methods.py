@@ -237,3 +237,15 @@ async def test_a_backup_that_fails_its_check_is_not_downloaded_all_day(tmp_path)
             await rig.settle(4 * 3600)
         assert rig.repository.verification.failures == 4
         assert "unverified" in rig.problems
+
+
+@virtually
+async def test_a_live_copy_next_to_a_copied_database_causes_a_warning(tmp_path):
+    async with method_rig(tmp_path, FILES) as rig:
+        await rig.put_volume("db")
+        await rig.put_workload(claim("data"), claim("db"))
+        rig.profiles["default-db"] = replace(DATABASE, database_bytes=GB)
+        await rig.enable("")
+        assert "the database in volume db" in (await rig.enable(method="live")).warnings[0]
+        await rig.enable("db", method="postgresql")
+        assert not (await rig.enable(method="live")).warnings
