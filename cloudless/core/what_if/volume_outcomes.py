@@ -25,6 +25,7 @@ from cloudless.core.volume_backups.catalog import (
     list_restorable,
     list_volumes_with_data,
 )
+from cloudless.core.volume_backups.live_copies import is_unconfirmed
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.core.what_if.failovers import explain_no_failover, measure_loss_s
@@ -72,6 +73,7 @@ def _describe_backup(
         for repository in repositories
         if (storage := find_storage_node(repository)) is None or storage.node_id not in lost_node_ids
         for snapshot in list_restorable(after, repository)
+        if not is_unconfirmed(snapshot)
     ]
     if not times_ms:
         return _build_outcome(record, LOST, "no complete standby or backup remains")

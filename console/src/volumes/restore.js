@@ -34,7 +34,7 @@ export function openRestore(context, { namespace, name, id }) {
 function buildFields(backups, selectedId) {
   const options = backups.map(({ id, capturedAtMs, sizeBytes, state, origin }) =>
     [id, [moment(capturedAtMs), bytes(sizeBytes), state, origin].filter(Boolean).join(" · ")]);
-  const value = selectedId ?? backups.find((backup) => !backup.checkFailed)?.id;
+  const value = selectedId ?? backups.find((backup) => !backup.checkFailed && backup.state !== "unconfirmed")?.id;
   return [
     { name: "id", label: "Backup", type: "select", options, value },
     {

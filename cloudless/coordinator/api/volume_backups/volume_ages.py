@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import filterfalse
 
 from cloudless.core.state import View
 from cloudless.core.volume_backups.catalog import index_repositories, list_restorable
+from cloudless.core.volume_backups.live_copies import is_unconfirmed
 from cloudless.rpc.v1 import volume_pb2 as pb
 
 
@@ -13,7 +15,7 @@ def add_backup_times(view: View, volumes: Iterable[pb.PersistentVolume]) -> None
     index = index_repositories(view)
     for volume in volumes:
         for repository in index.get((volume.namespace, volume.id), ()):
-            for snapshot in list_restorable(view, repository):
+            for snapshot in filterfalse(is_unconfirmed, list_restorable(view, repository)):
                 if snapshot.captured_at_ms > volume.last_backup_at_ms:
                     volume.last_backup_at_ms, volume.backup_target = snapshot.captured_at_ms, repository.target
                 if snapshot.verified_at_ms > volume.last_verified_at_ms and not snapshot.check_failed:
