@@ -15,6 +15,7 @@ from cloudless.core.text.durations import format_age
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import catalog, placement, schedule
 from cloudless.core.volume_backups.checks import is_check_due
+from cloudless.core.volume_backups.live_copies import is_unconfirmed
 from cloudless.core.volume_backups.retention import has_unresolved_damage
 
 START_GRACE_MS = 3_600_000
@@ -138,7 +139,8 @@ class _RepositoryAnalysis:
         status, volume = self.repository.backup, catalog.find_source_volume(self.view, self.repository)
         if volume is None:
             return
-        snapshots = [other for other in catalog.list_restorable(self.view, self.repository) if not other.check_failed]
+        restorable = catalog.list_restorable(self.view, self.repository)
+        snapshots = [other for other in restorable if not other.check_failed and not is_unconfirmed(other)]
         age = format_age(snapshots[-1].captured_at_ms, self.now_ms) if snapshots else ""
         last = f"The last usable backup is {age} old." if age else "The volume has no usable backup in this target."
         run = f"`cloudless backup run {self._name}`"

@@ -13,6 +13,7 @@ from cloudless.core.model import BackupOperation, BackupPolicy, BackupRepository
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volume_backups import freeze_timeouts
 from cloudless.core.volume_backups.catalog import find_storage_node, find_target, list_restorable, resolve_policy
+from cloudless.core.volume_backups.live_copies import is_unconfirmed
 from cloudless.core.volume_backups.retention import has_unresolved_damage
 from cloudless.core.volume_backups.snapshot_list import CLOCK_SKEW_MAX_MS
 from cloudless.errors import UserError
@@ -64,10 +65,10 @@ def compute_next_backup_ms(view: View, repository: BackupRepository, policy: Bac
 
 
 def find_snapshot_to_verify(view: View, repository: BackupRepository, now_ms: int) -> VolumeSnapshot | None:
-    """Return the newest restorable backup. A backup that is dated in the future does not hide later backups."""
+    """Return the newest restorable backup. One that is unconfirmed or dated in the future does not hide others."""
     return max(
         reversed(list_restorable(view, repository)),
-        key=lambda snapshot: snapshot.captured_at_ms <= now_ms + CLOCK_SKEW_MAX_MS,
+        key=lambda snapshot: (snapshot.captured_at_ms <= now_ms + CLOCK_SKEW_MAX_MS, not is_unconfirmed(snapshot)),
         default=None,
     )
 
