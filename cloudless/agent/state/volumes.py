@@ -34,6 +34,7 @@ from loguru import logger
 
 from cloudless.adapters.host.durable_files import sync_directory, sync_filesystem, write_durably
 from cloudless.adapters.host.permissions import restrict_directory
+from cloudless.agent.state.leftovers import discard_leftovers
 from cloudless.agent.state.pool_layout import is_pooled, remove_volume_directory
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume, TaskDesired, Volume
@@ -436,8 +437,7 @@ class VolumeStore:
         restrict_directory(self._data_dir / VOLUMES)
         self._finish_copies()
         self.deleted_ids.update(self._read_tombstones())
-        for unfinished in (self._data_dir / VOLUMES).glob(f"{STAGING_PREFIX}*"):
-            shutil.rmtree(unfinished, ignore_errors=True)
+        discard_leftovers(self._data_dir / VOLUMES, STAGING_PREFIX)
         self._pooled_ids = {path.name for path in (self._data_dir / VOLUMES).glob("*") if is_pooled(path)}
         metadata_by_id: dict[str, VolumeMetadata] = {}
         for path in sorted((self._data_dir / METADATA_DIR).glob("*.json")):

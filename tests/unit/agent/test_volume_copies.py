@@ -1,6 +1,8 @@
 """A volume on its way from one agent to another: whole or not there at all, and nobody writes to it meanwhile."""
 
 import asyncio
+import shutil
+import threading
 from contextlib import aclosing
 
 import pytest
@@ -17,7 +19,7 @@ from cloudless.rpc.v1 import agent_pb2 as pb
 from tests.harness.fake_executor import FakeMachine
 from tests.harness.virtual_time import VirtualClock
 from tests.unit.agent.test_volumes import build, build_runner
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, until
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(check_copy_support()), reason=check_copy_support())]
 BEGIN = pb.VolumePart(begin={"id": "copy", "namespace": "default", "name": "web.data.0", "created_at_ms": 7})
@@ -218,5 +220,19 @@ async def test_a_copy_is_taken_in_after_a_crash_only_if_it_is_whole(tmp_path):
         if name == "whole":
             place.rename(volume_path(tmp_path, name))
     again = await Node(tmp_path).begin()
-    assert again.ids() == ["whole"] == again.directories()
+    assert again.ids() == ["whole"]
+    await until(lambda: again.directories() == ["whole"])
     assert [path.name for path in (tmp_path / "volume-notes").iterdir()] == ["whole.json"]
+
+
+async def test_the_start_does_not_wait_for_the_deletion_of_leftovers(tmp_path, monkeypatch):
+    staging, may_delete, rmtree = volume_path(tmp_path, ".backup-v1"), threading.Event(), shutil.rmtree
+    (staging / "old").mkdir(parents=True)
+    monkeypatch.setattr(
+        shutil, "rmtree", lambda path, **options: may_delete.wait(DEADLINE_S) and rmtree(path, **options)
+    )
+    await Node(tmp_path).begin()
+    (staging / "new").mkdir(parents=True)
+    may_delete.set()
+    await until(lambda: list(staging.parent.iterdir()) == [staging])
+    assert list(staging.iterdir()) == [staging / "new"]
