@@ -120,6 +120,8 @@ def is_obsolete(view: View, job: Job) -> bool:
             return True
         if (planned.namespace, planned.id) in restore_sources:
             return True
+        if job.operation is Operation.BACKUP and repository.volume_id != planned.volume_id:
+            return True  # A move, failover or revert has replaced the directory.
         if job.operation is Operation.BACKUP and _is_volume_changing(view, repository):
             return True
     return False
