@@ -13,6 +13,7 @@ from cloudless.core.plan import Change
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import catalog
+from cloudless.core.volume_backups.live_copies import UNCONFIRMED, is_unconfirmed
 from cloudless.core.volume_backups.snapshot_tags import DUMP_METHOD
 from cloudless.core.volumes.recovery_state import is_lost_node
 from cloudless.core.volumes.restore_state import find_restore, has_unfinished_restore, is_undone
@@ -107,6 +108,8 @@ def list_backup_warnings(view: View, volumes: Sequence[VolumeRecord]) -> Iterato
     for name, (repository, snapshot) in backups.items():
         if snapshot.check_failed:
             yield f"the backup of volume {name} failed its last verification"
+        if is_unconfirmed(snapshot):
+            yield f"the backup of volume {name} {UNCONFIRMED}"
         if any(other.damage and other.captured_at_ms > snapshot.captured_at_ms for other in repository.snapshots):
             yield f"a newer backup of volume {name} is damaged or missing from the target"
         related = catalog.list_repositories(view, repository.namespace, repository.volume)

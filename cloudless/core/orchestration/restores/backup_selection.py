@@ -18,7 +18,11 @@ from cloudless.core.volume_backups.catalog import (
     find_source_volume,
     list_repositories,
     list_restorable,
+    resolve_policy,
 )
+from cloudless.core.volume_backups.live_copies import UNCONFIRMED, is_unconfirmed
+from cloudless.core.volume_backups.methods import is_captured_alone
+from cloudless.core.volume_backups.presets import is_dump
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import Conflict, NotFound
 
@@ -70,6 +74,8 @@ def explain_skipped(view: View, backup: Backup) -> str:
         return reason
     if backup.snapshot.check_failed:
         return "it failed its verification"
+    if is_unconfirmed(backup.snapshot):
+        return f"it {UNCONFIRMED}"
     missing = _list_missing_companions(view, backup)
     return f"it was interrupted before volume {', '.join(missing)} was stored" if missing else ""
 
@@ -92,9 +98,15 @@ def _list_missing_companions(view: View, backup: Backup) -> list[str]:
     repository, snapshot = backup
     earlier = (other for other in reversed(repository.snapshots) if other.captured_at_ms < snapshot.captured_at_ms)
     completed = next((other for other in earlier if not other.adopted), None)
-    if not snapshot.adopted or completed is None:
+    if not snapshot.adopted or completed is None or is_dump(snapshot.method):
         return []
-    return sorted(find_companions(view, Backup(repository, completed)).keys() - find_companions(view, backup).keys())
+    missing = find_companions(view, Backup(repository, completed)).keys() - find_companions(view, backup).keys()
+    return [name for name in sorted(missing) if not _had_left_capture(view, name, backup)]
+
+
+def _had_left_capture(view: View, name: str, backup: Backup) -> bool:
+    policy = resolve_policy(view, backup.repository.namespace, name)
+    return is_captured_alone(policy) and policy.updated_at_ms < backup.snapshot.captured_at_ms
 
 
 def select_by_id(view: View, namespace: str, name: str, id_prefix: str) -> Backup:
@@ -118,6 +130,8 @@ def select_readable(view: View, namespace: str, name: str, id_prefix: str, at_ms
     if reason := explain_unusable(view, backup):
         hint = _format_list_hint(namespace, name)
         raise Conflict(f"cannot read {backup.label} of volume {name}: {reason}", hint=hint)
+    if is_unconfirmed(backup.snapshot):
+        return backup, [f"{backup.label} {UNCONFIRMED}"]
     return backup, [f"{backup.label} failed its verification"] * backup.snapshot.check_failed
 
 
