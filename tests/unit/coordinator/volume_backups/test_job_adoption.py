@@ -1,12 +1,15 @@
 """Backups, verifications and checks across leader changes."""
 
+from dataclasses import replace
+
 import pytest
 
 from cloudless import errors
 from cloudless.adapters.grpc.operations import ABANDONED_AFTER_S
-from cloudless.core.model import VolumeMove
+from cloudless.core import keys
+from cloudless.core.model import HeldVolume, VolumeMove
 from cloudless.core.volume_backups.attempts import INTERRUPTIONS_MAX
-from cloudless.core.volume_backups.catalog import list_repositories
+from cloudless.core.volume_backups.catalog import list_repositories, repository_key
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.volume_backups.backup_rig import DAY_S, KEEP_ONE, backup_rig, claim
@@ -88,6 +91,28 @@ async def test_obsolete_job_is_canceled(tmp_path, step, is_adopted):
             await rig.put_volume(move=move)
             await eventually(lambda: not rig.repository.backup.phase)
         assert (rig.active, rig.repository.backup.attempt, rig.repository.backup.restarts) == ([], None, 0)
+
+
+@pytest.mark.parametrize("is_adopted", [True, False])
+@virtually
+async def test_backup_restarts_from_the_new_directory_after_a_revert_or_failover(tmp_path, is_adopted):
+    async def switch_directory():
+        directories = [HeldVolume(id=id, namespace="default", name="data") for id in (rig.repository.volume_id, "new")]
+        await rig.put(keys.node_info("n1"), replace(rig.view.nodes["n1"].info, volumes=tuple(directories)))
+        await rig.put(repository_key(rig.repository), replace(rig.repository, volume_id="new"))
+        await rig.put_volume(id="new")
+
+    async with backup_rig(tmp_path) as rig:
+        await lose_leader_during(rig, "list")
+        if is_adopted:
+            await switch_directory()
+        async with rig.lead():
+            await CLOCK.sleep(2.5)
+            if not is_adopted:
+                await switch_directory()
+            await eventually(lambda: rig.repository.backup.finished_at_ms, within_s=200)
+        assert rig.repository.backup.error == ""
+        assert [request.volumes[0].volume_id for request in rig.agents.backups] == ["new"]
 
 
 @virtually
