@@ -42,6 +42,8 @@ class ReasonCode(StrEnum):
     """Marks the error of a snapshot transfer that may succeed if a coordinator relays it."""
     STOPS_FIRST = "the old task stops first because"
     """Marks the reason why an update that prefers to start the new task first could not do so."""
+    TARGET_DATA_MISSING = "the repositories of target"
+    """Marks the error of a backup target that responds but lacks its repositories, as with an unmounted disk."""
 
     def matches(self, message: str) -> bool:
         """Return whether `message` contains this reason code."""

@@ -8,6 +8,7 @@ from cloudless.coordinator.volume_backups.job_context import JobContext
 from cloudless.coordinator.volume_backups.repository_steps import run_listing
 from cloudless.coordinator.volume_backups.target_probe import PROBE_PATH
 from cloudless.core.model import BackupRepository
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import catalog, transitions
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
@@ -45,6 +46,6 @@ async def _require_target_data(context: JobContext, record: BackupRepository) ->
         command = f"delete {name} --id {record.id}"
         command = command if catalog.can_prune(context.view, target.name) else f"target delete {target.name} --force"
         raise TargetUnreachable(
-            f"the repositories of target {target.name} are not at {target.url}",
+            f"{ReasonCode.TARGET_DATA_MISSING} {target.name} are not at {target.url}",
             hint=f"check that the server's disk is mounted; if the data is lost, run `cloudless backup {command}`",
         )

@@ -9,6 +9,7 @@ from cloudless.core.disaster_recovery import state_backups
 from cloudless.core.disaster_recovery.volume_sources import select_backup
 from cloudless.core.model import BackupRepository, BackupTargetRecord, StateBackupStatus, VolumeRecord
 from cloudless.core.orchestration.restores.backup_selection import Backup, explain_skipped
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import catalog
@@ -93,7 +94,11 @@ def _find_doubt(view: View, status: StateBackupStatus) -> str:
         return "backups are paused until you run `cloudless cluster resume`"
     if status.snapshot_id in status.damaged_ids:
         return "the newest cluster state is damaged, so a recovery would need an earlier one"
-    return "the last upload of the cluster state failed; `cloudless status` shows the reason" if status.error else ""
+    if status.error:
+        return "the last upload of the cluster state failed; `cloudless status` shows the reason"
+    if status.maintenance_error:  # Damage that cannot be repaired or recorded is reported only here.
+        return "the last check of the cluster state and images failed; `cloudless status` shows the reason"
+    return ""
 
 
 def _add_volume(result: TargetRecovery, view: View, status: StateBackupStatus, volume: VolumeRecord) -> None:
@@ -104,12 +109,24 @@ def _add_volume(result: TargetRecovery, view: View, status: StateBackupStatus, v
         result.notes.append(f"{subject} would not be restored: {error.message}")
         return
     result.recovery_point_ms = min(result.recovery_point_ms, backup.snapshot.captured_at_ms)
-    if reason := explain_skipped(view, backup):
+    if reason := explain_skipped(view, backup) or _find_repository_fault(backup):
         result.notes.append(f"the backup of {subject} may be unusable, because {reason}")
     else:
         result.recoverable_volume_count += 1
     if backup.repository.target != result.target:
         result.notes.append(f"{subject} would be restored from target {backup.repository.target}")
+
+
+def _find_repository_fault(backup: Backup) -> str:
+    """Return a fault that may affect a backup, although the backup is not marked as damaged."""
+    repository, snapshot = backup
+    if repository.needs_repair and snapshot.verified_at_ms <= repository.damaged_at_ms:
+        return "its repository appears to be damaged"
+    seen_at_ms = max(snapshot.captured_at_ms, snapshot.verified_at_ms)
+    for operation in (repository.backup, repository.verification, repository.pruning):
+        if operation.finished_at_ms >= seen_at_ms and ReasonCode.TARGET_DATA_MISSING.matches(operation.error):
+            return "its repository was not found in the target"
+    return ""
 
 
 def _select_surviving_backup(view: View, status: StateBackupStatus, volume: VolumeRecord) -> Backup:
@@ -125,6 +142,11 @@ def _select_surviving_backup(view: View, status: StateBackupStatus, volume: Volu
         raise Conflict("its backups are stored on a node of this cluster")
     if backup.repository.id in unavailable:
         raise Conflict("the stored cluster state does not include its backups yet")
+    if backup.repository.volume_id != volume.id:
+        # The volume has the time of the restore request, and its own repository is created after the restore.
+        own_ms = (record.created_at_ms for record in repositories if record.volume_id == volume.id)
+        if min(own_ms, default=volume.created_at_ms) > state_backups.get_saved_at_ms(status):
+            raise Conflict("the stored cluster state does not include its last restore yet")
     return backup
 
 

@@ -24,6 +24,7 @@ RELEASED_MESSAGES = {
     ),
     ReasonCode.IMAGE_NOT_UPDATED: ("the image is not updated", "the image is not updated: the lookup timed out"),
     ReasonCode.STOPS_FIRST: ("the old task stops first because", "the old task stops first because it uses a GPU"),
+    ReasonCode.TARGET_DATA_MISSING: ("the repositories of target", "the repositories of target nas are not at /mnt"),
 }
 
 

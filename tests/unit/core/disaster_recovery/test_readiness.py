@@ -1,14 +1,20 @@
 """What `backup status` reports about a recovery from each target."""
 
+from dataclasses import replace
+
 import pytest
 
 from cloudless.core import keys, model
 from cloudless.core.disaster_recovery.readiness import assess_targets
 from cloudless.core.disaster_recovery.state_backups import is_backup_due
+from cloudless.core.reason_codes import ReasonCode
 from tests.unit.core.disaster_recovery.test_recovered_state import add_backups, build_snapshot
 from tests.unit.core.orchestration.test_volumes import DataStage
 
 GOOD = (build_snapshot(100), build_snapshot(200))
+VERIFIED = (build_snapshot(200, verified_at_ms=400),)
+UNREPAIRED = {"needs_repair": True, "damaged_at_ms": 300}
+UNMOUNTED = {"backup": model.BackupOperation(finished_at_ms=300, error=ReasonCode.TARGET_DATA_MISSING.value)}
 
 
 def build_status(**fields):
@@ -37,6 +43,11 @@ def build_view(snapshots=GOOD, repository=None, **status):
         ({"repository": {"created_at_ms": 501}}, "PARTLY", 500, "does not include its backups"),
         ({"error": "cannot reach the target"}, "UNKNOWN", 200, "last upload"),
         ({"snapshot_id": "s", "damaged_ids": ("s",)}, "UNKNOWN", 200, "is damaged"),
+        ({"maintenance_error": "the repository was not repaired"}, "UNKNOWN", 200, "last check"),
+        ({"repository": UNREPAIRED}, "PARTLY", 200, "appears to be damaged"),
+        ({"repository": UNREPAIRED, "snapshots": VERIFIED}, "YES", 200, ""),
+        ({"repository": UNMOUNTED}, "PARTLY", 200, "was not found"),
+        ({"repository": UNMOUNTED, "snapshots": VERIFIED}, "YES", 200, ""),
     ],
 )
 def test_the_recovery_point_is_the_oldest_data_that_would_be_restored(situation, recoverable, point_ms, note):
@@ -55,6 +66,22 @@ def test_backups_on_a_node_do_not_survive_the_cluster():
     stage.cluster.delete(keys.backup_target("offsite"))
     (result,) = assess_targets(stage.cluster.machine)
     assert (result.target, result.recoverable) == ("node:storage", "NO")
+
+
+@pytest.mark.parametrize(
+    ("ordered_ms", "completed_ms", "recoverable"), [(300, 400, "YES"), (300, 600, "PARTLY"), (600, None, "PARTLY")]
+)
+def test_a_restore_counts_only_if_the_stored_state_includes_it(ordered_ms, completed_ms, recoverable):
+    stage = DataStage.holding()
+    add_backups(stage, *GOOD)
+    source = model.RestoreSource(repository_id="r1", snapshot_id="s100", volume="web.data.0")
+    restore = model.VolumeRestore(order="order", id="new", source=source, phase=model.RestorePhase.COMPLETED)
+    volume = replace(stage.volume(), id="new", restore=restore, created_at_ms=ordered_ms)
+    stage.cluster.put(keys.volume(volume.namespace, volume.name), volume)
+    if completed_ms:
+        add_backups(stage, id="r2", created_at_ms=completed_ms)
+    stage.cluster.put(keys.state_backup("offsite"), build_status())
+    assert [result.recoverable for result in assess_targets(stage.cluster.machine)] == [recoverable]
 
 
 def test_the_result_names_no_other_namespace():
