@@ -22,7 +22,7 @@ class Backup:
         id: The ID of the backup.
         namespace: The namespace of the volume.
         volume: The name of the volume.
-        state: `VERIFIED`, `UNVERIFIED`, `CHECK_FAILED`, `DAMAGED`, `DELETING` or `LOST`.
+        state: `VERIFIED`, `UNVERIFIED`, `UNCONFIRMED`, `CHECK_FAILED`, `DAMAGED`, `DELETING` or `LOST`.
         current: False if the volume was deleted, replaced or restored after the backup, or if the backup is lost.
         target: The name of the backup target, or `node:NAME` if a node stores the backup.
         target_warning: The reason why a recovery of the whole cluster from the target would be incomplete, or `None`.
