@@ -8,7 +8,7 @@ const VOLUME_TONES = {
   IN_USE: "good", MOVING: "busy", RESTORING: "busy", OFFLINE: "bad", LOST: "bad", RESTORE_FAILED: "bad",
 };
 const STANDBY_TONES = { READY: "good", PREPARING: "busy", FAILING_OVER: "busy", LAGGING: "odd" };
-const BACKUP_TONES = { verified: "good", "read, not restored": "idle", "read, not restored": "idle", unverified: "idle", deleting: "busy" };
+const BACKUP_TONES = { verified: "good", "read, not restored": "idle", unverified: "idle", deleting: "busy" };
 
 export const volumeBadge = ({ state }) => badge(word(state), VOLUME_TONES[state] ?? "idle");
 export const standbyBadge = ({ state }) => badge(word(state), STANDBY_TONES[state] ?? "bad");
