@@ -25,7 +25,7 @@ from cloudless.core.standbys.standby_choice import check_disk
 from cloudless.core.standbys.standby_records import is_failing_over, plan_checkpoint, plan_standby_update
 from cloudless.core.standbys.switch_records import build_directory_id
 from cloudless.core.standbys.switch_steps import SwitchFacts
-from cloudless.core.standbys.writer_stops import plan_writer_stop
+from cloudless.core.standbys.writer_stops import plan_invalid_stop_removal, plan_writer_stop
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.volume_fencing import find_fence_wait
 
@@ -62,6 +62,8 @@ class GroupSupervisor:
         if is_promoting:
             self._failover_at_s = self._context.clock.monotonic_s() + FAILOVER_RETRY_S
             return None
+        if removal := plan_invalid_stop_removal(view, group):
+            return removal
         wait = self._find_failover_wait(group, facts) if is_automatic(group) else ""
         if is_automatic(group) and not wait:
             order = build_directory_id(*group.ids, view.revision)

@@ -13,7 +13,9 @@ from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups import catalog
-from cloudless.errors import Conflict
+from cloudless.core.volume_backups.commands import get_command_workload
+from cloudless.core.volume_backups.presets import is_dump
+from cloudless.errors import Conflict, Denied
 
 YES, PARTLY, UNKNOWN, NO = "YES", "PARTLY", "UNKNOWN", "NO"
 _NODE_STORAGE_NOTE = (
@@ -105,16 +107,28 @@ def _add_volume(result: TargetRecovery, view: View, status: StateBackupStatus, v
     subject = f"volume {qualified(volume.namespace, volume.name)}"
     try:
         backup = _select_surviving_backup(view, status, volume)
-    except Conflict as error:
+        if is_dump(backup.snapshot.method):  # a dump is loaded with the image of its workload
+            get_command_workload(view, catalog.resolve_policy(view, volume.namespace, backup.repository.volume))
+    except (Conflict, Denied) as error:
         result.notes.append(f"{subject} would not be restored: {error.message}")
         return
     result.recovery_point_ms = min(result.recovery_point_ms, backup.snapshot.captured_at_ms)
-    if reason := explain_skipped(view, backup) or _find_repository_fault(backup):
+    if (
+        reason := explain_skipped(view, backup)
+        or _find_repository_fault(backup)
+        or _find_other_target_fault(view, backup, status)
+    ):
         result.notes.append(f"the backup of {subject} may be unusable, because {reason}")
     else:
         result.recoverable_volume_count += 1
     if backup.repository.target != result.target:
         result.notes.append(f"{subject} would be restored from target {backup.repository.target}")
+
+
+def _find_other_target_fault(view: View, backup: Backup, status: StateBackupStatus) -> str:
+    name = backup.repository.target
+    is_failing = name != status.target and state_backups.get_status(view, catalog.get_target(view, name)).error
+    return f"the last upload to target {name} failed" if is_failing else ""
 
 
 def _find_repository_fault(backup: Backup) -> str:

@@ -40,6 +40,11 @@ def plan_writer_stop(view: View, group: VolumeGroup, age_s: float, next_snapshot
     return plan_standby_update(view, group, writer_stop=stop)
 
 
+def plan_invalid_stop_removal(view: View, group: VolumeGroup) -> Change | None:
+    """A stop would appear valid again after the deletion of the task that has run since."""
+    return None if _find_valid_stop(view, group) else plan_standby_update(view, group, writer_stop=None)
+
+
 def _find_valid_stop(view: View, group: VolumeGroup) -> WriterStop | None:
     standbys = (find_standby(view, record) for record in group.records)
     stop, *others = (standby.writer_stop if standby else None for standby in standbys)

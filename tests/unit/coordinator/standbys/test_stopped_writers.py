@@ -104,6 +104,7 @@ async def test_a_recorded_stop_does_not_apply_after_the_writer_has_resumed():
         cluster.pools.failing.add("transfer")
         cluster.shutting_down.add("n1")
         await CLOCK.sleep(100)
+        assert cluster.standby.writer_stop is not None
         await cluster.stop_leader()
         cluster.shutting_down.clear()
         await CLOCK.sleep(5)
@@ -112,6 +113,6 @@ async def test_a_recorded_stop_does_not_apply_after_the_writer_has_resumed():
         await cluster.cluster.put(keys.node_status("n1"), status)
         await cluster.restart_leader()
         await CLOCK.sleep(400)
-        assert cluster.standby.writer_stop is not None
         assert "more than 60 s behind" in cluster.standby.failover_wait
         assert 105 < cluster.status.lag_s < 140  # The fence has stopped the task.
+        assert cluster.standby.writer_stop is None

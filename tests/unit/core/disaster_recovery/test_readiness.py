@@ -92,3 +92,23 @@ def test_the_result_names_no_other_namespace():
 def test_a_volume_backup_that_is_newer_than_the_state_makes_a_state_due():
     statuses = [build_status(saved_at_ms=at_ms, attempted_at_ms=300) for at_ms in (199, 200)]
     assert [is_backup_due(build_view(), status, 400) for status in statuses] == [True, False]
+
+
+@pytest.mark.parametrize(("workload", "recoverable"), [("web", "YES"), ("deleted", "PARTLY")])
+def test_a_dump_needs_its_workload(workload, recoverable):
+    stage = DataStage.holding()
+    add_backups(stage, build_snapshot(200, method="postgresql"))
+    stage.cluster.put(keys.state_backup("offsite"), build_status())
+    policy = model.BackupPolicy(namespace="default", volume="web.data.0", method="postgresql", workload=workload)
+    stage.cluster.put(keys.backup_policy("default", "web.data.0"), policy)
+    assert assess_targets(stage.cluster.machine)[0].recoverable == recoverable
+
+
+@pytest.mark.parametrize(("error", "recoverable"), [("", "YES"), ("cannot reach the target", "PARTLY")])
+def test_a_volume_in_another_target_depends_on_that_target(error, recoverable):
+    stage = DataStage.holding()
+    add_backups(stage, *GOOD, target="other")
+    stage.cluster.put(keys.backup_target("other"), model.BackupTargetRecord(name="other", url="/other"))
+    stage.cluster.put(keys.state_backup("other"), model.StateBackupStatus(target="other", url="/other", error=error))
+    stage.cluster.put(keys.state_backup("offsite"), build_status())
+    assert assess_targets(stage.cluster.machine)[0].recoverable == recoverable
