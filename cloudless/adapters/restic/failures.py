@@ -119,13 +119,14 @@ _CAUSE_BY_PATTERN = {
     r"bucket does not exist": NO_BUCKET,
     r"host key verification failed|x509: ": _UNTRUSTED,
     r"already contains (keys|snapshots)": _NO_CONFIG,
-    _REQUEST + r"(denied|\(40[13]\)|forbidden|unauthorized|access key|signature|read-only file system)": DENIED,
+    _REQUEST + r"(denied|\(40[13]\)|forbidden|(un|not )authorized|access key|signature|read-only file system)": DENIED,
     r"failed loading snapshot.*invalid data returned": CORRUPT_SNAPSHOT_FILE,
     r"ciphertext verification failed|invalid data returned|wrong data returned|not found in (the )?(repository|index)"
     r"|unknown blob|index is not complete|packs from index missing|decompress\w* .*failed|pack size does not match"
     rf"|<data/.*({NOT_FOUND}|{TOO_SHORT})": CORRUPT,
     r"dial tcp|connection (refused|reset|lost|closed)|timed out|i/o timeout|no route to host|network is unreachable"
-    r"|could not resolve|ssh command exited|unable to start the sftp session|returned error, retrying": UNREACHABLE,
+    r"|could not resolve|ssh command exited|unable to start the sftp session|returned error, retrying"
+    r"|circuit breaker open": UNREACHABLE,
 }
 
 

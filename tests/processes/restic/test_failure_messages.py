@@ -37,6 +37,7 @@ def test_the_name_of_a_bucket_does_not_affect_the_diagnosis(name):
     ("message", "diagnosis"),
     [
         ("Load(<data/0123456789>, 9, 0) failed: download cap exceeded", "limit for downloads"),
+        ("could not load snapshots: not authorized to perform: kms:Decrypt", "was denied"),
         ("Save(<data/0123456789>) failed: storage cap exceeded", "is full"),
         ("Save(<data/0123456789>) failed: The provided token has expired.", "temporary credentials"),
         ("Load(<data/0123456789>, 9, 0) failed: an unknown error", "reliably"),
