@@ -1,3 +1,5 @@
+"""Measure a volume, and detect the files that are not part of its database."""
+
 import math
 
 import pytest
