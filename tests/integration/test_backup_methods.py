@@ -20,7 +20,7 @@ from tests.processes.capture.node import mounted_filesystem
 from tests.restic_binary import needs_restic
 
 pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.slow, needs_restic]
-DISK_MB = 512
+DISK_MB = {AGENTS[0]: 512, AGENTS[1]: 2048}
 FILL_SHARE = 0.6
 SERVER = """set -e; rm -f /mnt/rows
 [ -s "$PGDATA/PG_VERSION" ] || initdb --no-locale -E UTF8 --no-sync
@@ -39,7 +39,7 @@ def ledger(tmp_path, binary):
             data_dir, directory = cluster.processes[name].data_dir, tmp_path / f"disk-{name}"
             data_dir.mkdir(parents=True, exist_ok=True)
             directory.mkdir()
-            disk = disks.enter_context(mounted_filesystem(directory, "ext4", DISK_MB))
+            disk = disks.enter_context(mounted_filesystem(directory, "ext4", DISK_MB[name]))
             subprocess.run(["mount", "--bind", "--make-private", disk, data_dir], check=True)
             disks.callback(subprocess.run, ["umount", "--lazy", data_dir], check=True)
         cluster.start("coordinator-1")
