@@ -79,8 +79,11 @@ def advise(view: View, volumes: Sequence[VolumeRecord], profiles: Profiles, limi
         return f"run `{enable} --freeze-timeout {raised_s}s` to allow a longer pause"
     remedy = "free up or add disk space" if limit is Limit.SPACE else "reduce the load"
     retry = f"cloudless backup run {name}" if policy.enabled and policy.method != methods.LIVE else enable
-    preset = methods.PRESET_BY_DATABASE.get(profiles.get(largest.id, VolumeProfile()).database)
-    caveat = f"; the method {preset} may not cover all data in this volume" if preset else ""
+    database, caveat = profiles.get(largest.id, VolumeProfile()).database, ""
+    if preset := methods.PRESET_BY_DATABASE.get(database):
+        caveat = f"; the method {preset} may not cover all data in this volume"
+    elif database:
+        caveat = f"; {database} has no preset, but your own `--dump-command` would need no copy"
     return f"{remedy} on node {largest.node_id}, and run `{retry}`{caveat}"
 
 
