@@ -39,7 +39,7 @@ async def _list_snapshots(context: JobContext, record: BackupRepository) -> list
 
 
 async def _require_target_data(context: JobContext, record: BackupRepository) -> None:
-    """A server whose disk is not mounted reports every repository as missing, including that of the target's test."""
+    """A server whose disk is not mounted reports every repository as missing, including the test repository."""
     target = catalog.find_target(context.view, record.target)
     if target is not None and not await context.dependencies.repositories.open_path(target, PROBE_PATH).exists():
         name = qualified(record.namespace, record.volume)

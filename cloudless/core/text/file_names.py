@@ -19,7 +19,7 @@ def escape_unprintable(text: str) -> str:
 
 
 def parse_file_name(text: str) -> bytes:
-    """Reverse `format_file_name`. A backslash that starts no escape sequence stands for itself."""
+    """Reverse `format_file_name`. A backslash that starts no escape sequence is kept."""
     pattern = rb"\\\\|\\x([0-9a-f]{2})"
     return re.sub(pattern, lambda match: bytes([int(match[1], 16)]) if match[1] else b"\\", text.encode())
 

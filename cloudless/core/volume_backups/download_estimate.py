@@ -16,7 +16,7 @@ SAMPLED_BACKUPS = 500
 
 
 def estimate_size_bytes(repository: BackupRepository, method: str, profile: VolumeProfile | None) -> int | None:
-    """Return the size of one backup, or None if it is unknown. Until a dump exists, the files stand in for it."""
+    """Return the size of one backup, or None if it is unknown. Until a dump exists, use the size of the files."""
     sizes = [other.size_bytes for other in repository.snapshots if is_dump(other.method) == is_dump(method)]
     if sizes and (profile is None or profile.partial or is_dump(method)):
         return sizes[-1]
