@@ -33,12 +33,12 @@ class CpuSaturation:
     def run(self, shop: Shop) -> Iterator[str]:
         cluster = shop.testbed.cluster
         try:
-            starts, elections = _list_container_starts(shop), _count_elections(cluster)
+            starts, elections = _list_container_starts(cluster), _count_elections(cluster)
             yield from _saturate_cpus(shop)
             leader, etcd = (after - before for before, after in zip(elections, _count_elections(cluster), strict=True))
             shop.notes.append(f"The coordinators held {leader} elections, and etcd held {etcd}.")
-            if _list_container_starts(shop) != starts:
-                yield "A container of the site was stopped."
+            if _list_container_starts(cluster) != starts:
+                yield "A container was stopped."
             if "VolumeFailedOver" in cluster.cli("-n", shop.name, "events", "-o", "json"):
                 yield "A volume failed over."
         finally:
@@ -79,12 +79,10 @@ def _run_compose(shop: Shop, *arguments: str) -> None:
     shop.testbed.cluster.cli("compose", "-f", str(shop.directory / "load.yaml"), *arguments)
 
 
-def _list_container_starts(shop: Shop) -> list[str]:
-    """Return the start times of the site's running containers. Docker also reveals a stop by the fence watchdog."""
-    command = f"docker ps -q --filter name={shop.name} | sort | xargs -r docker inspect -f '{{{{.State.StartedAt}}}}'"
-    starts = [start for host in shop.testbed.cluster.hosts.values() for start in host.run(command).split()]
-    assert starts, "the site has no running container"
-    return starts
+def _list_container_starts(cluster: HostCluster) -> list[str]:
+    """Return the start times of the running containers. Docker also reveals a stop by the fence watchdog."""
+    command = "docker ps -q | sort | xargs docker inspect -f '{{.State.StartedAt}}'"
+    return [host.run(command) for host in cluster.hosts.values()]
 
 
 def _count_elections(cluster: HostCluster) -> tuple[int, int]:
