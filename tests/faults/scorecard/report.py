@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import datetime
 import json
+import math
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
@@ -40,7 +41,8 @@ kills the client or the leader's coordinator process, it sends SIGKILL when the 
 
 In `power-cut`, `reboot` and `cpu-saturation`, the database and an uploads volume are protected with automatic failover.
 In the first two, the database's host is also the leader. It stays off for {OFF_S} s, and the visitor uses only the
-other two hosts. In `cpu-saturation`, no container of the site may stop and no volume may fail over.
+other two hosts. In `cpu-saturation`, no container of the site may stop and no volume may fail over. The site's
+containers get the same share of the CPUs as each busy container, so requests can time out.
 
 A visitor outside the cluster sends HTTPS requests to the three hosts in turn, each on a new connection and without
 retries. The visitor pauses for {READ_PAUSE_S:g} s between reads and for {WRITE_PAUSE_S:g} s between writes. \
@@ -90,6 +92,8 @@ def render_section(results: dict[str, Any]) -> str:
 
 def _render_row(row: Row, result: dict[str, Any] | None) -> str:
     goal = f"less than {row.outage_limit_s} s" if row.outage_limit_s else "no failed request"
+    if math.isinf(row.outage_limit_s):
+        goal = "no stop and no failover"
     if row.shorter_than:
         goal = f"less than `{row.shorter_than}`"
     cells = ["", "", "", "", "**not measured**"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 
 from tests.faults.scorecard.cpu_saturation import CONTAINERS_PER_HOST, CpuSaturation
@@ -89,5 +90,6 @@ ROWS = (
         f"{CONTAINERS_PER_HOST} containers on each host saturate all CPUs",
         CpuSaturation(),
         add_protected_volumes,
+        outage_limit_s=math.inf,
     ),
 )
