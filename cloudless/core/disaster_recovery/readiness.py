@@ -59,7 +59,8 @@ def explain_incomplete(status: StateBackupStatus, repository: BackupRepository) 
     if status.missing_artifacts:
         return state_backups.describe_missing_artifacts(status)
     if repository.snapshots and status.attempted_at_ms and not _is_in_state(repository, status):
-        return "the stored cluster state does not include this volume yet"
+        name = qualified(repository.namespace, repository.volume)
+        return f"the stored cluster state does not include the backups of volume {name} yet"
     return ""
 
 

@@ -230,3 +230,19 @@ def test_a_waiting_backup_shows_its_reason_and_the_previous_error(coordinator, r
     answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=[{"repository": repository}])
     text = run("backup run data --wait --wait-timeout 0.01").stderr
     assert (text.count("the dump failed"), "behind the pruning" in text) == (1, True)
+
+
+def test_the_status_starts_with_the_recovery_point_and_what_is_missing(coordinator, run):
+    recovery = {"target": "offsite", "recoverable": "PARTLY", "recovery_point_ms": 60_000, "notes": ["first", "second"]}
+    answer(coordinator, rpc.LIST_VOLUME_BACKUPS, recovery=[recovery])
+    _, row, *notes = run("backup status").stdout.splitlines()[:4]
+    assert row.split()[:3] == ["offsite", "partly", "1970-01-01T00:01:00Z"]
+    assert notes == ["  offsite: first", "  offsite: second"]
+
+
+def test_a_backup_waits_for_the_upload_of_images(coordinator, run):
+    answer(coordinator, rpc.RUN_VOLUME_BACKUP)
+    infos = [{"repository": {"snapshots": [{"id": "abc"}]}, "target_uploading": busy} for busy in (True, False)]
+    coordinator.answer(rpc.LIST_VOLUME_BACKUPS, *(rpc.LIST_VOLUME_BACKUPS.response(repositories=[i]) for i in infos))
+    assert run("backup run data --wait").exit_code == 0
+    assert len(sent(coordinator, rpc.LIST_VOLUME_BACKUPS)) == 2

@@ -44,7 +44,8 @@ def status(volume: str | None) -> None:
         return show_plain(options, to_plain(response))
     if response.recovery and options.output != "name":
         show_list(options, RECOVERY, response.recovery)
-        click.echo("\n".join((*list_notes(response.recovery), "")))
+        for line in (*list_notes(response.recovery), ""):
+            click.echo(line)
     show_list(options, REPOSITORIES, response.repositories, empty=_explain_empty(response))
     if response.policies and options.output != "name":
         click.echo()
