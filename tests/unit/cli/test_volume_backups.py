@@ -243,6 +243,6 @@ def test_the_status_starts_with_the_recovery_point_and_what_is_missing(coordinat
 def test_a_backup_waits_for_the_upload_of_images(coordinator, run):
     answer(coordinator, rpc.RUN_VOLUME_BACKUP)
     infos = [{"repository": {"snapshots": [{"id": "abc"}]}, "target_uploading": busy} for busy in (True, False)]
-    coordinator.answer(rpc.LIST_VOLUME_BACKUPS, *(rpc.LIST_VOLUME_BACKUPS.response(repositories=[i]) for i in infos))
+    coordinator.answer(rpc.LIST_VOLUME_BACKUPS, lambda _: rpc.LIST_VOLUME_BACKUPS.response(repositories=[infos.pop(0)]))
     assert run("backup run data --wait").exit_code == 0
     assert len(sent(coordinator, rpc.LIST_VOLUME_BACKUPS)) == 2
