@@ -138,6 +138,7 @@ class StateBackups:
 
     async def _upload_state(self, target: BackupTargetRecord) -> CloudlessError | None:
         """Record any failure in the target's status, but return it only if the state was not stored."""
+        volumes_hash = schedule.hash_volumes(self._replica.machine)
         try:
             async with staging_directory(self._spool / f".target-{target.name}") as work_dir:
                 state, missing = await self._uploader.upload_state(target, work_dir)
@@ -145,7 +146,7 @@ class StateBackups:
             await self._update(target, schedule.record_backup, await self._handle_failure(target, error))
             return error
         if schedule.records_progress(self._replica.machine):
-            await self._update(target, schedule.record_state, state, missing)
+            await self._update(target, schedule.record_state, state, volumes_hash, missing)
         else:  # The status cannot list the missing artifacts for a separate upload.
             await self._update(target, schedule.record_backup, await self._upload_artifacts(target, missing))
         return None

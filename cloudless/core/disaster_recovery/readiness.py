@@ -99,6 +99,8 @@ def _find_doubt(view: View, status: StateBackupStatus) -> str:
         return "the newest cluster state is damaged, so a recovery would need an earlier one"
     if status.error:
         return "the last upload of the cluster state failed; `cloudless status` shows the reason"
+    if state_backups.has_outdated_volumes(view, status):
+        return "the stored cluster state does not include the latest changes to volumes yet"
     if status.maintenance_error:  # Damage that cannot be repaired or recorded is reported only here.
         return "the last check of the cluster state and images failed; `cloudless status` shows the reason"
     return ""

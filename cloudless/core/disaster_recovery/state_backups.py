@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
@@ -13,7 +14,7 @@ from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactVersion, BackupTargetRecord, StateBackupStatus
 from cloudless.core.state.cluster_view import View
 from cloudless.core.versions import has_reached
-from cloudless.core.volume_backups.catalog import list_repositories
+from cloudless.core.volume_backups.catalog import list_repositories, list_volumes_with_data
 from cloudless.core.volume_backups.snapshot_tags import Snapshot
 
 PROGRESS_LEVEL = "0.12"
@@ -69,16 +70,30 @@ def get_saved_at_ms(status: StateBackupStatus) -> int:
     return status.saved_at_ms or (0 if status.error else status.attempted_at_ms)
 
 
+def hash_volumes(view: View) -> str:
+    """Identify the directories of the volumes that have backups. A recovery selects the backups by directory."""
+    names = {(record.namespace, record.volume) for record in list_repositories(view) if record.snapshots}
+    ids = (volume.id for volume in list_volumes_with_data(view) if (volume.namespace, volume.name) in names)
+    return hashlib.sha256(" ".join(ids).encode()).hexdigest()[:16]
+
+
+def has_outdated_volumes(view: View, status: StateBackupStatus) -> bool:
+    """Return whether a restore, an undo or another switch of a volume is missing from the stored state."""
+    return status.volumes_hash not in ("", hash_volumes(view))
+
+
 def describe_missing_artifacts(status: StateBackupStatus) -> str:
     count = len(status.missing_artifacts)
     return f"{count} pushed {'image or folder has' if count == 1 else 'images or folders have'} not been stored yet"
 
 
 def is_backup_due(view: View, status: StateBackupStatus, now_ms: int) -> bool:
-    """A backup is also due if the clock has been set back, or if the target has a newer backup of a volume."""
+    """A backup is also due if the clock has been set back, or if a volume has other data or a newer backup."""
     if abs(now_ms - status.attempted_at_ms) >= _compute_delay_ms(status.failures):
         return True
-    return not status.failures and any(
+    if status.failures:
+        return False
+    return has_outdated_volumes(view, status) or any(
         get_saved_at_ms(status) < repository.snapshots[-1].captured_at_ms <= now_ms
         for repository in list_repositories(view)
         if repository.target == status.target and repository.snapshots and not repository.backup.phase
@@ -112,10 +127,14 @@ def record_backup(status: StateBackupStatus, now_ms: int, error: str = "") -> St
     )
 
 
-def record_state(status: StateBackupStatus, now_ms: int, state: Snapshot, missing: Iterable[str]) -> StateBackupStatus:
+def record_state(
+    status: StateBackupStatus, now_ms: int, state: Snapshot, volumes_hash: str, missing: Iterable[str]
+) -> StateBackupStatus:
     if state.time_ms < status.saved_at_ms <= now_ms:  # Another coordinator has stored a newer state.
         return status
-    status = replace(record_backup(status, now_ms), saved_at_ms=state.time_ms, snapshot_id=state.id)
+    status = replace(
+        record_backup(status, now_ms), saved_at_ms=state.time_ms, snapshot_id=state.id, volumes_hash=volumes_hash
+    )
     if status.artifact_error:  # The target accepts data, so a retry need not wait for its backoff.
         status = replace(status, artifacts_due_ms=min(status.artifacts_due_ms, now_ms + UPLOAD_LEASE_MS))
     return _set_missing(status, now_ms, missing)

@@ -5443,6 +5443,7 @@ class StateBackupStatus(_message.Message):
     DAMAGED_IDS_FIELD_NUMBER: _builtins.int
     DELETING_IDS_FIELD_NUMBER: _builtins.int
     SAVED_AT_MS_FIELD_NUMBER: _builtins.int
+    VOLUMES_HASH_FIELD_NUMBER: _builtins.int
     SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
     MISSING_ARTIFACTS_FIELD_NUMBER: _builtins.int
     MISSING_SINCE_MS_FIELD_NUMBER: _builtins.int
@@ -5459,6 +5460,7 @@ class StateBackupStatus(_message.Message):
     check_count: _builtins.int
     maintenance_failures: _builtins.int
     saved_at_ms: _builtins.int
+    volumes_hash: _builtins.str
     snapshot_id: _builtins.str
     missing_since_ms: _builtins.int
     artifact_error: _builtins.str
@@ -5485,6 +5487,7 @@ class StateBackupStatus(_message.Message):
         damaged_ids: _abc.Iterable[_builtins.str] | None = ...,
         deleting_ids: _abc.Iterable[_builtins.str] | None = ...,
         saved_at_ms: _builtins.int = ...,
+        volumes_hash: _builtins.str = ...,
         snapshot_id: _builtins.str = ...,
         missing_artifacts: _abc.Iterable[_builtins.str] | None = ...,
         missing_since_ms: _builtins.int = ...,
@@ -5494,7 +5497,7 @@ class StateBackupStatus(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact_error", b"artifact_error", "artifact_failures", b"artifact_failures", "artifacts_due_ms", b"artifacts_due_ms", "attempted_at_ms", b"attempted_at_ms", "check_count", b"check_count", "damaged_ids", b"damaged_ids", "deleting_ids", b"deleting_ids", "error", b"error", "failures", b"failures", "maintenance_due_ms", b"maintenance_due_ms", "maintenance_error", b"maintenance_error", "maintenance_failures", b"maintenance_failures", "missing_artifacts", b"missing_artifacts", "missing_since_ms", b"missing_since_ms", "saved_at_ms", b"saved_at_ms", "snapshot_id", b"snapshot_id", "target", b"target", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact_error", b"artifact_error", "artifact_failures", b"artifact_failures", "artifacts_due_ms", b"artifacts_due_ms", "attempted_at_ms", b"attempted_at_ms", "check_count", b"check_count", "damaged_ids", b"damaged_ids", "deleting_ids", b"deleting_ids", "error", b"error", "failures", b"failures", "maintenance_due_ms", b"maintenance_due_ms", "maintenance_error", b"maintenance_error", "maintenance_failures", b"maintenance_failures", "missing_artifacts", b"missing_artifacts", "missing_since_ms", b"missing_since_ms", "saved_at_ms", b"saved_at_ms", "snapshot_id", b"snapshot_id", "target", b"target", "url", b"url", "volumes_hash", b"volumes_hash"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

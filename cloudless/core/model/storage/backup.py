@@ -62,7 +62,7 @@ class StateBackupStatus(Evolving):
     `failures` counts consecutive failed attempts. Maintenance checks the stored data and applies the retention policy.
     `damaged_ids` are the snapshots of states and artifacts that have lost data. A user has deleted the `deleting_ids`.
 
-    `saved_at_ms` and `snapshot_id` describe the newest state in the target. That state needs the
+    `saved_at_ms`, `volumes_hash` and `snapshot_id` describe the newest state in the target. That state needs the
     `missing_artifacts`, each given as NAMESPACE/DIGEST. No upload of artifacts starts before `artifacts_due_ms`.
     """
 
@@ -78,6 +78,7 @@ class StateBackupStatus(Evolving):
     damaged_ids: tuple[str, ...] = ()
     deleting_ids: tuple[str, ...] = ()
     saved_at_ms: int = 0
+    volumes_hash: str = ""
     snapshot_id: str = ""
     missing_artifacts: tuple[str, ...] = ()
     missing_since_ms: int = 0

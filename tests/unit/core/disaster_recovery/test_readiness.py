@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.core import keys, model
 from cloudless.core.disaster_recovery.readiness import assess_targets
-from cloudless.core.disaster_recovery.state_backups import is_backup_due
+from cloudless.core.disaster_recovery.state_backups import hash_volumes, is_backup_due
 from cloudless.core.reason_codes import ReasonCode
 from tests.unit.core.disaster_recovery.test_recovered_state import add_backups, build_snapshot
 from tests.unit.core.orchestration.test_volumes import DataStage
@@ -112,3 +112,15 @@ def test_a_volume_in_another_target_depends_on_that_target(error, recoverable):
     stage.cluster.put(keys.state_backup("other"), model.StateBackupStatus(target="other", url="/other", error=error))
     stage.cluster.put(keys.state_backup("offsite"), build_status())
     assert assess_targets(stage.cluster.machine)[0].recoverable == recoverable
+
+
+def test_a_state_from_before_an_undo_is_reported_and_replaced():
+    stage = DataStage.holding()
+    add_backups(stage, *GOOD)
+    add_backups(stage, *GOOD, id="r0", volume_id="previous")
+    view, volume = stage.cluster.machine, stage.volume()
+    status = build_status(attempted_at_ms=500, volumes_hash=hash_volumes(view))
+    stage.cluster.put(keys.state_backup("offsite"), status)
+    assert (assess_targets(view)[0].recoverable, is_backup_due(view, status, 600)) == ("YES", False)
+    stage.cluster.put(keys.volume(volume.namespace, volume.name), replace(volume, id="previous"))
+    assert (assess_targets(view)[0].recoverable, is_backup_due(view, status, 600)) == ("UNKNOWN", True)
