@@ -176,3 +176,20 @@ def test_a_protected_volume_gets_a_standby_again_after_an_undo(btrfs_disk, datab
     database.run("backup restore data --undo -y --wait")
     database.expect([*rows, "2"])
     database.cluster.until(lambda: database.get_volume()["standby"]["state"] == "READY", "the standby is ready again")
+
+
+@pytest.mark.slow
+def test_the_cluster_state_is_stored_again_after_an_undo(database):
+    def read_recovery():
+        return json.loads(must(run_cli(database.cluster, "backup", "status", "-o", "json")))["recovery"][0]
+
+    def wait_for_state():
+        database.cluster.until(lambda: read_recovery()["recoverable"] == "YES", "the cluster is recoverable")
+        return int(read_recovery()["stateSavedAtMs"])
+
+    database.add_target()
+    for line in ("run data --wait", "restore data -y --wait", "run data --wait"):
+        database.run(f"backup {line}")
+    saved_at_ms = wait_for_state()
+    database.run("backup restore data --undo -y --wait")
+    assert wait_for_state() > saved_at_ms

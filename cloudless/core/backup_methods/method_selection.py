@@ -101,6 +101,8 @@ def _check_method(view: View, volume: VolumeRecord, method: str, profiles: Profi
         return f"a live copy of its {database} database would be corrupted"
     if method in PRESETS and database and methods.PRESET_BY_DATABASE.get(database) != method:
         return f"its database is {database}"
+    if method in PRESETS and not database and profiles.get(volume.id, VolumeProfile()).disk_bytes:
+        return f"it contains files, but no {PRESETS[method].title} database"
     if method == methods.SNAPSHOT and not check_disk(view, volume.node_id, volume.agent_id):
         measured = method_advice.select_profiles(methods.list_captured_together(view, volume), profiles)
         return check_pool(view, volume.node_id, volume.agent_id) or copy_limits.check_pool_space(measured)

@@ -76,8 +76,10 @@ def _assess_target(view: View, target: BackupTargetRecord, volumes: Sequence[Vol
     if doubt := _find_doubt(view, status):
         result.notes.append(doubt)
     if not saved_at_ms:
-        result.recoverable = UNKNOWN if catalog.is_paused(view) else NO
-        result.notes.append("this cluster has no record of a cluster state in the target")
+        if catalog.is_paused(view):  # A recovery discards the records of earlier uploads.
+            result.recoverable = UNKNOWN
+        else:
+            result.notes.append("this cluster has no record of a cluster state in the target")
         return result
     if status.missing_artifacts:
         result.notes.append(state_backups.describe_missing_artifacts(status))

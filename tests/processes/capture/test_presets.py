@@ -19,7 +19,6 @@ PASSWORD = "p4ss $word"
 
 pytestmark = [
     pytest.mark.root,
-    pytest.mark.slow,
     pytest.mark.timeout(600 * RESTORES),
     needs_restic,
     pytest.mark.skipif(not all(map(shutil.which, ("initdb", "mariadb"))), reason="needs PostgreSQL and MariaDB"),

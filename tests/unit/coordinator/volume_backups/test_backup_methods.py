@@ -112,6 +112,15 @@ async def test_unsuitable_methods_are_rejected(tmp_path):
 
 
 @virtually
+async def test_a_preset_does_not_replace_the_policy_of_plain_files(tmp_path):
+    async with method_rig(tmp_path, FILES) as rig:
+        await rig.enable()
+        with pytest.raises(Conflict, match="no PostgreSQL database"):
+            await rig.enable(method="postgresql")
+        assert get_policy(rig).method == ""
+
+
+@virtually
 async def test_no_new_data_is_stored_during_an_upgrade(tmp_path):
     async with method_rig(tmp_path, DATABASE, "0.11") as rig:
         with pytest.raises(Conflict, match="upgrade --finish"):
@@ -185,7 +194,7 @@ async def test_a_volume_that_outgrows_its_method_is_reported_while_backups_still
 @pytest.mark.parametrize(("method", "finding"), [("live", "corrupted"), ("postgresql", "2.0 GB outside")])
 @virtually
 async def test_new_data_that_the_method_does_not_cover_is_reported(tmp_path, method, finding):
-    async with method_rig(tmp_path, FILES) as rig:
+    async with method_rig(tmp_path, FILES if method == "live" else DATABASE) as rig:
         await rig.enable(method=method)
         rig.profiles["default-data"] = replace(DATABASE, disk_bytes=12 * GB, has_other_data=True)
         await rig.settle()
