@@ -99,13 +99,16 @@ def test_postgresql_is_backed_up_as_a_dump(ledger):
     assert not ledger.wait_until_verified().verified_by_reading
 
 
-def test_sqlite_is_never_copied_live(ledger):
+def test_sqlite_is_backed_up_in_place(ledger):
     with closing(sqlite3.connect(ledger.rows.with_name("app.db"), isolation_level=None)) as database:
         database.execute("create table t (row)")
         while not is_filled(ledger):
             database.execute("insert into t values (zeroblob(10000000))")
-    assert "add disk space" in run(ledger, "backup enable --all")
-    assert read_advised_command(ledger) == f"backup run {VOLUME}"
+    assert "--method in-place" in run(ledger, "backup enable --all")
+    run(ledger, read_advised_command(ledger))
+    assert ledger.wait_until_verified().method == "in-place"
+    run(ledger, f"backup list {VOLUME}")
+    assert not [problem for problem in ledger.cluster.status().cluster_problems if problem.kind.startswith("volume")]
     assert "would be corrupted" in run_cli(ledger.cluster, "backup", "enable", VOLUME, "--method", "live").text
 
 

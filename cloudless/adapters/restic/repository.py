@@ -94,26 +94,39 @@ class Repository:
         )
 
     async def back_up(
-        self, path: Path, tags: Sequence[str] = (), time_ms: int = 0, on_progress: OnProgress | None = None
+        self,
+        path: Path,
+        tags: Sequence[str] = (),
+        time_ms: int = 0,
+        on_progress: OnProgress | None = None,
+        parent_id: str = "",
     ) -> Snapshot:
         """Save a file or directory as `/<name>` in a new snapshot.
 
-        Every file is read, because a write through mmap can leave its timestamps unchanged. Only new data is uploaded.
+        Without a parent, every file is read, because a write through mmap can leave its timestamps unchanged. Only new
+        data is uploaded.
         """
-        return await self._save(("--", path.name), tags, time_ms, JsonOutput(on_progress), cwd=path.parent)
+        parent = f"--parent={_require_id(parent_id)}" if parent_id else "--force"
+        return await self._save((parent, "--", path.name), tags, time_ms, JsonOutput(on_progress), cwd=path.parent)
 
     async def back_up_live(self, path: Path, tags: Sequence[str], time_ms: int, on_progress: OnProgress) -> Snapshot:
         """Like `back_up`, but omit the files that vanish. A file that cannot be read still fails the backup."""
         races, output = SourceRaces(), JsonOutput(on_progress)
         return await self._save(
-            ("--", path.name), tags, time_ms, output, races.explains, cwd=path.parent, ignores_error=races.consume
+            ("--force", "--", path.name),
+            tags,
+            time_ms,
+            output,
+            races.explains,
+            cwd=path.parent,
+            ignores_error=races.consume,
         )
 
     async def back_up_output(
         self, command: Sequence[str], name: str, tags: Sequence[str], time_ms: int, is_waiting: Callable[[], bool]
     ) -> Snapshot:
         """Save the output of a command as `/<name>`. restic creates no snapshot if the command fails."""
-        source = ("--stdin-from-command", f"--stdin-filename={name}", "--", *command)
+        source = ("--force", "--stdin-from-command", f"--stdin-filename={name}", "--", *command)
         return await self._save(source, tags, time_ms, JsonOutput(), is_waiting=is_waiting)
 
     async def _save(
@@ -127,7 +140,7 @@ class Repository:
     ) -> Snapshot:
         time_ms = time_ms or time.time_ns() // 1_000_000
         timestamp = f"{datetime.fromtimestamp(time_ms / 1000, UTC):%Y-%m-%d %H:%M:%S.%f}"
-        options = ["--json", "--force", "--no-scan", f"--host={SNAPSHOT_HOST}", f"--time={timestamp}"]
+        options = ["--json", "--no-scan", f"--host={SNAPSHOT_HOST}", f"--time={timestamp}"]
         options += [f"--tag={tag}" for tag in tags]
         outcome = await self._attempt("backup", *options, *source, on_output=output.read, **settings)
         snapshot_id = output.summary.get("snapshot_id")

@@ -29,4 +29,5 @@ class ClockSteps:
         return True
 
     def close(self) -> None:
-        os.close(self._fd)
+        fd, self._fd = self._fd, -1  # a canceled thread may still poll
+        os.close(fd)

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import stat
-import time
-from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
 from cloudless.adapters.host.database_detection import find_databases
 from cloudless.adapters.volume_backups.database_files import belongs_to_database
-from cloudless.adapters.volume_backups.source_tree import SourceEntry, list_names, open_entry
+from cloudless.adapters.volume_backups.source_tree import list_files, open_entry
 from cloudless.core.model import VolumeProfile
 from cloudless.core.volumes.database_detection import SQLITE
 from cloudless.errors import BackupError
@@ -24,7 +21,7 @@ def profile_contents(top: Path, deadline_s: float) -> VolumeProfile:
     disk_bytes = database_bytes = file_count = 0
     has_other_data, is_partial = False, True
     with suppress(OSError, BackupError), open_entry(top) as root:
-        for file in _list_files(root, deadline_s):
+        for file in list_files(root, deadline_s):
             used_bytes = file.status.st_blocks * 512 // max(1, file.status.st_nlink)
             disk_bytes += used_bytes
             file_count += 1
@@ -41,14 +38,3 @@ def profile_contents(top: Path, deadline_s: float) -> VolumeProfile:
         database_bytes=database_bytes,
         has_other_data=has_other_data or is_partial,
     )
-
-
-def _list_files(entry: SourceEntry, deadline_s: float) -> Iterator[SourceEntry]:
-    if time.monotonic() > deadline_s:
-        raise TimeoutError
-    if stat.S_ISREG(entry.status.st_mode):
-        yield entry
-    elif stat.S_ISDIR(entry.status.st_mode):
-        for name in list_names(entry.proc_path):
-            with suppress(FileNotFoundError), open_entry(name, entry) as child:
-                yield from _list_files(child, deadline_s)

@@ -6,8 +6,10 @@ through that descriptor, so replacing the entry cannot redirect it. Memory use d
 
 from __future__ import annotations
 
+import math
 import os
 import stat
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -54,6 +56,18 @@ def list_names(directory: str | int) -> Iterator[str]:
     with os.scandir(directory) as entries:
         for entry in entries:
             yield entry.name
+
+
+def list_files(entry: SourceEntry, deadline_s: float = math.inf) -> Iterator[SourceEntry]:
+    """Yield the regular files of a tree. Raises TimeoutError after the monotonic deadline."""
+    if time.monotonic() > deadline_s:
+        raise TimeoutError
+    if stat.S_ISREG(entry.status.st_mode):
+        yield entry
+    elif stat.S_ISDIR(entry.status.st_mode):
+        for name in list_names(entry.proc_path):
+            with suppress(FileNotFoundError), open_entry(name, entry) as child:
+                yield from list_files(child, deadline_s)
 
 
 @dataclass(slots=True)

@@ -8,7 +8,7 @@
 
 The copy is stored in `<data>/volumes/.backup-<id>/volume`, on the same file system as the volume. Volumes in the
 pool are not copied: they are uploaded directly from snapshots (`pool_snapshots`). A live copy is uploaded from the
-volume itself (`live_view`), and is not consistent.
+volume itself (`live_view`), and is consistent only if `in_place_upload` completes it during a freeze.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from loguru import logger
 
 from cloudless.adapters.btrfs.subvolumes import has_nested_subvolumes
 from cloudless.adapters.host.durable_files import sync_filesystem
+from cloudless.adapters.volume_backups.freeze import Operation
 from cloudless.adapters.volume_backups.live_view import open_view
 from cloudless.adapters.volume_backups.source_tree import measure_tree
 from cloudless.adapters.volume_backups.staging_copy import OnProgress, start_copy
@@ -58,6 +59,8 @@ class CapturedVolume:
     size_bytes: int
     disk_bytes: int = 0
     """Set only for a live copy, because `du` can abort if the tree changes."""
+    source: Path | None = None
+    """The directory of which `path` is a read-only view."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +124,7 @@ class VolumeCapture:
     async def open_live(self, volume_ids: Sequence[str]) -> AsyncIterator[Capture]:
         """Provide the volumes without a freeze or a copy. The totals are estimates, because the files change."""
         volumes = [self._get_volume(volume_id) for volume_id in sorted(set(volume_ids))]
-        if len(volumes) == 1 and await self._can_use_snapshots(volumes):
+        if await self._can_use_snapshots(volumes):
             async with self._open_snapshots(volumes, FREEZE_TIMEOUT_S) as capture:
                 yield capture
             return
@@ -130,6 +133,15 @@ class VolumeCapture:
                 views = {volume.id: await self._open_view(volume, stack) for volume in volumes}
             require_source = partial(self._require_unmoved, volumes)
             yield Capture(LIVE_METHOD, time.time_ns() // 1_000_000, 0.0, 0.0, views, require_source)
+
+    async def run_frozen(self, capture: Capture, timeout_s: float, operation: Operation) -> float:
+        """Run an operation while nothing writes to the volumes of `open_live`. Return the duration of the freeze."""
+        writers = VolumeWriters(self._runner, list(map(self._get_volume, capture.volumes)))
+        async with self._copy_lock:
+            journal = self._data_dir / FREEZE_JOURNAL
+            freeze_s = await writers.run_frozen(operation, timeout_s or FREEZE_TIMEOUT_S, journal)
+        capture.require_source()
+        return freeze_s
 
     @asynccontextmanager
     async def dump(
@@ -179,7 +191,9 @@ class VolumeCapture:
             asyncio.to_thread(open_view, source, mount_point, stack.enter_context(ExitStack()))
         )
         stack.push_async_callback(asyncio.wait, {opening})  # cancellation does not stop the thread
-        return CapturedVolume(await asyncio.shield(opening), usage.file_count, usage.size_bytes, usage.disk_bytes)
+        return CapturedVolume(
+            await asyncio.shield(opening), usage.file_count, usage.size_bytes, usage.disk_bytes, source
+        )
 
     def _require_unmoved(self, volumes: Sequence[HeldVolume]) -> None:
         """A deletion or a conversion during the copy would have left the copy incomplete."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, suppress
 from functools import partial
 
 from cloudless.adapters.host.tar_stream import measure
@@ -14,6 +14,7 @@ from cloudless.adapters.restic.streams import back_up_stream
 from cloudless.agent.tasks.probes import ProbeTarget
 from cloudless.agent.volume_backups.capture import DUMP_TIMEOUT_S, Capture, VolumeCapture
 from cloudless.agent.volume_backups.dump_command import run_dump
+from cloudless.agent.volume_backups.in_place_upload import InPlaceUpload, upload_in_place
 from cloudless.agent.volume_backups.operations import Connect, Progress
 from cloudless.agent.volume_backups.presets import build_dump_command
 from cloudless.core.volume_backups.commands import list_mounts
@@ -22,7 +23,9 @@ from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.core.volume_backups.snapshot_tags import (
     DUMP_FILE,
     DUMP_METHOD,
+    IN_PLACE_METHOD,
     LIVE_METHOD,
+    UNSTAGED_METHODS,
     Snapshot,
     SnapshotTags,
     format_tags,
@@ -47,6 +50,8 @@ class VolumeUploader:
         if request.method in PRESETS or (request.dump_command and request.stream_dump):
             return await self._stream_dump(request, progress)
         async with self._open_capture(request, progress) as capture:
+            if (request.method, capture.method) == (IN_PLACE_METHOD, LIVE_METHOD):  # the pool provides snapshots
+                return await self._upload_in_place(request, capture, progress)
             started_s = time.monotonic()
             total_bytes = sum(volume.size_bytes for volume in capture.volumes.values())
             snapshots: list[pb.BackUpVolumesResponse.Saved] = []
@@ -65,6 +70,34 @@ class VolumeUploader:
                 staging_s=capture.staging_s,
                 upload_s=time.monotonic() - started_s,
             )
+
+    async def _upload_in_place(
+        self, request: pb.BackUpVolumesRequest, capture: Capture, progress: Progress
+    ) -> pb.BackUpVolumesResponse.Result:
+        started_s, uploads = time.monotonic(), {}
+        async with AsyncExitStack() as stack:
+            for source in request.volumes:
+                volume = capture.volumes[source.volume_id]
+                connection = self._connect(codec.from_message(source.repository, RepositoryAccess))
+                repository = Repository(await stack.enter_async_context(connection), work_dir=volume.path.parent)
+                tags = SnapshotTags(
+                    volume_name=source.volume_name,
+                    run_id=request.run_id,
+                    method=IN_PLACE_METHOD,
+                    captured_at_ms=capture.captured_at_ms,
+                    disk_bytes=volume.disk_bytes,
+                )
+                report = partial(progress.update, "uploading", total_bytes=volume.size_bytes)
+                uploads[source.volume_id] = InPlaceUpload(repository, volume, tags, report)
+            run_frozen = partial(self._capture.run_frozen, capture, request.freeze_timeout_s)
+            freeze_s = await upload_in_place(list(uploads.values()), run_frozen)
+        return pb.BackUpVolumesResponse.Result(
+            snapshots=[_build_saved(volume_id, upload.snapshots[-1]) for volume_id, upload in uploads.items()],
+            method=IN_PLACE_METHOD,
+            captured_at_ms=max(upload.snapshots[-1].time_ms for upload in uploads.values()),
+            freeze_s=freeze_s,
+            upload_s=time.monotonic() - started_s,
+        )
 
     async def _stream_dump(
         self, request: pb.BackUpVolumesRequest, progress: Progress
@@ -99,7 +132,7 @@ class VolumeUploader:
         report()
         if command := tuple(request.dump_command):
             return self._capture.dump(volume_ids[0], command, request.dump_timeout_s, request.dump_workload, report)
-        if request.method == LIVE_METHOD:
+        if request.method in UNSTAGED_METHODS:
             return self._capture.open_live(volume_ids)
         return self._capture.copy(volume_ids, request.freeze_timeout_s, report)
 

@@ -26,7 +26,7 @@ class Backup:
         current: False if the volume was deleted, replaced or restored after the backup, or if the backup is lost.
         target: The name of the backup target, or `node:NAME` if a node stores the backup.
         target_warning: The reason why a recovery of the whole cluster from the target would be incomplete, or `None`.
-        method: `snapshot`, `reflink`, `freeze`, `live`, `postgresql`, `mysql` or `dump`.
+        method: `snapshot`, `reflink`, `freeze`, `in-place`, `live`, `postgresql`, `mysql` or `dump`.
         size_bytes: The total size of the files.
         captured_at: The time at which the data was captured.
         verified_at: The time of the last successful verification, or `None`.

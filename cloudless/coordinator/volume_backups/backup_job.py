@@ -17,6 +17,7 @@ from cloudless.core.volume_backups.commands import get_command_workload
 from cloudless.core.volume_backups.freeze_timeouts import clear_timeouts
 from cloudless.core.volume_backups.planner import SAVING_STATE_PHASE
 from cloudless.core.volume_backups.presets import PRESETS
+from cloudless.core.volume_backups.snapshot_tags import IN_PLACE_METHOD
 from cloudless.core.volumes.restore_state import is_data_available
 from cloudless.errors import BackupError
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
@@ -101,6 +102,8 @@ def _build_request(context: JobContext) -> pb.BackUpVolumesRequest:
     policies = [catalog.resolve_policy(view, record.namespace, record.volume) for record in records]
     dump_command = policies[0].dump_command if len(policies) == 1 else ()
     method = policies[0].method if len(policies) == 1 else ""
+    if any(policy.method == IN_PLACE_METHOD for policy in policies):
+        method = IN_PLACE_METHOD
     streaming.require_method_support(view, context.job.node_id, method)
     return pb.BackUpVolumesRequest(
         run_id=context.attempt.id,

@@ -12,6 +12,9 @@ from cloudless.core.volume_backups.methods import FREEZE, SNAPSHOT
 
 FREEZE_S_PER_FILE = 15e-6
 FREEZE_S_PER_BYTE = 2e-9
+IN_PLACE_S_PER_VOLUME = 3.0
+IN_PLACE_S_PER_FILE = 100e-6
+IN_PLACE_S_PER_BYTE = 8e-9
 FREEZE_WARNING_SHARE = 0.6
 SPACE_WARNING_SHARE = 0.8
 POOL_OVERHEAD_FACTOR = 1.1
@@ -35,6 +38,13 @@ def estimate_freeze_s(profiles: Sequence[VolumeProfile]) -> float:
     file_count = sum(profile.file_count for profile in profiles if profile.method != SNAPSHOT)
     compared_bytes = sum(profile.database_bytes for profile in profiles if profile.method == FREEZE)
     return FREEZE_S_PER_FILE * file_count + FREEZE_S_PER_BYTE * compared_bytes
+
+
+def estimate_in_place_freeze_s(profiles: Sequence[VolumeProfile]) -> float:
+    return sum(
+        IN_PLACE_S_PER_VOLUME + IN_PLACE_S_PER_FILE * profile.file_count + IN_PLACE_S_PER_BYTE * profile.database_bytes
+        for profile in profiles
+    )
 
 
 def find_shortage(profiles: Sequence[VolumeProfile], freeze_s: float, timeout_s: float) -> Shortage | None:

@@ -1,6 +1,7 @@
 """Select the one command that keeps the backups of a volume working when its copy reaches a limit.
 
-Consistent methods come first: a dump that loses no data, then snapshots, and then a live copy of plain files.
+The order is a dump that loses no data, snapshots, a live copy of plain files, and an upload in place, which has the
+longest pause.
 """
 
 from __future__ import annotations
@@ -71,6 +72,8 @@ def advise(view: View, volumes: Sequence[VolumeRecord], profiles: Profiles, limi
     if method := _select_method(view, largest, volumes, profiles):
         effect = _EFFECTS.get(method, "back up a dump of the database")
         return f"run `cloudless backup enable {name} --method {method}` to {effect}"
+    if limit is Limit.SPACE and (advice := _advise_in_place(view, largest, volumes, profiles)):
+        return advice
     policy = catalog.resolve_policy(view, largest.namespace, largest.name)
     enable = f"cloudless backup enable {name}{' --method auto' if policy.method == methods.LIVE else ''}"
     if limit is Limit.FREEZE and timeout_s < FREEZE_TIMEOUT_MAX_S:
@@ -85,6 +88,19 @@ def advise(view: View, volumes: Sequence[VolumeRecord], profiles: Profiles, limi
     elif database:
         caveat = f"; {database} has no preset, but your own `--dump-command` would need no copy"
     return f"{remedy} on node {largest.node_id}, and run `{retry}`{caveat}"
+
+
+def _advise_in_place(view: View, largest: VolumeRecord, volumes: Sequence[VolumeRecord], profiles: Profiles) -> str:
+    freeze_s = copy_limits.estimate_in_place_freeze_s(select_profiles(volumes, profiles))
+    is_available = methods.can_select_method(view, largest) and not methods.are_uploaded_in_place(view, volumes)
+    if not is_available or freeze_s > FREEZE_TIMEOUT_MAX_S:
+        return ""
+    timeout_s = min(FREEZE_TIMEOUT_MAX_S, 30 * math.ceil(freeze_s / 10))
+    return (
+        f"run `cloudless backup enable {qualified(largest.namespace, largest.name)} --method {methods.IN_PLACE} "
+        f"--freeze-timeout {timeout_s:g}s` to back up without a copy, which pauses the volume's tasks for about "
+        f"{freeze_s:.0f} s each time"
+    )
 
 
 def _measure_demand(profiles: Sequence[VolumeProfile], limit: Limit) -> tuple[float, int]:

@@ -25,7 +25,10 @@ def predict_method(view: View, entry: Assignment, profiles: Profiles) -> str:
         return DUMP_METHOD
     if entry.policy.method or needs_pool(view, entry.volume):
         return entry.policy.method or methods.SNAPSHOT
-    group = select_profiles(methods.list_captured_together(view, entry.volume), profiles)
+    volumes = methods.list_captured_together(view, entry.volume)
+    if methods.are_uploaded_in_place(view, volumes):
+        return methods.IN_PLACE
+    group = select_profiles(volumes, profiles)
     supported = {profile.method for profile in group if profile.method}
     return methods.FREEZE if len(supported) > 1 else min(supported, default=methods.AUTO)
 
@@ -36,6 +39,8 @@ def list_notes(view: View, entry: Assignment, method: str) -> Iterator[str]:
         yield f"Node {volume.node_id} has not reported the volume's file system, so the method is not known yet."
     elif method in (methods.FREEZE, methods.REFLINK):
         yield "Each backup briefly pauses the tasks that write to the volume."
+    elif method == methods.IN_PLACE:
+        yield "Each backup pauses the tasks that write to the volume while it reads and uploads the changed files."
     elif method == methods.LIVE:
         yield "Files are read while they are in use, so a file that changes during a backup can be inconsistent."
     elif method in PRESETS:

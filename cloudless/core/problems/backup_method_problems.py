@@ -42,7 +42,8 @@ def _check_limits(
 ) -> Iterator[ClusterProblem]:
     group = methods.list_captured_together(view, volume)
     freeze_s, timeout_s = repository.snapshots[-1].freeze_s, get_freeze_timeout_s(view, group)
-    shortage = copy_limits.find_shortage(select_profiles(group, profiles), freeze_s, timeout_s)
+    staged = [] if methods.are_uploaded_in_place(view, group) else group
+    shortage = copy_limits.find_shortage(select_profiles(staged, profiles), freeze_s, timeout_s)
     if shortage is not None and not needs_pool(view, volume):
         advice = advise(view, group, profiles, shortage.limit)
         finding = f"is outgrowing its backup method: {shortage.description}"

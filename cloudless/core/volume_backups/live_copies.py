@@ -3,15 +3,17 @@
 restic saves a snapshot even if it could not read some files, and the tags of a live copy have no counts that reveal
 this. A crash or an append-only target keeps the agent from removing such a snapshot. Only the agent's result proves
 that a live copy is complete, and a verification does not. An adopted one is kept, because it may be the only backup.
+
+The same holds for a backup in place, whose freeze may have ended before restic had read all files.
 """
 
 from __future__ import annotations
 
 from cloudless.core.model import VolumeSnapshot
-from cloudless.core.volume_backups.snapshot_tags import LIVE_METHOD
+from cloudless.core.volume_backups.snapshot_tags import UNSTAGED_METHODS
 
-UNCONFIRMED = "is a live copy whose completion was not recorded, so it may lack files"
+UNCONFIRMED = "may lack files or be inconsistent, because its completion was not recorded"
 
 
 def is_unconfirmed(snapshot: VolumeSnapshot) -> bool:
-    return snapshot.adopted and snapshot.method == LIVE_METHOD
+    return snapshot.adopted and snapshot.method in UNSTAGED_METHODS

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from cloudless.core.model import BackupPolicy, VolumeRecord
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.tasks.node_features import field_feature_of
@@ -12,8 +14,8 @@ from cloudless.core.volume_backups.presets import MYSQL, POSTGRESQL, PRESETS
 from cloudless.core.volumes.volume_lookup import find_volume
 
 LEVEL = "0.12"
-AUTO, SNAPSHOT, LIVE = "auto", "snapshot", "live"
-SELECTABLE = (AUTO, SNAPSHOT, LIVE, *PRESETS)
+AUTO, SNAPSHOT, LIVE, IN_PLACE = "auto", "snapshot", "live", "in-place"
+SELECTABLE = (AUTO, SNAPSHOT, IN_PLACE, LIVE, *PRESETS)
 """The values of `--method`. A policy stores AUTO as ""."""
 FREEZE, REFLINK = "freeze", "reflink"
 PRESET_BY_DATABASE = {"PostgreSQL": POSTGRESQL.name, "MySQL": MYSQL.name, "MariaDB": MYSQL.name}
@@ -42,3 +44,8 @@ def list_captured_together(view: View, volume: VolumeRecord) -> list[VolumeRecor
         if stored is not None and policy.enabled and not is_captured_alone(policy):
             volumes.append(stored.record)
     return sorted(volumes, key=lambda other: other.name)
+
+
+def are_uploaded_in_place(view: View, volumes: Iterable[VolumeRecord]) -> bool:
+    """The method of one volume applies to all volumes that are captured with it."""
+    return any(catalog.resolve_policy(view, volume.namespace, volume.name).method == IN_PLACE for volume in volumes)

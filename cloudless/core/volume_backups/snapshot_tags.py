@@ -15,6 +15,8 @@ from cloudless.errors import BackupVerificationFailed
 
 DUMP_METHOD = "dump"
 LIVE_METHOD = "live"
+IN_PLACE_METHOD = "in-place"
+UNSTAGED_METHODS = (LIVE_METHOD, IN_PLACE_METHOD)
 DUMP_FILE = "dump"
 _STREAMED = "streamed"
 

@@ -6,7 +6,7 @@ from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.node_features import field_feature_of
 from cloudless.core.versions import has_reached
 from cloudless.core.volume_backups.presets import PRESETS
-from cloudless.core.volume_backups.snapshot_tags import LIVE_METHOD
+from cloudless.core.volume_backups.snapshot_tags import UNSTAGED_METHODS
 from cloudless.errors import BackupError
 
 LEVEL = "0.12"
@@ -27,7 +27,7 @@ def can_stream_dumps(view: View) -> bool:
 
 def require_method_support(view: View, node_id: str, method: str) -> None:
     """Raise BackupError if a node can neither create nor restore backups with this method."""
-    if method in (*PRESETS, LIVE_METHOD) and not can_stream(view, node_id):
+    if method in (*PRESETS, *UNSTAGED_METHODS) and not can_stream(view, node_id):
         raise BackupError(
             f"node {node_id} cannot use the backup method {method}, which needs cloudless {LEVEL}",
             hint="upgrade the node, and run `cloudless cluster upgrade --finish`",

@@ -443,7 +443,7 @@ class EnableVolumeBackupsRequest(_message.Message):
     workload: _builtins.str
     """The workload that runs the commands. Required if several workloads write to the volume."""
     method: _builtins.str
-    """One of "auto", "snapshot", "live", "postgresql" and "mysql". Since 0.12."""
+    """One of "auto", "snapshot", "in-place", "live", "postgresql" and "mysql". Since 0.12."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
@@ -577,7 +577,8 @@ class CoveredVolume(_message.Message):
     target: _builtins.str
     """The name of a target, or node:NAME for storage on a node."""
     method: _builtins.str
-    """One of "snapshot", "reflink", "freeze", "live", "postgresql", "mysql" and "dump", or "auto" if the node has not
+    """One of "snapshot", "reflink", "freeze", "in-place", "live", "postgresql", "mysql" and "dump",
+    or "auto" if the node has not
     reported its file system. Only EnableVolumeBackups sets this and the following fields. Since 0.12.
     """
     size_bytes: _builtins.int

@@ -39,7 +39,7 @@ function getBackupState(info, snapshot) {
   if (info.state === "LOST") return "lost";
   if (snapshot.damage) return "damaged";
   if (snapshot.checkFailed) return "check failed";
-  if (snapshot.adopted && snapshot.method === "live") return "unconfirmed";
+  if (snapshot.adopted && ["live", "in-place"].includes(snapshot.method)) return "unconfirmed";
   if (snapshot.verifiedByReading) return "read, not restored";
   return Number(snapshot.verifiedAtMs) ? "verified" : "unverified";
 }

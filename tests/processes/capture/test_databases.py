@@ -17,6 +17,7 @@ from cloudless.core.model import SecurityContext
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.errors import BackupError
 from tests.docker_engine import image_layer
+from tests.processes.capture.backup_client import BackupClient
 from tests.processes.capture.node import mounted_filesystem, running_node
 from tests.restic_binary import needs_restic
 from tests.restic_repository import create_repository
@@ -220,6 +221,20 @@ async def test_every_backup_is_intact_and_has_all_commits(tmp_path, daemon, data
                 counts.add(committed)
                 shutil.rmtree(restored.parent)
             assert len(counts) == backups, "the load has stopped"
+
+
+async def test_every_backup_in_place_is_intact(tmp_path, daemon, database):
+    with mounted_filesystem(tmp_path, "ext4", 2048) as disk:
+        async with running_node(disk / "agent", daemon) as node:
+            workload = Workload(node, database, tmp_path)
+            await workload.start()
+            client = BackupClient(node, workload.spec, tmp_path / "in-place")
+            for number in range(20):
+                committed = await workload.count_committed()
+                snapshot_id = await client.back_up(method="in-place", freeze_timeout_s=DEADLINE_S)
+                restored = await client.restore(snapshot_id, f"restored-{number}")
+                assert await workload.check(restored) >= committed
+                shutil.rmtree(restored)
 
 
 @pytest.mark.parametrize("daemon", ["process"], indirect=True)

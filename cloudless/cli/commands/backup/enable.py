@@ -33,9 +33,10 @@ _all_option = click.option(
 )
 @click.option(
     "--method",
-    type=click.Choice(["auto", "snapshot", "live", "postgresql", "mysql"]),
+    type=click.Choice(["auto", "snapshot", "in-place", "live", "postgresql", "mysql"]),
     help="How VOLUME is captured. auto copies the files consistently. snapshot moves the volume into the Btrfs pool, "
-    "which restarts its tasks once. live reads plain files without a pause. postgresql and mysql store a dump. "
+    "which restarts its tasks once. in-place needs no free space, but pauses the tasks for longer. "
+    "live reads plain files without a pause. postgresql and mysql store a dump. "
     "Default: auto, or a dump if a database is too large to copy.",
 )
 @click.option("--schedule", metavar="CRON", help="Cron expression. Default: '0 3 * * *'.")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from cloudless.core.volume_backups.snapshot_tags import LIVE_METHOD
+from cloudless.core.volume_backups.snapshot_tags import UNSTAGED_METHODS
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 from cloudless.rpc.v1.objects_pb2 import BackupRepository, VolumeSnapshot
 
@@ -30,7 +30,7 @@ class BackupRow(NamedTuple):
             return "DAMAGED"
         if self.snapshot.check_failed:
             return "CHECK_FAILED"
-        if self.snapshot.adopted and self.snapshot.method == LIVE_METHOD:
+        if self.snapshot.adopted and self.snapshot.method in UNSTAGED_METHODS:
             return "UNCONFIRMED"
         return "VERIFIED" if self.snapshot.verified_at_ms else "UNVERIFIED"
 

@@ -136,7 +136,11 @@ async def test_no_new_data_is_stored_during_an_upgrade(tmp_path):
     [
         (replace(FILES, **NO_ROOM), InsufficientDiskSpace, "enable data --method live"),
         (replace(DATABASE, **NO_ROOM), InsufficientDiskSpace, "enable data --method postgresql"),
-        (replace(DATABASE, database="SQLite", **NO_ROOM), InsufficientDiskSpace, "run data"),
+        (
+            replace(DATABASE, database="SQLite", **NO_ROOM),
+            InsufficientDiskSpace,
+            "enable data --method in-place --freeze-timeout 270s",
+        ),
         (replace(DATABASE, has_other_data=True), FreezeTimeout, "enable data --method snapshot"),
         (replace(DATABASE, database="SQLite", pool_bytes=0), FreezeTimeout, "enable data --freeze-timeout 61s"),
     ],
