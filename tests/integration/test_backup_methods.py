@@ -99,7 +99,12 @@ def test_postgresql_is_backed_up_as_a_dump(ledger):
     assert not ledger.wait_until_verified().verified_by_reading
 
 
-def test_sqlite_is_backed_up_in_place(ledger):
+@pytest.mark.parametrize("on_node", [False, True])
+def test_sqlite_is_backed_up_in_place(ledger, on_node):
+    if on_node:
+        run(ledger, "backup target delete shared --yes")
+        ledger.cluster.start(AGENTS[1])
+        ledger.cluster.wait_ready()
     with closing(sqlite3.connect(ledger.rows.with_name("app.db"), isolation_level=None)) as database:
         database.execute("create table t (row)")
         while not is_filled(ledger):

@@ -106,14 +106,15 @@ class Repository:
         Without a parent, every file is read, because a write through mmap can leave its timestamps unchanged. Only new
         data is uploaded.
         """
-        parent = f"--parent={_require_id(parent_id)}" if parent_id else "--force"
-        return await self._save((parent, "--", path.name), tags, time_ms, JsonOutput(on_progress), cwd=path.parent)
+        return await self._save(_build_source(path, parent_id), tags, time_ms, JsonOutput(on_progress), cwd=path.parent)
 
-    async def back_up_live(self, path: Path, tags: Sequence[str], time_ms: int, on_progress: OnProgress) -> Snapshot:
+    async def back_up_live(
+        self, path: Path, tags: Sequence[str], time_ms: int, on_progress: OnProgress, parent_id: str = ""
+    ) -> Snapshot:
         """Like `back_up`, but omit the files that vanish. A file that cannot be read still fails the backup."""
         races, output = SourceRaces(), JsonOutput(on_progress)
         return await self._save(
-            ("--force", "--", path.name),
+            _build_source(path, parent_id),
             tags,
             time_ms,
             output,
@@ -259,6 +260,10 @@ class Repository:
 
     def _build_error(self, outcome: Outcome) -> BackupError:
         return build_error(self._access.location, outcome.exit_code, outcome.messages)
+
+
+def _build_source(path: Path, parent_id: str) -> tuple[str, ...]:
+    return f"--parent={_require_id(parent_id)}" if parent_id else "--force", "--", path.name
 
 
 def _require_id(snapshot_id: str) -> str:

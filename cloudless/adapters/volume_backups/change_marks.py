@@ -45,15 +45,17 @@ class ChangeMarks:
                     self._trusted.add(build_fingerprint(file.status))
 
     def mark(self) -> bool:
-        """Mark all other files while nothing writes. Return False if the second upload must read every file."""
-        is_reliable = bool(self._trusted)
+        """Mark all other files. Return False if the next upload must read every file."""
+        if self._clock_steps.poll():
+            self._trusted.clear()
+        is_reliable, self.file_count, self.size_bytes = bool(self._trusted), 0, 0
         with open_entry(self._top) as top:
             for file in list_files(top):
                 self.file_count += 1
                 self.size_bytes += file.status.st_size
                 if is_reliable and build_fingerprint(file.status) not in self._trusted:
                     is_reliable = _advance_ctime(file)
-        return is_reliable and not self._clock_steps.poll()
+        return is_reliable
 
 
 def _is_trusted(file: SourceEntry, trust: TimestampTrust) -> bool:

@@ -21,6 +21,16 @@ OnProgress = Callable[[int, int], None]
 """Receives the bytes that are done and the total, which is 0 if it is unknown."""
 
 
+def require_short_freeze(pass_s: float, timeout_s: float) -> None:
+    """Raise FreezeTimeout if a live pass has shown that the frozen pass cannot finish in time."""
+    if pass_s > FROZEN_SPEEDUP_MAX * timeout_s:
+        raise FreezeTimeout(
+            f"copying the volume's changes takes about {pass_s:.1f} s, which exceeds the freeze timeout of "
+            f"{timeout_s:g} s, so its tasks were not paused",
+            hint=TIMEOUT_HINT,
+        )
+
+
 class StagingCopy:
     """A copy in progress. The methods raise BackupError."""
 
@@ -42,13 +52,7 @@ class StagingCopy:
         self._pass_s = result.get("pass_s", 0.0)
 
     def require_short_freeze(self, timeout_s: float) -> None:
-        """Raise FreezeTimeout if the live passes have shown that the frozen pass cannot finish in time."""
-        if self._pass_s > FROZEN_SPEEDUP_MAX * timeout_s:
-            raise FreezeTimeout(
-                f"copying the volume's changes takes about {self._pass_s:.1f} s, which exceeds the freeze timeout of "
-                f"{timeout_s:g} s, so its tasks were not paused",
-                hint=TIMEOUT_HINT,
-            )
+        require_short_freeze(self._pass_s, timeout_s)
 
     async def update_live(self) -> None:
         """Run a single live pass, which reuses the files that an earlier worker has copied."""

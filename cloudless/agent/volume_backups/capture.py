@@ -121,11 +121,11 @@ class VolumeCapture:
                 yield capture
 
     @asynccontextmanager
-    async def open_live(self, volume_ids: Sequence[str]) -> AsyncIterator[Capture]:
+    async def open_live(self, volume_ids: Sequence[str], freeze_timeout_s: float = 0.0) -> AsyncIterator[Capture]:
         """Provide the volumes without a freeze or a copy. The totals are estimates, because the files change."""
         volumes = [self._get_volume(volume_id) for volume_id in sorted(set(volume_ids))]
         if await self._can_use_snapshots(volumes):
-            async with self._open_snapshots(volumes, FREEZE_TIMEOUT_S) as capture:
+            async with self._open_snapshots(volumes, freeze_timeout_s or FREEZE_TIMEOUT_S) as capture:
                 yield capture
             return
         async with AsyncExitStack() as stack:
@@ -138,8 +138,7 @@ class VolumeCapture:
         """Run an operation while nothing writes to the volumes of `open_live`. Return the duration of the freeze."""
         writers = VolumeWriters(self._runner, list(map(self._get_volume, capture.volumes)))
         async with self._copy_lock:
-            journal = self._data_dir / FREEZE_JOURNAL
-            freeze_s = await writers.run_frozen(operation, timeout_s or FREEZE_TIMEOUT_S, journal)
+            freeze_s = await writers.run_frozen(operation, timeout_s, self._data_dir / FREEZE_JOURNAL)
         capture.require_source()
         return freeze_s
 

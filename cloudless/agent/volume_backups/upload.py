@@ -12,9 +12,9 @@ from cloudless.adapters.restic.pipes import Write
 from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.restic.streams import back_up_stream
 from cloudless.agent.tasks.probes import ProbeTarget
-from cloudless.agent.volume_backups.capture import DUMP_TIMEOUT_S, Capture, VolumeCapture
+from cloudless.agent.volume_backups.capture import DUMP_TIMEOUT_S, FREEZE_TIMEOUT_S, Capture, VolumeCapture
 from cloudless.agent.volume_backups.dump_command import run_dump
-from cloudless.agent.volume_backups.in_place_upload import InPlaceUpload, upload_in_place
+from cloudless.agent.volume_backups.in_place_upload import InPlaceBackup, InPlaceUpload
 from cloudless.agent.volume_backups.operations import Connect, Progress
 from cloudless.agent.volume_backups.presets import build_dump_command
 from cloudless.core.volume_backups.commands import list_mounts
@@ -75,7 +75,9 @@ class VolumeUploader:
         self, request: pb.BackUpVolumesRequest, capture: Capture, progress: Progress
     ) -> pb.BackUpVolumesResponse.Result:
         started_s, uploads = time.monotonic(), {}
+        backup = InPlaceBackup(partial(self._capture.run_frozen, capture), request.freeze_timeout_s or FREEZE_TIMEOUT_S)
         async with AsyncExitStack() as stack:
+            stack.enter_context(backup.limit_retries())
             for source in request.volumes:
                 volume = capture.volumes[source.volume_id]
                 connection = self._connect(codec.from_message(source.repository, RepositoryAccess))
@@ -88,13 +90,13 @@ class VolumeUploader:
                     disk_bytes=volume.disk_bytes,
                 )
                 report = partial(progress.update, "uploading", total_bytes=volume.size_bytes)
-                uploads[source.volume_id] = InPlaceUpload(repository, volume, tags, report)
-            run_frozen = partial(self._capture.run_frozen, capture, request.freeze_timeout_s)
-            freeze_s = await upload_in_place(list(uploads.values()), run_frozen)
+                can_delete = not source.repository.relay_address
+                uploads[source.volume_id] = InPlaceUpload(repository, volume, tags, report, can_delete)
+            freeze_s = await backup.run(list(uploads.values()))
         return pb.BackUpVolumesResponse.Result(
-            snapshots=[_build_saved(volume_id, upload.snapshots[-1]) for volume_id, upload in uploads.items()],
+            snapshots=[_build_saved(key, upload.backup) for key, upload in uploads.items() if upload.backup],
             method=IN_PLACE_METHOD,
-            captured_at_ms=max(upload.snapshots[-1].time_ms for upload in uploads.values()),
+            captured_at_ms=backup.frozen_at_ms,
             freeze_s=freeze_s,
             upload_s=time.monotonic() - started_s,
         )
@@ -133,7 +135,7 @@ class VolumeUploader:
         if command := tuple(request.dump_command):
             return self._capture.dump(volume_ids[0], command, request.dump_timeout_s, request.dump_workload, report)
         if request.method in UNSTAGED_METHODS:
-            return self._capture.open_live(volume_ids)
+            return self._capture.open_live(volume_ids, request.freeze_timeout_s)
         return self._capture.copy(volume_ids, request.freeze_timeout_s, report)
 
     async def _upload(

@@ -9,7 +9,13 @@ from dataclasses import replace
 from cloudless.coordinator.volume_backups.job_context import JobContext
 from cloudless.core.backup_methods import copy_limits
 from cloudless.core.backup_methods.copy_limits import Limit
-from cloudless.core.backup_methods.method_advice import Profiles, advise, get_freeze_timeout_s, select_profiles
+from cloudless.core.backup_methods.method_advice import (
+    Profiles,
+    advise,
+    get_freeze_timeout_s,
+    predict_freeze_s,
+    select_profiles,
+)
 from cloudless.core.model import VolumeRecord
 from cloudless.core.volume_backups import catalog, freeze_timeouts, methods
 from cloudless.errors import FreezeTimeout, InsufficientDiskSpace
@@ -51,7 +57,7 @@ def _is_too_large(context: JobContext, volumes: list[VolumeRecord], profiles: Pr
     timeout_s = get_freeze_timeout_s(context.view, volumes)
     last_s = [record.snapshots[-1].freeze_s for record in context.job.repositories if record.snapshots]
     was_short = 0 < max(last_s, default=0) <= copy_limits.FREEZE_WARNING_SHARE * timeout_s
-    return not was_short and copy_limits.estimate_freeze_s(select_profiles(volumes, profiles)) > timeout_s
+    return not was_short and predict_freeze_s(context.view, volumes, profiles) > timeout_s
 
 
 async def _update_profiles(context: JobContext, volumes: list[VolumeRecord]) -> Profiles:

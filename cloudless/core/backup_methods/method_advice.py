@@ -41,6 +41,13 @@ def get_freeze_timeout_s(view: View, volumes: Sequence[VolumeRecord]) -> float:
     return max(catalog.resolve_policy(view, volume.namespace, volume.name).freeze_timeout_s for volume in volumes)
 
 
+def predict_freeze_s(view: View, volumes: Sequence[VolumeRecord], profiles: Profiles) -> float:
+    measured = select_profiles(volumes, profiles)
+    if methods.are_uploaded_in_place(view, volumes):
+        return copy_limits.estimate_in_place_freeze_s(measured)
+    return copy_limits.estimate_freeze_s(measured)
+
+
 def find_database_workload(view: View, volume: VolumeRecord) -> WorkloadRecord | None:
     """Return the workload in which a preset would run, or None if there is none or the user must select it."""
     workload = catalog.resolve_policy(view, volume.namespace, volume.name).workload
@@ -77,7 +84,7 @@ def advise(view: View, volumes: Sequence[VolumeRecord], profiles: Profiles, limi
     policy = catalog.resolve_policy(view, largest.namespace, largest.name)
     enable = f"cloudless backup enable {name}{' --method auto' if policy.method == methods.LIVE else ''}"
     if limit is Limit.FREEZE and timeout_s < FREEZE_TIMEOUT_MAX_S:
-        expected_s = max(timeout_s, copy_limits.estimate_freeze_s(select_profiles(volumes, profiles)))
+        expected_s = max(timeout_s, predict_freeze_s(view, volumes, profiles))
         raised_s = min(FREEZE_TIMEOUT_MAX_S, max(10, math.ceil(3 * expected_s)))
         return f"run `{enable} --freeze-timeout {raised_s}s` to allow a longer pause"
     remedy = "free up or add disk space" if limit is Limit.SPACE else "reduce the load"

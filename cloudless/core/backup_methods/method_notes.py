@@ -72,7 +72,7 @@ def list_method_warnings(view: View, entry: Assignment, method: str, profiles: P
         )
     elif entry.policy.method == methods.SNAPSHOT and (error := pool_conversion.find_conversion_error(view, volume)):
         yield f"volume {name} cannot be moved into the pool yet: {error}"
-    elif method in (methods.FREEZE, methods.REFLINK):
+    elif method in (methods.FREEZE, methods.REFLINK, methods.IN_PLACE):
         group = methods.list_captured_together(view, volume)
         if shortage := predict_shortage(view, group, profiles):
             names = ", ".join(qualified(other.namespace, other.name) for other in group)

@@ -90,9 +90,9 @@ def advise_other_method(view: View, volume: VolumeRecord, profiles: Profiles) ->
 
 
 def predict_shortage(view: View, volumes: list[VolumeRecord], profiles: Profiles) -> copy_limits.Shortage | None:
-    measured = method_advice.select_profiles(volumes, profiles)
+    staged = [] if methods.are_uploaded_in_place(view, volumes) else method_advice.select_profiles(volumes, profiles)
     timeout_s = method_advice.get_freeze_timeout_s(view, volumes)
-    return copy_limits.find_shortage(measured, copy_limits.estimate_freeze_s(measured), timeout_s)
+    return copy_limits.find_shortage(staged, method_advice.predict_freeze_s(view, volumes, profiles), timeout_s)
 
 
 def _check_method(view: View, volume: VolumeRecord, method: str, profiles: Profiles) -> str:

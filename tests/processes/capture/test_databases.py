@@ -229,11 +229,12 @@ async def test_every_backup_in_place_is_intact(tmp_path, daemon, database):
             workload = Workload(node, database, tmp_path)
             await workload.start()
             client = BackupClient(node, workload.spec, tmp_path / "in-place")
-            for number in range(20):
+            for _ in range(20):
                 committed = await workload.count_committed()
                 snapshot_id = await client.back_up(method="in-place", freeze_timeout_s=DEADLINE_S)
-                restored = await client.restore(snapshot_id, f"restored-{number}")
-                assert await workload.check(restored) >= committed
+                restored = node.volumes.start_copy("restored")
+                await client.repository.restore(snapshot_id, restored)
+                assert await workload.check(restored / "volume") >= committed
                 shutil.rmtree(restored)
 
 

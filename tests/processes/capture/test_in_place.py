@@ -1,12 +1,10 @@
 """Back up a volume in place with real restic, while it changes between the draft and the freeze."""
 
-import asyncio
 import mmap
 from contextlib import closing
 
 import pytest
 
-from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.volume_backups.change_marks import ChangeMarks
 from cloudless.adapters.volume_backups.clock_steps import ClockSteps
 from cloudless.agent.volume_backups.in_place_upload import InPlaceUpload
@@ -34,11 +32,10 @@ async def test_the_backup_includes_a_write_that_leaves_the_timestamps_unchanged(
     data, save_draft = client.node.data, InPlaceUpload.save_draft
 
     async def change_after_draft(*arguments):
-        marks = await save_draft(*arguments)
+        await save_draft(*arguments)
         mapping[:3] = b"new"
-        (data / "deleted").unlink()
+        (data / "deleted").unlink(missing_ok=True)
         (data / "added").write_text("new\n")
-        return marks
 
     monkeypatch.setattr(InPlaceUpload, "save_draft", change_after_draft)
     with (data / "mapped").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
@@ -46,7 +43,6 @@ async def test_the_backup_includes_a_write_that_leaves_the_timestamps_unchanged(
         snapshot_id = await client.back_up(method="in-place", freeze_timeout_s=DEADLINE_S)
     restored = {path.name: path.read_text() for path in (await client.restore(snapshot_id)).iterdir()}
     assert restored == {"idle": "old\n", "mapped": "new\n", "added": "new\n", "ready": ""}
-    assert [snapshot.id for snapshot in await client.repository.list_snapshots()] == [snapshot_id]
 
 
 async def test_only_uncertain_files_are_marked(client):
@@ -65,15 +61,25 @@ async def test_only_uncertain_files_are_marked(client):
     assert [now == before for now, before in zip(read_times("mapped"), mapped, strict=True)] == [True, False]
 
 
-async def test_a_freeze_timeout_leaves_no_snapshot(client, monkeypatch):
-    monkeypatch.setattr(InPlaceUpload, "save_frozen", lambda *_: asyncio.Event().wait())
-    with pytest.raises(FreezeTimeout):
-        await client.back_up(method="in-place", freeze_timeout_s=1)
-    assert await client.repository.list_snapshots() == []
+async def test_a_failure_during_the_freeze_counts_as_a_timeout_and_leaves_only_drafts(client, monkeypatch):
+    save_frozen = InPlaceUpload.save_frozen
+
+    async def fail_after_saving(*arguments):
+        await save_frozen(*arguments)
+        raise OSError("the next volume is unreadable")
+
+    monkeypatch.setattr(InPlaceUpload, "save_frozen", fail_after_saving)
+    with pytest.raises(FreezeTimeout, match="unreadable"):
+        await client.back_up(method="in-place", freeze_timeout_s=DEADLINE_S)
+    assert {snapshot.time_ms for snapshot in await client.repository.list_snapshots()} == {1000}
 
 
-async def test_snapshots_that_a_crash_leaves_do_not_count_as_good_backups(client, monkeypatch):
-    monkeypatch.setattr(Repository, "forget", lambda *_: asyncio.sleep(0))
+async def test_a_freeze_that_cannot_finish_does_not_begin(client):
+    with pytest.raises(FreezeTimeout, match="were not paused"):
+        await client.back_up(method="in-place", freeze_timeout_s=1e-6)
+
+
+async def test_snapshots_that_a_crash_leaves_do_not_count_as_good_backups(client):
     await client.back_up(method="in-place", freeze_timeout_s=DEADLINE_S)
     draft, backup = listed = await client.repository.list_snapshots()
     assert list_incomplete(listed) == [draft.id]
