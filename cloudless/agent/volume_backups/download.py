@@ -7,8 +7,8 @@ when it starts.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable
-from contextlib import aclosing, asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Iterator
+from contextlib import aclosing, asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -30,7 +30,7 @@ from cloudless.core.volume_backups.presets import PRESETS, is_dump
 from cloudless.core.volume_backups.repository_access import RepositoryAccess
 from cloudless.core.volume_backups.snapshot_tags import DUMP_FILE, SnapshotTags
 from cloudless.core.volumes.names import is_claim
-from cloudless.errors import BackupError
+from cloudless.errors import BackupError, InsufficientDiskSpace
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 
@@ -72,7 +72,7 @@ class SnapshotDownloader:
         if self._volumes.has(volume.id):
             return pb.RestoredSnapshot()
         async with self._open_staging(volume.id) as staging:
-            with self._volumes.reserve():
+            with self._volumes.reserve(), _advise_on_full_disk():
                 async with self._open_reader(source, staging, progress) as reader:
                     if not source.HasField("spec"):
                         reader.start_download()
@@ -141,6 +141,15 @@ class SnapshotDownloader:
             await self._volumes.import_volume(volume, tree)
         finally:
             await _remove(tree)
+
+
+@contextmanager
+def _advise_on_full_disk() -> Iterator[None]:
+    try:
+        yield
+    except InsufficientDiskSpace as error:
+        alternatives = "restore to another node with `--node`, or fetch single files with `cloudless backup download`"
+        raise InsufficientDiskSpace(error.message, hint=f"{error.hint}, {alternatives}") from error
 
 
 def _can_load(source: pb.SnapshotSource, tags: SnapshotTags) -> bool:

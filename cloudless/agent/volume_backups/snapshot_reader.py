@@ -70,7 +70,7 @@ class SnapshotReader:
 
     async def read_all(self, tags: SnapshotTags) -> None:
         """Read all data without storing it."""
-        await self._stream("/", tags, "downloading", lambda _: asyncio.sleep(0))
+        await self._stream("/", tags, "reading", lambda _: asyncio.sleep(0))
 
     async def _restore(self) -> None:
         await asyncio.to_thread(self.space.require)

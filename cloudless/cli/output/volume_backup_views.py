@@ -148,7 +148,7 @@ def _format_next(info: pb.BackupRepositoryInfo) -> str:
 
 
 def _format_state(row: BackupRow) -> str:
-    return "VERIFIED (read only)" if row.state == "VERIFIED" and row.snapshot.verified_by_reading else row.state
+    return "VERIFIED (no test restore)" if row.state == "VERIFIED" and row.snapshot.verified_by_reading else row.state
 
 
 def _to_document(row: BackupRow) -> dict[str, Any]:

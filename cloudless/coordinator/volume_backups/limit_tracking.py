@@ -78,5 +78,7 @@ def _sum_verified_bytes(context: JobContext) -> int:
     return sum(
         other.snapshots[-1].size_bytes
         for other in catalog.list_repositories(context.view)
-        if other.snapshots and other.verification.phase and other.verification.node_id == context.job.node_id
+        if other.snapshots
+        and other.verification.phase not in ("", "reading")
+        and other.verification.node_id == context.job.node_id
     )

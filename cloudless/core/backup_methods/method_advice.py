@@ -121,6 +121,8 @@ def _select_method(view: View, largest: VolumeRecord, volumes: Sequence[VolumeRe
         return ""
     if all(profile.method == methods.SNAPSHOT for profile in measured):
         return ""
+    if copy_limits.find_space_shortage(select_profiles([other for other in volumes if other is not largest], profiles)):
+        return ""  # a method for the largest volume alone would leave the others without backups
     if preset := find_lossless_preset(view, largest, profiles[largest.id]):
         return preset
     if not copy_limits.check_pool_space(measured) and not find_conversion_error(view, largest):

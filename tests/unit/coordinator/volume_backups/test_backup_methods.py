@@ -262,3 +262,16 @@ async def test_a_live_copy_next_to_a_copied_database_causes_a_warning(tmp_path):
         assert "the database in volume db" in (await rig.enable(method="live")).warnings[0]
         await rig.enable("db", method="postgresql")
         assert not (await rig.enable(method="live")).warnings
+
+
+@virtually
+async def test_one_command_covers_two_volumes_that_are_each_too_large_to_copy(tmp_path):
+    async with method_rig(tmp_path, replace(FILES, **NO_ROOM)) as rig:
+        await rig.put_volume("db")
+        await rig.put_workload(claim("data"), claim("db"))
+        rig.profiles["default-db"] = replace(FILES, disk_bytes=5 * GB, database="SQLite", **NO_ROOM)
+        warnings = (await rig.enable("")).warnings
+        assert set(list_commands(warnings)) == {"enable data --method in-place --freeze-timeout 30s"}
+        assert not (await rig.enable(method="in-place", freeze_timeout_s=30)).warnings
+        response = await rig.enable("db")
+        assert ([volume.method for volume in response.volumes], list(response.warnings)) == (["in-place"], [])
