@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from cloudless.core.model.unknown_fields import Evolving
+from cloudless.core.problem_actions import ProblemAction
 
 CRITICAL = "critical"
-"""The cluster rejects changes, or a workload has no ready replica."""
+"""An outage: requests to a route fail, a workload has no ready replica, or the cluster rejects changes."""
 ERROR = "error"
 """Something is failing, but the cluster and the affected workloads still work."""
 WARNING = "warning"
@@ -24,6 +25,7 @@ class ClusterProblem(Evolving):
     - `message` names the affected object and the cause. `fix` lists the steps to take, with the safest step first.
     - `causes` lists the IDs of the problems that cause this problem. It is empty for a root cause.
     - `workloads` and `volumes` contain names of the form `NAMESPACE/NAME`.
+    - `routes` contains URLs. `reason` is a stable code for the cause, if the kind can have several.
     """
 
     id: str
@@ -38,6 +40,9 @@ class ClusterProblem(Evolving):
     workloads: tuple[str, ...] = ()
     tasks: tuple[str, ...] = ()
     volumes: tuple[str, ...] = ()
+    routes: tuple[str, ...] = ()
+    reason: str = ""
+    actions: tuple[ProblemAction, ...] = ()
 
     @property
     def subject(self) -> str:

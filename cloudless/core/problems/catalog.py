@@ -9,6 +9,7 @@ from typing import Any
 from cloudless.core.cluster_problem import CRITICAL, ERROR, WARNING, ClusterProblem
 from cloudless.core.model import node_condition
 from cloudless.core.model.storage.standby_download import STANDBY_DOWNLOAD_FAILED
+from cloudless.core.problem_actions import ProblemAction
 from cloudless.core.tasks.docker_snap import DOCKER_SNAP
 from cloudless.core.text.control_characters import escape_controls
 
@@ -197,6 +198,8 @@ def build_problem(
     severity: str = "",
     since_ms: int = 0,
     causes: Iterable[str] = (),
+    reason: str = "",
+    actions: Iterable[ProblemAction] = (),
     **objects: Iterable[str],
 ) -> ClusterProblem:
     """Build a problem. `objects` maps fields of `ClusterProblem`, such as `nodes`, to the affected objects.
@@ -216,6 +219,8 @@ def build_problem(
         message=escape_controls(message),
         fix=escape_controls(fix),
         causes=tuple(dict.fromkeys(causes))[:OBJECTS_MAX],
+        reason=reason,
+        actions=tuple(actions),
         **affected,
     )
 

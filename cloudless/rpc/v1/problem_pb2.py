@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/problem.proto\x12\x10\x63loudless.rpc.v1\"\xd4\x01\n\x0e\x43lusterProblem\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08severity\x18\x03 \x01(\t\x12\x10\n\x08since_ms\x18\x04 \x01(\x03\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x0b\n\x03\x66ix\x18\x06 \x01(\t\x12\x0e\n\x06\x63\x61uses\x18\x07 \x03(\t\x12\x14\n\x0c\x63oordinators\x18\x08 \x03(\t\x12\r\n\x05nodes\x18\t \x03(\t\x12\x11\n\tworkloads\x18\n \x03(\t\x12\r\n\x05tasks\x18\x0b \x03(\t\x12\x0f\n\x07volumes\x18\x0c \x03(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/problem.proto\x12\x10\x63loudless.rpc.v1\"\xa6\x02\n\x0e\x43lusterProblem\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08severity\x18\x03 \x01(\t\x12\x10\n\x08since_ms\x18\x04 \x01(\x03\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x0b\n\x03\x66ix\x18\x06 \x01(\t\x12\x0e\n\x06\x63\x61uses\x18\x07 \x03(\t\x12\x14\n\x0c\x63oordinators\x18\x08 \x03(\t\x12\r\n\x05nodes\x18\t \x03(\t\x12\x11\n\tworkloads\x18\n \x03(\t\x12\r\n\x05tasks\x18\x0b \x03(\t\x12\x0f\n\x07volumes\x18\x0c \x03(\t\x12\x0e\n\x06routes\x18\r \x03(\t\x12\x0e\n\x06reason\x18\x0e \x01(\t\x12\x30\n\x07\x61\x63tions\x18\x0f \x03(\x0b\x32\x1f.cloudless.rpc.v1.ProblemAction\"O\n\rProblemAction\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x04 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,5 +32,7 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.rpc.v1.problem_pb
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_CLUSTERPROBLEM']._serialized_start=53
-  _globals['_CLUSTERPROBLEM']._serialized_end=265
+  _globals['_CLUSTERPROBLEM']._serialized_end=347
+  _globals['_PROBLEMACTION']._serialized_start=349
+  _globals['_PROBLEMACTION']._serialized_end=428
 # @@protoc_insertion_point(module_scope)

@@ -36,6 +36,9 @@ class ClusterProblem(_message.Message):
     WORKLOADS_FIELD_NUMBER: _builtins.int
     TASKS_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
+    ROUTES_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    ACTIONS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """`KIND` or `KIND/SUBJECT`, such as "node-offline/h1". The ID is the same on every coordinator."""
     kind: _builtins.str
@@ -50,6 +53,8 @@ class ClusterProblem(_message.Message):
     """A human-readable description that names the affected object and the cause."""
     fix: _builtins.str
     """The steps that solve the problem, with the safest step first. Commands are enclosed in backticks."""
+    reason: _builtins.str
+    """A stable code for the cause, such as "out-of-memory", if the kind can have several. Since 0.12."""
     @_builtins.property
     def causes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The IDs of the problems that cause this problem. Empty for a root cause."""
@@ -74,6 +79,14 @@ class ClusterProblem(_message.Message):
     def volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The affected volumes, as `NAMESPACE/NAME`."""
 
+    @_builtins.property
+    def routes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The URLs of the affected routes. Since 0.12."""
+
+    @_builtins.property
+    def actions(self) -> _containers.RepeatedCompositeFieldContainer[Global___ProblemAction]:
+        """The steps of the fix that a client can offer as buttons. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -89,11 +102,48 @@ class ClusterProblem(_message.Message):
         workloads: _abc.Iterable[_builtins.str] | None = ...,
         tasks: _abc.Iterable[_builtins.str] | None = ...,
         volumes: _abc.Iterable[_builtins.str] | None = ...,
+        routes: _abc.Iterable[_builtins.str] | None = ...,
+        reason: _builtins.str = ...,
+        actions: _abc.Iterable[Global___ProblemAction] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["causes", b"causes", "coordinators", b"coordinators", "fix", b"fix", "id", b"id", "kind", b"kind", "message", b"message", "nodes", b"nodes", "severity", b"severity", "since_ms", b"since_ms", "tasks", b"tasks", "volumes", b"volumes", "workloads", b"workloads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["actions", b"actions", "causes", b"causes", "coordinators", b"coordinators", "fix", b"fix", "id", b"id", "kind", b"kind", "message", b"message", "nodes", b"nodes", "reason", b"reason", "routes", b"routes", "severity", b"severity", "since_ms", b"since_ms", "tasks", b"tasks", "volumes", b"volumes", "workloads", b"workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ClusterProblem: _TypeAlias = ClusterProblem  # noqa: Y015
+
+@_typing.final
+class ProblemAction(_message.Message):
+    """One step of a problem's fix. Clients ignore the kinds that they do not support. Since 0.12."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    COMMAND_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    """A stable identifier of the operation, such as "workload-restart"."""
+    namespace: _builtins.str
+    """The namespace of the target. Empty if the target belongs to no namespace."""
+    name: _builtins.str
+    """The name of the target. Empty if the target is a whole project or the cluster."""
+    command: _builtins.str
+    """The equivalent command line, exactly as the fix quotes it."""
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        namespace: _builtins.str = ...,
+        name: _builtins.str = ...,
+        command: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "kind", b"kind", "name", b"name", "namespace", b"namespace"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProblemAction: _TypeAlias = ProblemAction  # noqa: Y015
