@@ -19,6 +19,7 @@ class NotificationDestination(Evolving):
     uid: str = ""
     service: str = ""
     heartbeat: bool = False
+    image_updates: bool = False
     sealed_url: bytes = field(default=b"", repr=False)
     sealed_with: str = ""
     created_at_ms: int = 0
@@ -43,6 +44,16 @@ class NotifiedProblem(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class NotifiedImage(Evolving):
+    """The last digest that was announced for a deployed tag, and the number of consecutive failed checks."""
+
+    namespace: str
+    image: str
+    digest: str = ""
+    failures: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class NotificationStatus(Evolving):
     """The delivery state of one destination.
 
@@ -56,3 +67,5 @@ class NotificationStatus(Evolving):
     last_sent_at_ms: int = 0
     failing_since_ms: int = 0
     last_error: str = ""
+    images_checked_at_ms: int = 0
+    images: tuple[NotifiedImage, ...] = ()

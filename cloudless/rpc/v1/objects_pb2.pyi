@@ -6946,6 +6946,7 @@ class NotificationDestination(_message.Message):
     SEALED_URL_FIELD_NUMBER: _builtins.int
     SEALED_WITH_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    IMAGE_UPDATES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     uid: _builtins.str
     service: _builtins.str
@@ -6953,6 +6954,8 @@ class NotificationDestination(_message.Message):
     sealed_url: _builtins.bytes
     sealed_with: _builtins.str
     created_at_ms: _builtins.int
+    image_updates: _builtins.bool
+    """Whether the destination receives the summary of a daily check for image updates. Since 0.12."""
     def __init__(
         self,
         *,
@@ -6963,10 +6966,11 @@ class NotificationDestination(_message.Message):
         sealed_url: _builtins.bytes = ...,
         sealed_with: _builtins.str = ...,
         created_at_ms: _builtins.int = ...,
+        image_updates: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "heartbeat", b"heartbeat", "name", b"name", "sealed_url", b"sealed_url", "sealed_with", b"sealed_with", "service", b"service", "uid", b"uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "heartbeat", b"heartbeat", "image_updates", b"image_updates", "name", b"name", "sealed_url", b"sealed_url", "sealed_with", b"sealed_with", "service", b"service", "uid", b"uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -7021,15 +7025,21 @@ class NotificationStatus(_message.Message):
     LAST_SENT_AT_MS_FIELD_NUMBER: _builtins.int
     FAILING_SINCE_MS_FIELD_NUMBER: _builtins.int
     LAST_ERROR_FIELD_NUMBER: _builtins.int
+    IMAGES_CHECKED_AT_MS_FIELD_NUMBER: _builtins.int
+    IMAGES_FIELD_NUMBER: _builtins.int
     last_sent_at_ms: _builtins.int
     failing_since_ms: _builtins.int
     last_error: _builtins.str
+    images_checked_at_ms: _builtins.int
+    """The time and the results of the last daily check for image updates. Since 0.12."""
     @_builtins.property
     def problems(self) -> _containers.RepeatedCompositeFieldContainer[Global___NotifiedProblem]: ...
     @_builtins.property
     def pending_events(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def event_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___NotifiedImage]: ...
     def __init__(
         self,
         *,
@@ -7039,10 +7049,12 @@ class NotificationStatus(_message.Message):
         last_sent_at_ms: _builtins.int = ...,
         failing_since_ms: _builtins.int = ...,
         last_error: _builtins.str = ...,
+        images_checked_at_ms: _builtins.int = ...,
+        images: _abc.Iterable[Global___NotifiedImage] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["event_ids", b"event_ids", "failing_since_ms", b"failing_since_ms", "last_error", b"last_error", "last_sent_at_ms", b"last_sent_at_ms", "pending_events", b"pending_events", "problems", b"problems"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["event_ids", b"event_ids", "failing_since_ms", b"failing_since_ms", "images", b"images", "images_checked_at_ms", b"images_checked_at_ms", "last_error", b"last_error", "last_sent_at_ms", b"last_sent_at_ms", "pending_events", b"pending_events", "problems", b"problems"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -7305,3 +7317,35 @@ class RunHistory(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RunHistory: _TypeAlias = RunHistory  # noqa: Y015
+
+@_typing.final
+class NotifiedImage(_message.Message):
+    """What a destination has received about a deployed tag."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    DIGEST_FIELD_NUMBER: _builtins.int
+    FAILURES_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    image: _builtins.str
+    digest: _builtins.str
+    """The last digest that was announced."""
+    failures: _builtins.int
+    """The number of consecutive checks that have failed."""
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        image: _builtins.str = ...,
+        digest: _builtins.str = ...,
+        failures: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "failures", b"failures", "image", b"image", "namespace", b"namespace"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NotifiedImage: _TypeAlias = NotifiedImage  # noqa: Y015
