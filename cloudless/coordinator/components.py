@@ -626,6 +626,7 @@ class Components:
         self._lazy_handlers = LazyHandlers(
             HandlerContext(
                 access=access,
+                problems=self.problems,
                 settings=self.settings,
                 dialer=dialler,
                 issuer=self.issuer,

@@ -26,6 +26,7 @@ class ClusterProblem(Evolving):
     - `causes` lists the IDs of the problems that cause this problem. It is empty for a root cause.
     - `workloads` and `volumes` contain names of the form `NAMESPACE/NAME`.
     - `routes` contains URLs. `reason` is a stable code for the cause, if the kind can have several.
+    - Rules do not set `group` and the fields after it. `core.problem_groups` does.
     """
 
     id: str
@@ -43,8 +44,19 @@ class ClusterProblem(Evolving):
     routes: tuple[str, ...] = ()
     reason: str = ""
     actions: tuple[ProblemAction, ...] = ()
+    group: str = ""
+    headline: str = ""
+    group_severity: str = ""
+    silenced_until_ms: int = 0
+    silenced_by: str = ""
+    silence_reason: str = ""
 
     @property
     def subject(self) -> str:
         """The name of the object that has the problem, or "" if the whole cluster has the problem."""
         return self.id.partition("/")[2]
+
+    @property
+    def namespace(self) -> str:
+        """The namespace of the subject, or "" if the subject belongs to no namespace."""
+        return self.subject.partition("/")[0] if "/" in self.subject else ""

@@ -70,6 +70,7 @@ class Kind(Enum):
     NAMESPACE = "namespace"
     NOTIFICATION_DESTINATION = "notification-destination"
     NOTIFICATION_STATUS = "notification-status"
+    SILENCES = "silences"
     SECRET = "secret"
     CONFIG = "config"
     REGISTRY_LOGIN = "registry-login"
@@ -95,7 +96,7 @@ class Kind(Enum):
 
 
 SIGN_IN_KINDS = (Kind.CONSOLE_SESSION, Kind.OIDC_PROVIDER, Kind.OIDC_ACCOUNT)
-NOTIFICATION_KINDS = (Kind.NOTIFICATION_DESTINATION, Kind.NOTIFICATION_STATUS)
+NOTIFICATION_KINDS = (Kind.NOTIFICATION_DESTINATION, Kind.NOTIFICATION_STATUS, Kind.SILENCES)
 CERTIFICATE_KINDS = (Kind.CERTIFICATE_ISSUER, Kind.ISSUED_CERTIFICATE, Kind.OWN_CERTIFICATE)
 BACKUP_SECRET_KINDS = (Kind.RECOVERY_KEY, Kind.BACKUP_TARGET)
 VOLUME_BACKUP_KINDS = (*BACKUP_SECRET_KINDS, Kind.BACKUP_POLICY, Kind.BACKUP_REPOSITORY)
@@ -122,6 +123,7 @@ class Key(NamedTuple):
 CLUSTER = PREFIX + "cluster"
 AUTOPILOT = PREFIX + "autopilot/spec"
 AUTOPILOT_STATUS = PREFIX + "autopilot/status"
+SILENCES = PREFIX + "notifications/silences"
 SCHEDULER = PREFIX + "scheduler/spec"
 CLAIMS = PREFIX + "network/claims"
 NETWORK = PREFIX + "network/spec"
@@ -419,6 +421,8 @@ def parse(key: str) -> Key | None:
             return Key(Kind.SERVICE_ADDRESS, (namespace, name))
         case ["notifications", "destinations", name]:
             return Key(Kind.NOTIFICATION_DESTINATION, (name,))
+        case ["notifications", "silences"]:
+            return Key(Kind.SILENCES, ())
         case ["notifications", "status", name]:
             return Key(Kind.NOTIFICATION_STATUS, (name,))
         case ["suspicions", term, coordinator_id] if _is_number(term):

@@ -58,6 +58,7 @@ KEY_OF: dict[type[Any], Callable[[Any], Key]] = {
     model.RolloutRecord: lambda r: Key(Kind.ROLLOUT, (r.namespace, r.workload)),
     model.NamespaceRecord: lambda r: Key(Kind.NAMESPACE, (r.name,)),
     model.NotificationDestination: lambda r: Key(Kind.NOTIFICATION_DESTINATION, (r.name,)),
+    model.SilenceList: lambda r: Key(Kind.SILENCES, ()),
     model.NotificationStatus: lambda r: Key(Kind.NOTIFICATION_STATUS, ("ops",)),
     model.SecretRecord: lambda r: Key(Kind.SECRET, (r.namespace, r.name)),
     model.ConfigRecord: lambda r: Key(Kind.CONFIG, (r.namespace, r.name)),

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from cloudless.coordinator.api.storage.artifact_transfers import ArtifactTransfers
     from cloudless.coordinator.identity.certificate_issuer import Issuer
     from cloudless.coordinator.membership.members import Members
+    from cloudless.coordinator.problems.monitor import ProblemMonitor
     from cloudless.coordinator.volume_backups.repositories import Repositories
     from cloudless.coordinator.workers.manifest_cache import ReadManifests
     from cloudless.coordinator.workers.planner_thread import RequestPlanner
@@ -37,6 +38,7 @@ class HandlerContext:
     dialer: Dialer
     issuer: Issuer
     members: Members
+    problems: ProblemMonitor
     read_manifests: ReadManifests
     planner: RequestPlanner
     artifact_transfers: ArtifactTransfers

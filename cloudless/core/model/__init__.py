@@ -46,7 +46,13 @@ from cloudless.core.model.node import (
     Reachability,
 )
 from cloudless.core.model.node_condition import NodeCondition
-from cloudless.core.model.notification import NotificationDestination, NotificationStatus, NotifiedProblem
+from cloudless.core.model.notification import (
+    NotificationDestination,
+    NotificationStatus,
+    NotifiedProblem,
+    Silence,
+    SilenceList,
+)
 from cloudless.core.model.placement import (
     WEIGHT_MAX,
     NodeOperator,
@@ -181,6 +187,7 @@ Record = (
     | NamespaceRecord
     | NotificationDestination
     | NotificationStatus
+    | SilenceList
     | SecretRecord
     | ConfigRecord
     | RegistryLogin
@@ -334,6 +341,8 @@ __all__ = [
     "ServiceSpec",
     "Severity",
     "SidecarOf",
+    "Silence",
+    "SilenceList",
     "SpreadTopology",
     "StartAfter",
     "StartCondition",

@@ -53,7 +53,7 @@ class AutopilotStatus(Evolving):
     report the status.
 
     `dropped_member_ids` lists the learners that were removed because they made no progress. They may request to join
-    again.
+    again. `voters_peak` is the highest number of voters that the cluster has had, or 0 before feature level 0.12.
     """
 
     term: int = 0
@@ -61,6 +61,7 @@ class AutopilotStatus(Evolving):
     waits: tuple[AutopilotWait, ...] = ()
     since_ms: int = 0
     dropped_member_ids: tuple[int, ...] = ()
+    voters_peak: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

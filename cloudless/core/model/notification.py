@@ -69,3 +69,28 @@ class NotificationStatus(Evolving):
     last_error: str = ""
     images_checked_at_ms: int = 0
     images: tuple[NotifiedImage, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Silence(Evolving):
+    """Suppresses the notifications about a fault and its consequences, up to `severity`.
+
+    `fault` is the fault key of the problem `problem_id`. `outages` lists the fault keys of the critical problems that
+    existed when the silence was created. No other outage is silenced.
+    """
+
+    problem_id: str
+    fault: str = ""
+    namespace: str = ""
+    severity: str = ""
+    outages: tuple[str, ...] = ()
+    until_ms: int = 0
+    reason: str = ""
+    created_by: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SilenceList(Evolving):
+    """All silences of the cluster. Each write removes those that have expired."""
+
+    silences: tuple[Silence, ...] = ()

@@ -312,7 +312,7 @@ _GENERIC_KINDS = (
     Kind.CLAIMS,
     Kind.PUBLISHED_CONSOLE,
     Kind.NETWORK,
-    *(Kind.NOTIFICATION_DESTINATION, Kind.NOTIFICATION_STATUS),
+    *(Kind.NOTIFICATION_DESTINATION, Kind.NOTIFICATION_STATUS, Kind.SILENCES),
     Kind.SERVICE_ADDRESS,
 )
 """Kinds that need no dedicated index, because their objects are few or are looked up individually."""

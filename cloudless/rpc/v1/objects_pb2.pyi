@@ -1072,9 +1072,12 @@ class AutopilotStatus(_message.Message):
     WAITS_FIELD_NUMBER: _builtins.int
     SINCE_MS_FIELD_NUMBER: _builtins.int
     DROPPED_MEMBER_IDS_FIELD_NUMBER: _builtins.int
+    VOTERS_PEAK_FIELD_NUMBER: _builtins.int
     term: _builtins.int
     doing: _builtins.str
     since_ms: _builtins.int
+    voters_peak: _builtins.int
+    """The highest number of voters that the cluster has had, or 0 if it is not recorded yet. Since 0.12."""
     @_builtins.property
     def waits(self) -> _containers.RepeatedCompositeFieldContainer[Global___AutopilotWait]: ...
     @_builtins.property
@@ -1087,10 +1090,11 @@ class AutopilotStatus(_message.Message):
         waits: _abc.Iterable[Global___AutopilotWait] | None = ...,
         since_ms: _builtins.int = ...,
         dropped_member_ids: _abc.Iterable[_builtins.int] | None = ...,
+        voters_peak: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["doing", b"doing", "dropped_member_ids", b"dropped_member_ids", "since_ms", b"since_ms", "term", b"term", "waits", b"waits"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["doing", b"doing", "dropped_member_ids", b"dropped_member_ids", "since_ms", b"since_ms", "term", b"term", "voters_peak", b"voters_peak", "waits", b"waits"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6743,6 +6747,7 @@ class StoredRecord(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     NOTIFICATION_DESTINATION_FIELD_NUMBER: _builtins.int
     NOTIFICATION_STATUS_FIELD_NUMBER: _builtins.int
+    SILENCES_FIELD_NUMBER: _builtins.int
     SECRET_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
     RECOVERY_KEY_FIELD_NUMBER: _builtins.int
@@ -6829,6 +6834,8 @@ class StoredRecord(_message.Message):
     @_builtins.property
     def notification_status(self) -> Global___NotificationStatus: ...
     @_builtins.property
+    def silences(self) -> Global___SilenceList: ...
+    @_builtins.property
     def secret(self) -> Global___SecretRecord: ...
     @_builtins.property
     def volume(self) -> Global___VolumeRecord: ...
@@ -6904,6 +6911,7 @@ class StoredRecord(_message.Message):
         namespace: Global___NamespaceRecord | None = ...,
         notification_destination: Global___NotificationDestination | None = ...,
         notification_status: Global___NotificationStatus | None = ...,
+        silences: Global___SilenceList | None = ...,
         secret: Global___SecretRecord | None = ...,
         volume: Global___VolumeRecord | None = ...,
         recovery_key: Global___RecoveryKeyRecord | None = ...,
@@ -6925,11 +6933,11 @@ class StoredRecord(_message.Message):
         project: Global___ComposeProjectRecord | None = ...,
         release: Global___ReleaseRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "console_session", "oidc_provider", "oidc_account", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "notification_destination", "notification_status", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "volume_standby", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "published_console", "claims", "service_address", "project", "release"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "console_session", "oidc_provider", "oidc_account", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "notification_destination", "notification_status", "silences", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "volume_standby", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "published_console", "claims", "service_address", "project", "release"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 
@@ -6975,6 +6983,69 @@ class NotificationDestination(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NotificationDestination: _TypeAlias = NotificationDestination  # noqa: Y015
+
+@_typing.final
+class Silence(_message.Message):
+    """Suppresses the notifications about a problem and its consequences. Since 0.12."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROBLEM_ID_FIELD_NUMBER: _builtins.int
+    FAULT_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    SEVERITY_FIELD_NUMBER: _builtins.int
+    OUTAGES_FIELD_NUMBER: _builtins.int
+    UNTIL_MS_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    CREATED_BY_FIELD_NUMBER: _builtins.int
+    problem_id: _builtins.str
+    fault: _builtins.str
+    namespace: _builtins.str
+    severity: _builtins.str
+    until_ms: _builtins.int
+    reason: _builtins.str
+    created_by: _builtins.str
+    @_builtins.property
+    def outages(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        problem_id: _builtins.str = ...,
+        fault: _builtins.str = ...,
+        namespace: _builtins.str = ...,
+        severity: _builtins.str = ...,
+        outages: _abc.Iterable[_builtins.str] | None = ...,
+        until_ms: _builtins.int = ...,
+        reason: _builtins.str = ...,
+        created_by: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_by", b"created_by", "fault", b"fault", "namespace", b"namespace", "outages", b"outages", "problem_id", b"problem_id", "reason", b"reason", "severity", b"severity", "until_ms", b"until_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Silence: _TypeAlias = Silence  # noqa: Y015
+
+@_typing.final
+class SilenceList(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SILENCES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def silences(self) -> _containers.RepeatedCompositeFieldContainer[Global___Silence]: ...
+    def __init__(
+        self,
+        *,
+        silences: _abc.Iterable[Global___Silence] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["silences", b"silences"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SilenceList: _TypeAlias = SilenceList  # noqa: Y015
 
 @_typing.final
 class NotifiedProblem(_message.Message):

@@ -39,6 +39,12 @@ class ClusterProblem(_message.Message):
     ROUTES_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     ACTIONS_FIELD_NUMBER: _builtins.int
+    GROUP_FIELD_NUMBER: _builtins.int
+    HEADLINE_FIELD_NUMBER: _builtins.int
+    GROUP_SEVERITY_FIELD_NUMBER: _builtins.int
+    SILENCED_UNTIL_MS_FIELD_NUMBER: _builtins.int
+    SILENCED_BY_FIELD_NUMBER: _builtins.int
+    SILENCE_REASON_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """`KIND` or `KIND/SUBJECT`, such as "node-offline/h1". The ID is the same on every coordinator."""
     kind: _builtins.str
@@ -55,6 +61,20 @@ class ClusterProblem(_message.Message):
     """The steps that solve the problem, with the safest step first. Commands are enclosed in backticks."""
     reason: _builtins.str
     """A stable code for the cause, such as "out-of-memory", if the kind can have several. Since 0.12."""
+    group: _builtins.str
+    """The ID of the root cause under which this problem is shown. A root cause has its own ID here. The list is in display
+    order: outages come first, silenced groups come last, and each root cause precedes its group. Since 0.12.
+    """
+    headline: _builtins.str
+    """For a root cause: the summary of its group, which names the sites that are down. Since 0.12."""
+    group_severity: _builtins.str
+    """For a root cause: the highest severity in its group. Since 0.12."""
+    silenced_until_ms: _builtins.int
+    """The end of the problem's silence, or 0. A root cause is silenced only if its whole group is. Since 0.12."""
+    silenced_by: _builtins.str
+    """The user who silenced the problem. Since 0.12."""
+    silence_reason: _builtins.str
+    """The reason that the user gave. Since 0.12."""
     @_builtins.property
     def causes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The IDs of the problems that cause this problem. Empty for a root cause."""
@@ -105,10 +125,16 @@ class ClusterProblem(_message.Message):
         routes: _abc.Iterable[_builtins.str] | None = ...,
         reason: _builtins.str = ...,
         actions: _abc.Iterable[Global___ProblemAction] | None = ...,
+        group: _builtins.str = ...,
+        headline: _builtins.str = ...,
+        group_severity: _builtins.str = ...,
+        silenced_until_ms: _builtins.int = ...,
+        silenced_by: _builtins.str = ...,
+        silence_reason: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["actions", b"actions", "causes", b"causes", "coordinators", b"coordinators", "fix", b"fix", "id", b"id", "kind", b"kind", "message", b"message", "nodes", b"nodes", "reason", b"reason", "routes", b"routes", "severity", b"severity", "since_ms", b"since_ms", "tasks", b"tasks", "volumes", b"volumes", "workloads", b"workloads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["actions", b"actions", "causes", b"causes", "coordinators", b"coordinators", "fix", b"fix", "group", b"group", "group_severity", b"group_severity", "headline", b"headline", "id", b"id", "kind", b"kind", "message", b"message", "nodes", b"nodes", "reason", b"reason", "routes", b"routes", "severity", b"severity", "silence_reason", b"silence_reason", "silenced_by", b"silenced_by", "silenced_until_ms", b"silenced_until_ms", "since_ms", b"since_ms", "tasks", b"tasks", "volumes", b"volumes", "workloads", b"workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
