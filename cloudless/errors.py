@@ -6,13 +6,15 @@ with `raise ... from`. Code must not match on the message text of these errors.
 
 `retryable` means that the same request may succeed if it is sent again unchanged. A write must be retried with the same
 request ID. `hint` explains to the user how to fix the problem.
+`reason_code` identifies the cause if a caller needs more than the class (see `core.reason_codes`).
 """
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import ClassVar
+from typing import ClassVar, Self
 
 
 class CloudlessError(Exception):
@@ -20,11 +22,17 @@ class CloudlessError(Exception):
 
     code: ClassVar[str] = "internal"
     retryable: ClassVar[bool] = False
+    reason_code: str = ""
 
     def __init__(self, message: str, *, hint: str = "") -> None:
         super().__init__(message)
         self.message = message
         self.hint = hint
+
+    def with_reason(self, reason_code: str) -> Self:
+        """Set `reason_code`, and return this error."""
+        self.reason_code = reason_code
+        return self
 
     def __str__(self) -> str:
         return f"{self.message} ({self.hint})" if self.hint else self.message
@@ -39,11 +47,14 @@ class Problem:
 
     `field` is the path of the field, such as `spec.replicas`. `message` describes the error and the expected value.
     `workload` is the `namespace/name` of the workload that has the field, or "" if it is unknown or does not apply.
+    `reason_code` identifies the cause of some problems. `line` is the line of a syntax error, or 0.
     """
 
     field: str
     message: str
     workload: str = ""
+    reason_code: str = dataclasses.field(default="", compare=False)
+    line: int = dataclasses.field(default=0, compare=False)
 
     def __str__(self) -> str:
         return f"{self.field}: {self.message}" if self.field else self.message

@@ -1047,17 +1047,21 @@ class AutopilotWait(_message.Message):
 
     SUBJECT_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
+    REASON_CODE_FIELD_NUMBER: _builtins.int
     subject: _builtins.str
     reason: _builtins.str
+    reason_code: _builtins.str
+    """Identifies `reason` for programs, as `CODE` or `CODE/SUBJECT`. Empty for most messages. Since 0.12."""
     def __init__(
         self,
         *,
         subject: _builtins.str = ...,
         reason: _builtins.str = ...,
+        reason_code: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["reason", b"reason", "subject", b"subject"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["reason", b"reason", "reason_code", b"reason_code", "subject", b"subject"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2577,6 +2581,8 @@ class BackupOperation(_message.Message):
     TOTAL_BYTES_FIELD_NUMBER: _builtins.int
     ATTEMPT_FIELD_NUMBER: _builtins.int
     RESTARTS_FIELD_NUMBER: _builtins.int
+    REASON_CODE_FIELD_NUMBER: _builtins.int
+    FAILING_SINCE_MS_FIELD_NUMBER: _builtins.int
     requested: _builtins.int
     completed: _builtins.int
     finished_at_ms: _builtins.int
@@ -2588,6 +2594,10 @@ class BackupOperation(_message.Message):
     total_bytes: _builtins.int
     restarts: _builtins.int
     """The interruptions since the last result. Since 0.12."""
+    reason_code: _builtins.str
+    """Identifies `error` for programs, as `CODE` or `CODE/SUBJECT`. Empty for most messages. Since 0.12."""
+    failing_since_ms: _builtins.int
+    """The end of the first of the consecutive failed attempts. Since 0.12."""
     @_builtins.property
     def attempt(self) -> Global___BackupAttempt:
         """Set while an attempt runs that the next leader can adopt. Since 0.12."""
@@ -2606,10 +2616,12 @@ class BackupOperation(_message.Message):
         total_bytes: _builtins.int = ...,
         attempt: Global___BackupAttempt | None = ...,
         restarts: _builtins.int = ...,
+        reason_code: _builtins.str = ...,
+        failing_since_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "completed", b"completed", "done_bytes", b"done_bytes", "error", b"error", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "node_id", b"node_id", "phase", b"phase", "requested", b"requested", "restarts", b"restarts", "total_bytes", b"total_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "completed", b"completed", "done_bytes", b"done_bytes", "error", b"error", "failing_since_ms", b"failing_since_ms", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "node_id", b"node_id", "phase", b"phase", "reason_code", b"reason_code", "requested", b"requested", "restarts", b"restarts", "total_bytes", b"total_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4953,6 +4965,7 @@ class TaskDesired(_message.Message):
     RUN_FIELD_NUMBER: _builtins.int
     PROTECTED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
     FENCE_FIELD_NUMBER: _builtins.int
+    REASON_CODE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     workload: _builtins.str
@@ -4987,6 +5000,8 @@ class TaskDesired(_message.Message):
     """The task that this task replaces, if both may write to the same volumes during the rollout."""
     run: _builtins.int
     """The number of the run that the task executes, or 0 if the task is a replica. Since 0.9."""
+    reason_code: _builtins.str
+    """Identifies `reason` for programs, as `CODE` or `CODE/SUBJECT`. Empty for most messages. Since 0.12."""
     @_builtins.property
     def spec(self) -> Global___TaskSpec: ...
     @_builtins.property
@@ -5042,10 +5057,11 @@ class TaskDesired(_message.Message):
         run: _builtins.int = ...,
         protected_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
         fence: Global___VolumeFence | None = ...,
+        reason_code: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fence", b"fence", "prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "created_at_ms", b"created_at_ms", "desired", b"desired", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "namespace", b"namespace", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5172,6 +5188,8 @@ class TaskObserved(_message.Message):
     PREFETCH_FIELD_NUMBER: _builtins.int
     FENCE_FIELD_NUMBER: _builtins.int
     READINESS_FAILURE_FIELD_NUMBER: _builtins.int
+    REASON_CODE_FIELD_NUMBER: _builtins.int
+    FOLDER_WARNING_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     sequence: _builtins.int
@@ -5195,6 +5213,10 @@ class TaskObserved(_message.Message):
     """
     readiness_failure: _builtins.str
     """Why the readiness probe fails, once it has used up its start period and its retries. Since 0.12."""
+    reason_code: _builtins.str
+    """Identifies `message` for programs, as `CODE` or `CODE/SUBJECT`. Empty for most messages. Since 0.12."""
+    folder_warning: _builtins.str
+    """The part of `message` that lists the files that a pushed folder did not replace. Since 0.12."""
     @_builtins.property
     def ports(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
     @_builtins.property
@@ -5244,10 +5266,12 @@ class TaskObserved(_message.Message):
         prefetch: Global___PrefetchStatus | None = ...,
         fence: Global___VolumeFence | None = ...,
         readiness_failure: _builtins.str = ...,
+        reason_code: _builtins.str = ...,
+        folder_warning: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "fence", b"fence", "prefetch", b"prefetch", "ready", b"ready", "retries", b"retries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "declared_paths", b"declared_paths", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "gpus", b"gpus", "host", b"host", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "readiness_failure", b"readiness_failure", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "declared_paths", b"declared_paths", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "folder_warning", b"folder_warning", "gpus", b"gpus", "host", b"host", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "readiness_failure", b"readiness_failure", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "reason_code", b"reason_code", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ready: _TypeAlias = _typing.Literal["ready"]  # noqa: Y015
     _WhichOneofArgType__ready: _TypeAlias = _typing.Literal["_ready", b"_ready"]  # noqa: Y015
