@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
+from cloudless.core.model.service_fault import ServiceFault
 from cloudless.core.model.unknown_fields import Evolving
 
 DRAIN_TIMEOUT_S = 30.0
@@ -198,6 +199,7 @@ class NodeNetwork(Evolving):
     addresses: tuple[str, ...] = ()
     plain: bool = False
     console_host: str = ""
+    service_faults: tuple[ServiceFault, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -165,6 +165,20 @@ _WORKLOADS = (
     ProblemKind("tasks-unplaced", ERROR,
         "No node fits some tasks, and the affected workloads are too large or too many to analyze individually."),
 )
+_ROUTES = (
+    ProblemKind("route-failing", CRITICAL,
+        "Requests to a workload's routes keep failing with a 5xx status or get no response."),
+    ProblemKind("route-port-closed", CRITICAL,
+        "A running task does not listen on a routed port or a published TCP port. This is a warning for a published "
+        "port that has never been open, if the workload serves another port."),
+    ProblemKind("route-no-proxy", CRITICAL, "Routes exist, but no node has a working proxy."),
+    ProblemKind("certificate-missing", CRITICAL,
+        "No valid certificate covers a route's host, or the first order for the host has failed."),
+    ProblemKind("certificate-expired", CRITICAL, "The certificate of a route's host has expired."),
+    ProblemKind("certificate-expiring", WARNING,
+        "A custom certificate expires soon, or an automatic renewal is long overdue."),
+    ProblemKind("certificate-failing", WARNING, "A certificate cannot be renewed, but has not expired yet."),
+)
 _RELEASES = (
     ProblemKind("release-failed", ERROR,
         "A release of a Compose project has failed. If the cluster has rolled it back, this is a warning until the "
@@ -181,6 +195,7 @@ GROUPS = (
     ("Protected volumes", _STANDBYS),
     ("Recovery from total loss", _RECOVERY),
     ("Workloads", _WORKLOADS),
+    ("Routes and certificates", _ROUTES),
     ("Releases", _RELEASES),
 )
 KINDS = {kind.name: kind for _, kinds in GROUPS for kind in kinds}

@@ -6467,6 +6467,7 @@ class NodeNetwork(_message.Message):
     ADDRESSES_FIELD_NUMBER: _builtins.int
     PLAIN_FIELD_NUMBER: _builtins.int
     CONSOLE_HOST_FIELD_NUMBER: _builtins.int
+    SERVICE_FAULTS_FIELD_NUMBER: _builtins.int
     kernel_fault: _builtins.str
     """The error that affects service addresses, private ports and published ports."""
     names_fault: _builtins.str
@@ -6490,6 +6491,10 @@ class NodeNetwork(_message.Message):
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The source addresses that the node uses to connect to other nodes, in addition to its advertised address."""
 
+    @_builtins.property
+    def service_faults(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceFault]:
+        """The failing routes of the node's proxy, and the closed ports and paused tasks on the node. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -6503,14 +6508,72 @@ class NodeNetwork(_message.Message):
         addresses: _abc.Iterable[_builtins.str] | None = ...,
         plain: _builtins.bool = ...,
         console_host: _builtins.str = ...,
+        service_faults: _abc.Iterable[Global___ServiceFault] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "console_host", b"console_host", "firewall_cures", b"firewall_cures", "http_port", b"http_port", "https_port", b"https_port", "kernel_fault", b"kernel_fault", "names_fault", b"names_fault", "plain", b"plain", "port_faults", b"port_faults", "proxy_fault", b"proxy_fault"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "console_host", b"console_host", "firewall_cures", b"firewall_cures", "http_port", b"http_port", "https_port", b"https_port", "kernel_fault", b"kernel_fault", "names_fault", b"names_fault", "plain", b"plain", "port_faults", b"port_faults", "proxy_fault", b"proxy_fault", "service_faults", b"service_faults"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NodeNetwork: _TypeAlias = NodeNetwork  # noqa: Y015
+
+@_typing.final
+class ServiceFault(_message.Message):
+    """A lasting failure of a route, a port or a task, as observed by one node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WORKLOAD_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    SINCE_MS_FIELD_NUMBER: _builtins.int
+    TASKS_FIELD_NUMBER: _builtins.int
+    ROUTE_FIELD_NUMBER: _builtins.int
+    STATUS_FIELD_NUMBER: _builtins.int
+    PARTIAL_FIELD_NUMBER: _builtins.int
+    PORT_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    HINT_FIELD_NUMBER: _builtins.int
+    workload: _builtins.str
+    """NAMESPACE/NAME."""
+    reason: _builtins.str
+    """A code for the cause, such as "timeout"."""
+    since_ms: _builtins.int
+    route: _builtins.str
+    """The first host and path of a failing route."""
+    status: _builtins.int
+    """The HTTP status of the failing requests, or 0."""
+    partial: _builtins.bool
+    """Whether some requests to the route succeed."""
+    port: _builtins.str
+    """The name of a closed port, which `message` and `hint` explain."""
+    message: _builtins.str
+    hint: _builtins.str
+    @_builtins.property
+    def tasks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The failing tasks, if they are known."""
+
+    def __init__(
+        self,
+        *,
+        workload: _builtins.str = ...,
+        reason: _builtins.str = ...,
+        since_ms: _builtins.int = ...,
+        tasks: _abc.Iterable[_builtins.str] | None = ...,
+        route: _builtins.str = ...,
+        status: _builtins.int = ...,
+        partial: _builtins.bool = ...,
+        port: _builtins.str = ...,
+        message: _builtins.str = ...,
+        hint: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hint", b"hint", "message", b"message", "partial", b"partial", "port", b"port", "reason", b"reason", "route", b"route", "since_ms", b"since_ms", "status", b"status", "tasks", b"tasks", "workload", b"workload"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ServiceFault: _TypeAlias = ServiceFault  # noqa: Y015
 
 @_typing.final
 class CertificateChain(_message.Message):
