@@ -42,6 +42,12 @@ class ReasonCode(StrEnum):
     """Marks the error of a snapshot transfer that may succeed if a coordinator relays it."""
     STOPS_FIRST = "the old task stops first because"
     """Marks the reason why an update that prefers to start the new task first could not do so."""
+    OUT_OF_MEMORY = "ran out of memory"
+    """Marks the exit message of a task after an OOM kill."""
+    CONTAINER_PAUSED = "the container is paused"
+    """Marks the message of a running task after `docker pause`."""
+    STOPPED_EXTERNALLY = "was stopped through Docker"
+    """Marks the exit message of a task after `docker stop` or `docker kill`."""
     TARGET_DATA_MISSING = "the repositories of target"
     """Marks the error of a backup target that responds but lacks its repositories, as with an unmounted disk."""
 
