@@ -184,6 +184,24 @@ class TaskDesired(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class CrashHistory(Evolving):
+    """The latest series of crashes and failed starts of a task (`core.tasks.crash_history`).
+
+    `loop_since_ms` is the first of the latest consecutive crashes. `incidents_ms` has the times of the latest crashes,
+    except those of a program that was still starting. `reason`, `message` and `ran_s` describe the last crash.
+    """
+
+    count: int = 0
+    first_at_ms: int = 0
+    last_at_ms: int = 0
+    loop_since_ms: int = 0
+    incidents_ms: tuple[int, ...] = ()
+    reason: str = ""
+    message: str = ""
+    ran_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class TaskObserved(Evolving):
     """The agent's latest status report for a task.
 
@@ -203,6 +221,7 @@ class TaskObserved(Evolving):
 
     `fence` acknowledges `TaskDesired.fence`, once the agent has journaled the fence and passed it to the watchdog.
     `readiness_failure` says why the readiness probe fails, once it has used up its start period and its retries.
+    `down_since_ms` is when the task stopped being ready in any attempt, or 0 if it is ready or has never been ready.
     """
 
     task_id: str
@@ -229,6 +248,8 @@ class TaskObserved(Evolving):
     prefetch: PrefetchStatus | None = None
     fence: VolumeFence | None = None
     readiness_failure: str = ""
+    crash_history: CrashHistory | None = None
+    down_since_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -237,7 +258,7 @@ class Instance:
 
     While the attempt is running, `exit_code` is -1 and `signal` is 0. `ran_s` is the run time so far, measured on a
     monotonic clock. `message` describes an unusual exit, such as a reboot of the machine or a lost exit code, and is
-    otherwise empty.
+    otherwise empty. `interrupted` means that the attempt ended with its host or its container engine.
     """
 
     task_id: str
@@ -250,4 +271,5 @@ class Instance:
     finished_at_ms: int = 0
     ran_s: float = 0.0
     message: str = ""
+    interrupted: bool = False
     ports: Mapping[str, int] = field(default_factory=dict)

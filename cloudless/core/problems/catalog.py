@@ -144,11 +144,16 @@ _WORKLOADS = (
         "of a conflict such as a leftover copy of the volume or a second database server."),
     ProblemKind("workload-unplaced", ERROR, "No node fits a task of the workload."),
     ProblemKind("workload-crash-looping", ERROR,
-        "A task has exited or failed to start three times in a row, and has not run for a minute since then."),
-    ProblemKind("workload-failed", ERROR, "A task has failed, and its restart policy forbids another attempt."),
+        "A task has exited or failed to start three times in a row. The problem ends at the latest when the task has "
+        "run for a minute."),
+    ProblemKind("workload-restarting", ERROR,
+        "Tasks that had started successfully have crashed three times within an hour. The problem ends after an hour "
+        "without a crash, or when you update or restart the workload."),
+    ProblemKind("workload-failed", ERROR,
+        "A task has failed or a server has exited, and the restart policy forbids another attempt."),
     ProblemKind("workload-degraded", ERROR,
-        "Too few replicas are ready, because a node has failed, a readiness probe has started to fail, or a replica "
-        "has not become ready within five minutes."),
+        "Too few replicas are ready, because a node has failed, a health check fails, a container is paused, a "
+        "service has been down for a minute, or a new replica has not become ready within five minutes."),
     ProblemKind("workload-image-unavailable", ERROR,
         "An update cannot continue, because a node cannot fetch the new image. The old task is not stopped."),
     ProblemKind("workload-image-deleted", ERROR,
@@ -162,6 +167,9 @@ _WORKLOADS = (
     ProblemKind("schedule-blocked", ERROR,
         "A schedule starts no runs, because a run has been unable to start for five minutes, the previous run is on a "
         "failed node, the schedule cannot be evaluated, or a clock is or was wrong."),
+    ProblemKind("schedule-stalled", ERROR,
+        "Runs hang, keep being replaced or are not created. The next run is already due, and none has finished for "
+        "five minutes or for twice the duration of the longest recent success, whichever is longer."),
     ProblemKind("tasks-unplaced", ERROR,
         "No node fits some tasks, and the affected workloads are too large or too many to analyze individually."),
 )
@@ -181,8 +189,11 @@ _ROUTES = (
 )
 _RELEASES = (
     ProblemKind("release-failed", ERROR,
-        "A release of a Compose project has failed. If the cluster has rolled it back, this is a warning until the "
-        "next deployment."),
+        "A release of a Compose project has failed. If it was rolled back, this is a warning until the next "
+        "deployment."),
+    ProblemKind("rollout-failed", ERROR,
+        "The update of a workload has failed. If the cluster has rolled it back, this is a warning until the next "
+        "update or restart."),
 )
 # fmt: on
 

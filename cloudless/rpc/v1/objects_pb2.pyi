@@ -5190,6 +5190,8 @@ class TaskObserved(_message.Message):
     READINESS_FAILURE_FIELD_NUMBER: _builtins.int
     REASON_CODE_FIELD_NUMBER: _builtins.int
     FOLDER_WARNING_FIELD_NUMBER: _builtins.int
+    CRASH_HISTORY_FIELD_NUMBER: _builtins.int
+    DOWN_SINCE_MS_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     sequence: _builtins.int
@@ -5217,6 +5219,8 @@ class TaskObserved(_message.Message):
     """Identifies `message` for programs, as `CODE` or `CODE/SUBJECT`. Empty for most messages. Since 0.12."""
     folder_warning: _builtins.str
     """The part of `message` that lists the files that a pushed folder did not replace. Since 0.12."""
+    down_since_ms: _builtins.int
+    """When the task stopped being ready, in any attempt. 0 if it is ready or has never been ready. Since 0.12."""
     @_builtins.property
     def ports(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
     @_builtins.property
@@ -5238,6 +5242,10 @@ class TaskObserved(_message.Message):
     @_builtins.property
     def fence(self) -> Global___VolumeFence:
         """The `TaskDesired.fence` that the node enforces. Since 0.10."""
+
+    @_builtins.property
+    def crash_history(self) -> Global___CrashHistory:
+        """Unset if the task has never crashed or failed to start. Since 0.12."""
 
     def __init__(
         self,
@@ -5268,10 +5276,12 @@ class TaskObserved(_message.Message):
         readiness_failure: _builtins.str = ...,
         reason_code: _builtins.str = ...,
         folder_warning: _builtins.str = ...,
+        crash_history: Global___CrashHistory | None = ...,
+        down_since_ms: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "fence", b"fence", "prefetch", b"prefetch", "ready", b"ready", "retries", b"retries"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "crash_history", b"crash_history", "fence", b"fence", "prefetch", b"prefetch", "ready", b"ready", "retries", b"retries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "declared_paths", b"declared_paths", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "folder_warning", b"folder_warning", "gpus", b"gpus", "host", b"host", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "readiness_failure", b"readiness_failure", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "reason_code", b"reason_code", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "crash_history", b"crash_history", "declared_paths", b"declared_paths", "down_since_ms", b"down_since_ms", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "folder_warning", b"folder_warning", "gpus", b"gpus", "host", b"host", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "readiness_failure", b"readiness_failure", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "reason_code", b"reason_code", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ready: _TypeAlias = _typing.Literal["ready"]  # noqa: Y015
     _WhichOneofArgType__ready: _TypeAlias = _typing.Literal["_ready", b"_ready"]  # noqa: Y015
@@ -5283,6 +5293,54 @@ class TaskObserved(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__retries) -> _WhichOneofReturnType__retries | None: ...
 
 Global___TaskObserved: _TypeAlias = TaskObserved  # noqa: Y015
+
+@_typing.final
+class CrashHistory(_message.Message):
+    """The latest series of crashes and failed starts of a task. An hour without either ends a series."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    COUNT_FIELD_NUMBER: _builtins.int
+    FIRST_AT_MS_FIELD_NUMBER: _builtins.int
+    LAST_AT_MS_FIELD_NUMBER: _builtins.int
+    LOOP_SINCE_MS_FIELD_NUMBER: _builtins.int
+    INCIDENTS_MS_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    RAN_S_FIELD_NUMBER: _builtins.int
+    count: _builtins.int
+    first_at_ms: _builtins.int
+    last_at_ms: _builtins.int
+    loop_since_ms: _builtins.int
+    """The first of the latest consecutive crashes."""
+    reason: _builtins.str
+    """The cause of the last crash: "out-of-memory", "health-check", "start-failed", "stopped-externally" or "exited"."""
+    message: _builtins.str
+    ran_s: _builtins.float
+    """How long the task ran before the last crash."""
+    @_builtins.property
+    def incidents_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The times of the latest crashes, except those of a program that was still starting."""
+
+    def __init__(
+        self,
+        *,
+        count: _builtins.int = ...,
+        first_at_ms: _builtins.int = ...,
+        last_at_ms: _builtins.int = ...,
+        loop_since_ms: _builtins.int = ...,
+        incidents_ms: _abc.Iterable[_builtins.int] | None = ...,
+        reason: _builtins.str = ...,
+        message: _builtins.str = ...,
+        ran_s: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "first_at_ms", b"first_at_ms", "incidents_ms", b"incidents_ms", "last_at_ms", b"last_at_ms", "loop_since_ms", b"loop_since_ms", "message", b"message", "ran_s", b"ran_s", "reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CrashHistory: _TypeAlias = CrashHistory  # noqa: Y015
 
 @_typing.final
 class EventRecord(_message.Message):
