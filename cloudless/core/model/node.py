@@ -61,7 +61,7 @@ class NodeSpec(Evolving):
 
     `drain_until_ms` is the wall-clock deadline of a drain, or 0 for no deadline. At the deadline, the remaining tasks
     are stopped regardless of availability. The deadline is compared with the leader's clock, so clock skew can make a
-    drain end early or late.
+    drain end early or late. `drain_since_ms` is the start of the drain, and is stored from feature level 0.12.
 
     `deleted_volumes` lists the IDs of persistent volumes that the agent must delete or has already deleted.
     `trashed_volumes` lists the IDs of deleted volumes that the agent must retain in its trash (`core.volumes.trash`).
@@ -72,6 +72,7 @@ class NodeSpec(Evolving):
     labels: Mapping[str, str] = field(default_factory=dict)
     taints: tuple[Taint, ...] = ()
     drain_until_ms: int = 0
+    drain_since_ms: int = 0
     deleted_volumes: tuple[str, ...] = ()
     trashed_volumes: tuple[str, ...] = ()
 

@@ -43,6 +43,19 @@ _COORDINATORS = (
     ProblemKind("no-leader", CRITICAL, "A majority of the voters respond, but no coordinator is the leader."),
     ProblemKind("few-voters", WARNING, "The cluster has one or two voters and cannot tolerate a failure.", True),
     ProblemKind("etcd-full", CRITICAL, "etcd has too little free space, so writes from users are rejected."),
+    ProblemKind("etcd-filling", WARNING,
+        "etcd uses 70% of its quota, or uses 10% and will reject writes within three days at its current growth rate."),
+    ProblemKind("etcd-restarting", WARNING, "A coordinator's etcd process has crashed three times in 15 minutes."),
+    ProblemKind("coordinator-disk-low", WARNING,
+        "A coordinator's disk has less than 10% and 5 GiB free. This is an error below 3% and 512 MiB."),
+    ProblemKind("coordinator-inodes-low", WARNING, "A coordinator's disk has less than 5% of its inodes free."),
+    ProblemKind("coordinator-clock-skew", WARNING,
+        "For a minute, a coordinator's clock has differed from those of all other coordinators by over 30 seconds."),
+    ProblemKind("coordinator-certificate-expiring", ERROR,
+        "A coordinator has not renewed its own certificate, and less than a quarter of the lifetime is left."),
+    ProblemKind("authority-expiring", WARNING, "A certificate authority of the cluster expires within 30 days."),
+    ProblemKind("controller-failing", ERROR,
+        "A coordinator has failed three times in a row to process an object or to run a background task."),
     ProblemKind("notification-failing", ERROR, "The last notification or heartbeat to a destination has failed."),
     ProblemKind("console-unavailable", ERROR, "The console is published, but no node serves it."),
     ProblemKind("console-degraded", WARNING,
@@ -58,10 +71,13 @@ _NODES = (
     ProblemKind("node-cannot-start-tasks", ERROR,
         "The agent refuses to start tasks, and no node condition explains why. An older agent reports a full disk in "
         "this way."),
-    ProblemKind("nftables-fault", WARNING, "The node's nftables rules for service addresses do not work correctly."),
-    ProblemKind("name-server-fault", WARNING, "Tasks on the node cannot resolve service names."),
-    ProblemKind("proxy-fault", WARNING, "The node's proxy does not serve routes."),
-    ProblemKind("port-unpublished", WARNING, "A published port is unavailable on the node."),
+    ProblemKind("nftables-fault", ERROR, "The node's nftables rules for service addresses do not work correctly."),
+    ProblemKind("name-server-fault", ERROR, "Tasks on the node cannot resolve service names."),
+    ProblemKind("proxy-fault", ERROR, "The node's proxy does not serve routes."),
+    ProblemKind("port-unpublished", ERROR,
+        "A published port is unavailable on the node. This is a warning if the node runs in plain mode."),
+    ProblemKind("drain-stuck", WARNING,
+        "A node still has tasks 15 minutes after the deadline of its drain, or after the start if there is none."),
     ProblemKind("firewall-blocks", WARNING, "The host's firewall blocks ports that cloudless needs."),
 )
 _CONDITIONS = (
@@ -83,6 +99,11 @@ _CONDITIONS = (
     ProblemKind(node_condition.NAME_SERVER_DOWN, ERROR, "The node's name server is not running."),
     ProblemKind(node_condition.POOL_FULL, ERROR, "The pool for protected volumes is almost full and cannot grow."),
     ProblemKind(node_condition.POOL_BROKEN, ERROR, "The pool for protected volumes is missing, damaged or read-only."),
+    ProblemKind("node-clock-skew", WARNING,
+        "For a minute, the node's clock has differed from those of its coordinators by over 30 seconds."),
+    ProblemKind("node-certificate-expiring", ERROR,
+        "The agent has not renewed its own certificate, and less than a quarter of the lifetime is left."),
+    ProblemKind("service-map-stale", ERROR, "The node has not applied a change of services or routes for two minutes."),
     ProblemKind(node_condition.SHUTTING_DOWN, ERROR, "The host is shutting down or rebooting."),
 )
 _BACKUPS = (
@@ -123,6 +144,12 @@ _STANDBYS = (
         "The node or the pool of a protected volume has failed, and the standby has not been promoted yet."),
     ProblemKind("volume-failed-over", WARNING,
         "A volume has failed over and may have lost writes. The problem ends when you run `volume acknowledge`."),
+)
+_TRANSFERS = (
+    ProblemKind("volume-move-stuck", WARNING, "A volume move is 15 minutes behind a transfer rate of 1 MB/s."),
+    ProblemKind("artifact-unavailable", ERROR, "No reachable node has a pushed image or folder that a workload uses."),
+    ProblemKind("artifact-not-copied", WARNING,
+        "A pushed image or folder that a workload uses has one copy, although another node could store a second."),
 )
 _RECOVERY = (
     ProblemKind("state-backup-failing", ERROR,
@@ -204,6 +231,7 @@ GROUPS = (
     ("Backups", _BACKUPS),
     ("Volume backups", _VOLUME_BACKUPS),
     ("Protected volumes", _STANDBYS),
+    ("Volume moves, pushed images and folders", _TRANSFERS),
     ("Recovery from total loss", _RECOVERY),
     ("Workloads", _WORKLOADS),
     ("Routes and certificates", _ROUTES),

@@ -1292,10 +1292,13 @@ class NodeSpec(_message.Message):
     DRAIN_UNTIL_MS_FIELD_NUMBER: _builtins.int
     DELETED_VOLUMES_FIELD_NUMBER: _builtins.int
     TRASHED_VOLUMES_FIELD_NUMBER: _builtins.int
+    DRAIN_SINCE_MS_FIELD_NUMBER: _builtins.int
     cordoned: _builtins.bool
     draining: _builtins.bool
     drain_until_ms: _builtins.int
     """The wall-clock time at which the node's tasks are stopped regardless of availability. 0 means no deadline."""
+    drain_since_ms: _builtins.int
+    """The time at which the drain started, or 0 if it is unknown. Since 0.12."""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -1318,10 +1321,11 @@ class NodeSpec(_message.Message):
         drain_until_ms: _builtins.int = ...,
         deleted_volumes: _abc.Iterable[_builtins.str] | None = ...,
         trashed_volumes: _abc.Iterable[_builtins.str] | None = ...,
+        drain_since_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cordoned", b"cordoned", "deleted_volumes", b"deleted_volumes", "drain_until_ms", b"drain_until_ms", "draining", b"draining", "labels", b"labels", "taints", b"taints", "trashed_volumes", b"trashed_volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cordoned", b"cordoned", "deleted_volumes", b"deleted_volumes", "drain_since_ms", b"drain_since_ms", "drain_until_ms", b"drain_until_ms", "draining", b"draining", "labels", b"labels", "taints", b"taints", "trashed_volumes", b"trashed_volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
