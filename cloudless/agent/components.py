@@ -66,6 +66,7 @@ from cloudless.agent.state.network_drives import DriveMonitor
 from cloudless.agent.state.node_availability import Reachability
 from cloudless.agent.state.registry_logins import RegistryLogins
 from cloudless.agent.state.secrets import SecretStore
+from cloudless.agent.state.self_check import SelfCheck
 from cloudless.agent.state.volume_trash import VolumeTrash
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.container_checks import ContainerChecks
@@ -138,6 +139,12 @@ class Components:
         self._seeds = SeedResolver(seeds, NetworkLookup(settings.dns_servers), self._clock)
         host = settings.advertise_address.rpartition(":")[0]
         self.network = ServiceNetwork(host, self._clock, self._on_changed, lambda: self._contact.unanswered_s())
+        self._self_check = SelfCheck(
+            self._clock,
+            find_certificate=lambda: credentials().validity if credentials else None,
+            find_map_lag_s=lambda: self.network.applier.find_lag_s(),
+            on_changed=self._on_changed,
+        )
         self._build_stores()
         self._build_runner()
         self._build_pool()
@@ -156,6 +163,7 @@ class Components:
         self._node.condition_sources.append(self._docker_health.list_conditions)
         self._node.condition_sources.append(self.network.list_conditions)
         self._node.condition_sources.append(self._pool.list_conditions)
+        self._node.condition_sources.append(self._self_check.list_conditions)
         snap = DockerSnapWarning(self._settings.data_dir, lambda: self._docker.engine_info.snap, self._clock.wall_ms)
         self._node.condition_sources.append(snap.list_conditions)
         self._build_links()
@@ -178,6 +186,7 @@ class Components:
             self._fences.run(self._links.send_heartbeats),
             self._disk_space.run(),
             self._memory.run(),
+            self._self_check.run(),
             self._build_image_collector().run(),
             self._logs.run(),
             self._usage.run(),
@@ -583,6 +592,7 @@ class Components:
             on_reachability=self._reachability.set_fault,
             secrets=self._files.store,
             on_cordoned=self._reachability.set_cordoned,
+            on_coordinator_time=self._self_check.record_coordinator_time,
             logins=self._logins,
             network=self.network,
             fences=self._fences,

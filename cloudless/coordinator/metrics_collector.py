@@ -13,6 +13,7 @@ import asyncio
 import shutil
 from collections import Counter
 from collections.abc import Iterable, Mapping
+from itertools import islice, zip_longest
 
 from cloudless import __version__
 from cloudless.adapters.etcd_process.supervisor import Phase
@@ -59,6 +60,7 @@ def collect_metrics(components: Components | None) -> Mapping[str, Value]:
     """
     if components is None:
         return placeholder_sample(COORDINATOR)
+    problems = components.problems.list_all()
     return {
         **_leadership_metrics(components),
         **_etcd_metrics(components),
@@ -72,7 +74,8 @@ def collect_metrics(components: Components | None) -> Mapping[str, Value]:
         **collect_standby_metrics(components.replica.machine, components.clock.wall_ms()),
         **_route_certificate_metrics(components),
         **_disk_metrics(components),
-        "problems": count_problems(components.problems.list_all()),
+        "problems": count_problems(problems),
+        "problem_active": label_problems(problems),
         "certificate_expiry_timestamp_seconds": _certificate_expiry_times(components),
         "asyncio_tasks": float(len(asyncio.all_tasks())),
     }
@@ -82,6 +85,15 @@ def count_problems(problems: Iterable[ClusterProblem]) -> dict[tuple[str, ...], 
     """Count problems by kind and severity. Agents choose the kinds of conditions, so the series must be limited."""
     counts = Counter((problem.kind, problem.severity) for problem in problems)
     return {labels: float(count) for labels, count in counts.most_common(PROBLEM_SERIES_MAX)}
+
+
+def label_problems(problems: Iterable[ClusterProblem]) -> dict[tuple[str, ...], float]:
+    """Return one series per problem. Kinds are selected round-robin, so that the limit never hides a rare kind."""
+    by_kind: dict[tuple[str, str], list[ClusterProblem]] = {}
+    for problem in problems:
+        by_kind.setdefault((problem.kind, problem.severity), []).append(problem)
+    interleaved = (problem for row in zip_longest(*by_kind.values()) for problem in row if problem)
+    return {(p.kind, p.severity, p.subject): 1.0 for p in islice(interleaved, PROBLEM_SERIES_MAX)}
 
 
 def collect_standby_metrics(view: View, now_ms: int) -> dict[str, Value]:
@@ -337,7 +349,8 @@ def _route_certificate_metrics(components: Components) -> dict[str, Value]:
 def _certificate_expiry_times(components: Components) -> dict[str, float]:
     authorities = [authority.record for authority in components.replica.machine.authorities.values()]
     ends_ms = [authority.not_after_ms for authority in authorities if authority.phase is not AuthorityPhase.RETIRING]
+    own = components.credentials.validity
     return {
-        "own": components.credentials.certificate_expires_ms / 1000,
+        "own": own.not_after_ms / 1000 if own else 0.0,
         "authority": min(ends_ms, default=0) / 1000,
     }

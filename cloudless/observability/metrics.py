@@ -306,6 +306,12 @@ COORDINATOR: tuple[MetricDefinition, ...] = (
         bound=f"the metric has one series per kind and severity, for at most {PROBLEM_SERIES_MAX} combinations",
     ),
     gauge(
+        "problem_active",
+        "The value is 1 for each problem that `cloudless status` lists. The subject is the affected object.",
+        label="kind severity subject",
+        bound=f"the metric has one series per problem, for at most {PROBLEM_SERIES_MAX} problems",
+    ),
+    gauge(
         "workload_replicas_unwell",
         "The number of unhealthy replicas. A replica is unhealthy if it is failing, is still not ready after five "
         "minutes, or cannot be scheduled. Only the leader reports this metric.",

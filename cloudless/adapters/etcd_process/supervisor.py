@@ -61,12 +61,14 @@ class MemberState:
 
     `restarts` counts the restarts since `start`. `last_exit` describes the last exit, and is "" before the first exit.
     `last_words` is the last line that etcd logged before it exited on its own.
+    `requested_restarts` counts those of the restarts that did not follow a crash.
     """
 
     phase: Phase = Phase.STOPPED
     pid: int | None = None
     adopted: bool = False
     restarts: int = 0
+    requested_restarts: int = 0
     last_exit: str = ""
     last_words: str = ""
     next_start_in_s: float | None = None
@@ -221,7 +223,8 @@ class MemberSupervisor:
             self._config = config or self._config
             self._extra_environment = self._extra_environment if environment is None else dict(environment)
             await self._stop_process(grace_s)
-            self._state = replace(self._state, restarts=self._state.restarts + 1)
+            state = self._state
+            self._state = replace(state, restarts=state.restarts + 1, requested_restarts=state.requested_restarts + 1)
             self._try_spawn()
 
     async def stop(self, grace_s: float = _STOP_GRACE_S) -> None:

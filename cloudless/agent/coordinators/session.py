@@ -466,6 +466,7 @@ class Session:
 
     async def _on_heartbeat_ack(self, message: agent_pb2.CoordinatorMessage) -> None:
         self._set_period(message.heartbeat_ack.heartbeat_period_s)
+        self._parts.on_coordinator_time(message.heartbeat_ack.wall_ms)
         if self.role == PRIMARY and message.heartbeat_ack.HasField("unreached"):
             self._parts.on_reachability(message.heartbeat_ack.unreached)
         if self.role == PRIMARY and message.heartbeat_ack.HasField("cordoned"):

@@ -54,6 +54,7 @@ class SessionDependencies:
     on_reachability: Callable[[str], None] = lambda fault: None
     secrets: SecretStore | None = None
     on_cordoned: Callable[[bool], None] = lambda cordoned: None
+    on_coordinator_time: Callable[[int], None] = lambda wall_ms: None
     logins: RegistryLogins | None = None
     network: ServiceNetwork | None = None
     fences: FenceMonitor | None = None

@@ -470,6 +470,7 @@ class Sessions:
         The message is also sent without a preceding heartbeat when the status changes or the period becomes shorter.
         """
         ack = pb.HeartbeatAck(sequence=sequence, cut_off=self._cut_off, unreached=session.connect_error)
+        ack.wall_ms = self._clock.wall_ms()
         node = self._replica.machine.nodes.get(session.node_id)
         if node is not None:
             ack.cordoned = node.spec.cordoned or node.spec.draining

@@ -32,6 +32,8 @@ from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.scheduling import describe_taint
 from cloudless.core.scheduling.node_equivalence import NUMERIC_LABELS, millionths
 from cloudless.core.state import Node, View
+from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.versions import has_reached
 from cloudless.core.volumes.image_volumes import IMAGE_MOUNT
 from cloudless.core.volumes.names import build_volume_name
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -77,7 +79,7 @@ class NodeHandlers:
             is_new = request.create and request.node_id not in view.nodes
             node = Node(request.node_id) if is_new else find_node(view, request.node_id)
             check_revision(_revision(node), request.options, f"node {node.id}")
-            spec, summary = _build_spec(node.spec, request, self._access.clock.wall_ms())
+            spec, summary = _build_spec(node.spec, request, self._access.clock.wall_ms(), feature_level_of(view))
             if len(spec.labels) > LABELS_MAX:
                 raise InvalidSpec([Problem("set_labels", f"node {node.id} would have more than {LABELS_MAX} labels")])
             if len(spec.taints) > TAINTS_MAX:
@@ -231,13 +233,15 @@ def find_node(view: View, node_id: str) -> Node:
     return node
 
 
-def _build_spec(spec: NodeSpec, request: pb.UpdateNodeRequest, now_ms: int) -> tuple[NodeSpec, str]:
+def _build_spec(spec: NodeSpec, request: pb.UpdateNodeRequest, now_ms: int, level: str) -> tuple[NodeSpec, str]:
     """Apply an update request to a node spec, and return the new spec with a summary of the changes."""
     actions = []
     if request.HasField("draining"):
         until_ms = now_ms + int(request.drain_deadline_s * 1000) if request.drain_deadline_s else 0
         cordoned = spec.cordoned or request.draining
         spec = replace(spec, draining=request.draining, cordoned=cordoned, drain_until_ms=until_ms)
+        if has_reached(level, "0.12"):
+            spec = replace(spec, drain_since_ms=(spec.drain_since_ms or now_ms) if request.draining else 0)
         within = f" within {request.drain_deadline_s:g} s" if until_ms else ""
         actions.append(f"drain{within}" if request.draining else "stop draining")
     if request.HasField("cordoned"):

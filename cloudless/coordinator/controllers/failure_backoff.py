@@ -1,6 +1,6 @@
 """Retry controller operations with exponential backoff when they fail unexpectedly. The leader tracks these failures.
 
-Only the failing item is skipped, and `cluster doctor` reports it. Without this, a single bad record could end the term
+Only the failing item is skipped, and it is listed as a problem. Without this, a single bad record could end the term
 of one leader after another. An unavailable store or a lost term is not tracked here, because another leader may
 succeed.
 
@@ -81,6 +81,11 @@ class FailureBackoff:
             for subject, failure in failures.items()
             if failure is not None
         }
+
+    def list_repeated(self, count_min: int) -> dict[str, str]:
+        """Return the last error of each operation that has failed at least `count_min` times in a row."""
+        failures = {subject: self._find(subject) for subject in sorted(self._failures)}
+        return {subject: f.message for subject, f in failures.items() if f is not None and f.count >= count_min}
 
     def _find(self, subject: str) -> _Failure | None:
         """Return the latest failure of an operation, or None if the operation has not failed recently. `subject`

@@ -36,6 +36,7 @@ from cloudless.adapters.pki.server_tls_context import ServerContext
 from cloudless.coordinator.identity.certificates import CertificateRenewer
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.core.discovery.addresses import ANY_HOSTS
+from cloudless.core.identity.certificate_renewal import Validity
 from cloudless.core.model import Role
 from cloudless.core.state import Applied, View
 from cloudless.core.text.setting_parsers import ENROL_PORT
@@ -66,9 +67,9 @@ class CoordinatorCredentials:
     cluster_id = ""
 
     @property
-    def certificate_expires_ms(self) -> int:
-        """The expiry time of this coordinator's certificate, or 0 if TLS is disabled."""
-        return 0
+    def validity(self) -> Validity | None:
+        """The validity period of this coordinator's certificate, or None if TLS is disabled."""
+        return None
 
     @property
     def dialler(self) -> Dialer:
@@ -128,8 +129,8 @@ class SignedCredentials(CoordinatorCredentials):
         self.http = self._http.context
 
     @property
-    def certificate_expires_ms(self) -> int:
-        return self._own.credentials.validity.not_after_ms
+    def validity(self) -> Validity | None:
+        return self._own.credentials.validity
 
     async def renew_until_joined(self) -> None:
         await self._own.renew_until_joined(self._holdings)

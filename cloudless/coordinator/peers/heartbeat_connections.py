@@ -21,6 +21,7 @@ from loguru import logger
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.agents.service_map.propagation import MapProgress
 from cloudless.coordinator.peers.heartbeat_stream import LinkBroken, PeerDial, PeerStream
+from cloudless.coordinator.peers.problem_exchange import ProblemExchange
 from cloudless.coordinator.peers.raft_progress import ProgressTable
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.idempotency_record_buffer import UnrecordedRequests
@@ -91,6 +92,7 @@ class HeartbeatPayload:
     unrecorded: UnrecordedRequests | None = None
     maps: MapProgress | None = None
     missing_backup: Callable[[], str] = str
+    problems: ProblemExchange | None = None
     peer_statuses: dict[str, PeerStatus] = field(default_factory=dict)
 
     def fill(self, beat: _Beat, sequence: int, peer_id: str) -> _Beat:
@@ -110,6 +112,8 @@ class HeartbeatPayload:
                 beat.unrecorded.add(request=request, revision=completed.revision)
         if self.maps is not None:
             self.maps.add_to_heartbeat(beat, peer_id)
+        if self.problems is not None:
+            self.problems.add_to_heartbeat(beat)
         return beat
 
     def process(self, beat: pb.PeerBeat | pb.PeerBeatAck) -> None:
@@ -118,6 +122,8 @@ class HeartbeatPayload:
         self.progress.record(beat.coordinator_id, beat.progress)
         if self.maps is not None:
             self.maps.handle_heartbeat(beat)
+        if self.problems is not None:
+            self.problems.handle_heartbeat(beat)
         if self.unrecorded is not None:
             for completed in beat.unrecorded:
                 self.unrecorded.add_from_peer(from_message(completed.request, RequestRecord), completed.revision)
@@ -285,6 +291,7 @@ class Peers:
         self._voters = voters
         self._settings = settings or PeerSettings()
         self._dial = dial
+        self.problems = ProblemExchange(own_id, clock)
         self._payload = HeartbeatPayload(
             own_id,
             heartbeats,
@@ -296,6 +303,7 @@ class Peers:
             unrecorded,
             maps,
             missing_backup,
+            self.problems,
         )
         self._links: dict[str, tuple[Link, asyncio.Task[None]]] = {}
         self._changed = asyncio.Event()

@@ -21,4 +21,5 @@ def observe_cluster(replica: Replica, members: Members, peers: Peers, quota: Quo
         etcd_errors=tuple(members.status.errors) if members.status else (),
         tasks_unplaced=peers.tasks_unplaced(),
         missing_backups=peers.missing_backups(),
+        self_reported=peers.problems.list_problems(),
     )

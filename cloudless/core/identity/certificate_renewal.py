@@ -76,6 +76,11 @@ def renew_at_ms(validity: Validity, name: str) -> int:
     return validity.not_before_ms + int(life_ms * (HALF - JITTER * share))
 
 
+def overdue_at_ms(validity: Validity) -> int:
+    """Return the time from which a missing renewal is a problem. A quarter of the lifetime is then left."""
+    return validity.not_after_ms - (validity.not_after_ms - validity.not_before_ms) // 4
+
+
 def classify_freshness(validity: Validity, name: str, now_ms: int) -> Freshness:
     """Return whether a certificate is fresh, due for renewal or expired."""
     if now_ms >= validity.not_after_ms:

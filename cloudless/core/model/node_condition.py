@@ -21,6 +21,9 @@ NAME_SERVER_DOWN = "name-server-down"
 POOL_FULL = "pool-full"
 POOL_BROKEN = "pool-broken"
 SHUTTING_DOWN = "shutting-down"
+CLOCK_SKEW = "node-clock-skew"
+CERTIFICATE_EXPIRING = "node-certificate-expiring"
+SERVICE_MAP_STALE = "service-map-stale"
 
 RUNTIME_FAILURES = frozenset({RUNTIME_DOWN, RUNTIME_HUNG})
 PRESSURES = frozenset({DISK_PRESSURE, INODE_PRESSURE, MEMORY_PRESSURE})

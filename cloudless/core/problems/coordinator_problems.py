@@ -2,14 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.membership.quorum import quorum_of
+from cloudless.core.model import AuthorityPhase
+from cloudless.core.model.node_condition import CLOCK_SKEW, DISK_PRESSURE, INODE_PRESSURE
 from cloudless.core.problems.catalog import build_problem, join_names
+from cloudless.core.problems.coordinator_checks import describe_expiry
 from cloudless.core.problems.node_contents import NodeContents
 from cloudless.core.state.cluster_view import View
+
+AUTHORITY_WARNING_MS = 30 * 86_400_000
+_CAUSE_BY_KIND = {
+    "coordinator-disk-low": DISK_PRESSURE,
+    "coordinator-inodes-low": INODE_PRESSURE,
+    "coordinator-clock-skew": CLOCK_SKEW,
+    "etcd-restarting": "coordinator-unhealthy",
+    "etcd-filling": "etcd-full",
+}
+"""For each self-reported kind, the kind that describes the same fault if it has the same subject."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -22,6 +35,7 @@ class Observations:
     - `space_shortage` is the reason why writes from users are rejected, or "".
     - `tasks_unplaced` is the leader's count of the tasks that fit on no node.
     - `missing_backups` maps coordinator IDs to the name of the backup that the coordinator did not find.
+    - `self_reported` lists the results of `coordinator_checks` on all coordinators.
     """
 
     leader_id: str = ""
@@ -33,6 +47,7 @@ class Observations:
     etcd_errors: tuple[str, ...] = ()
     tasks_unplaced: int = 0
     missing_backups: Mapping[str, str] = field(default_factory=dict)
+    self_reported: tuple[ClusterProblem, ...] = ()
 
     @property
     def down(self) -> list[str]:
@@ -57,6 +72,7 @@ def find_coordinator_problems(
             f"coordinator {coordinator_id} does not respond",
             f"Start the host and its coordinator, and check its network. {recovery}".strip(),
             since_ms=_find_loss_time_ms(view, coordinator_id),
+            actions=get_contents(coordinator_id).list_recovery_actions() if recovery else (),
             coordinators=[coordinator_id],
         )
     for coordinator_id, description in sorted(observed.health_problems.items()):
@@ -71,6 +87,32 @@ def find_coordinator_problems(
         )
     yield from _find_quorum_problems(observed)
     yield from _find_store_problems(view, observed)
+
+
+def list_self_reported(
+    observed: Observations, others: Sequence[ClusterProblem], *, restricted: bool
+) -> Iterator[ClusterProblem]:
+    """Yield the problems that coordinators report about themselves, linked to their causes in `others`."""
+    for problem in observed.self_reported:
+        if restricted and problem.kind == "controller-failing":  # The error can name objects of any namespace.
+            yield replace(problem, message="a coordinator keeps failing to process some objects")
+        else:
+            cause = (_CAUSE_BY_KIND.get(problem.kind), problem.subject)
+            yield replace(problem, causes=tuple(other.id for other in others if (other.kind, other.subject) == cause))
+
+
+def find_authority_problems(view: View, now_ms: int) -> Iterator[ClusterProblem]:
+    records = (authority.record for authority in view.authorities.values())
+    expiry_ms = min((ca.not_after_ms for ca in records if ca.phase is not AuthorityPhase.RETIRING), default=0)
+    if expiry_ms and now_ms >= expiry_ms - AUTHORITY_WARNING_MS:
+        yield build_problem(
+            "authority-expiring",
+            "",
+            f"a certificate authority of the cluster {describe_expiry(expiry_ms, now_ms)}",
+            "Check the clocks of the coordinators, and run `cloudless ca rotate`. Without a valid authority, "
+            "coordinators, agents and clients reject each other.",
+            since_ms=expiry_ms - AUTHORITY_WARNING_MS,
+        )
 
 
 def _find_loss_time_ms(view: View, coordinator_id: str) -> int:

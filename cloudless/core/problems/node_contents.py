@@ -8,12 +8,15 @@ from functools import cached_property
 
 from cloudless.core.keys import Kind
 from cloudless.core.model import TaskDesired, VolumeRecord
+from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import join_names
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volume_backups.restore_advice import suggest_restore
 from cloudless.core.volumes.standby_state import describe_pending_failover, suggest_failover
 
 REPLACE_COMMAND = "`cloudless node add --replace root@HOST`"
+_FAIL_OVER = build_action("volume failover", arguments="VOLUME")
+_RESTORE = build_action("backup restore", arguments="VOLUME")
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,18 +53,25 @@ class NodeContents:
             f"{replace} and restore the data from a backup."
         )
 
+    def list_recovery_actions(self) -> Iterator[ProblemAction]:
+        """Yield the actions that `describe_recovery` mentions. The user chooses the volume."""
+        if any(name not in self.failing_over for name in self.replicated):
+            yield _FAIL_OVER
+        if self.backed_up:
+            yield _RESTORE
+
     def _describe_other_copies(self) -> Iterator[str]:
         if self.failing_over:
             yield f"Before you replace the host, wait for the automatic failover of {join_names(self.failing_over)}."
         if manual := [name for name in self.replicated if name not in self.failing_over]:
             yield (
                 f"There are standbys of {join_names(manual)}. To use them before you replace the host, "
-                "run `cloudless volume failover VOLUME`."
+                f"run {_FAIL_OVER}."
             )
         if self.backed_up:
             yield (
                 f"There are backups of {join_names(self.backed_up)}, which you can restore on another node with "
-                "`cloudless backup restore VOLUME`."
+                f"{_RESTORE}."
             )
 
 

@@ -8,10 +8,12 @@ from cloudless.core.cluster_problem import ERROR, WARNING, ClusterProblem
 from cloudless.core.external_access.node_network_status import redact_faults
 from cloudless.core.model import NodeCondition, NodeInfo, NodeNetwork
 from cloudless.core.model.node_condition import (
+    CERTIFICATE_EXPIRING,
     NAME_SERVER_DOWN,
     PRESSURES,
     PROXY_DOWN,
     RUNTIME_FAILURES,
+    SERVICE_MAP_STALE,
     SHUTTING_DOWN,
 )
 from cloudless.core.model.storage.standby_download import redact_download_failure
@@ -22,6 +24,8 @@ from cloudless.core.tasks.node_features import BE_REACHED, START
 
 _BLOCKING_CONDITIONS = RUNTIME_FAILURES | PRESSURES | {SHUTTING_DOWN}
 _BLOCKING_KINDS = _BLOCKING_CONDITIONS | {"node-offline", "node-cannot-start-tasks"}
+_NON_BLOCKING_ERRORS = frozenset({CERTIFICATE_EXPIRING, SERVICE_MAP_STALE})
+"""Errors that agents flag as warnings, so that they do not affect scheduling."""
 _READ_AGENT_LOG = "Fix the reported error. For details, run `journalctl -u cloudless-agent` on node {node}."
 
 
@@ -77,6 +81,7 @@ def _report_offline(info: NodeInfo, since_ms: int, contents: NodeContents) -> Cl
         f"Start the host and its agent, and check its network. {contents.describe_recovery(info.id)}",
         severity=ERROR,
         since_ms=since_ms,
+        actions=contents.list_recovery_actions(),
         causes=(),
         **_list_affected(info.id, contents),
     )
@@ -88,7 +93,7 @@ def _report_condition(node_id: str, condition: NodeCondition, contents: NodeCont
         node_id,
         f"node {node_id}: {condition.message or condition.kind}",
         condition.fix or _READ_AGENT_LOG.format(node=node_id),
-        severity=WARNING if condition.warning else ERROR,
+        severity=WARNING if condition.warning and condition.kind not in _NON_BLOCKING_ERRORS else ERROR,
         since_ms=condition.since_ms,
         causes=(),
         **_list_affected(node_id, contents),
@@ -139,7 +144,9 @@ def _find_network_faults(info: NodeInfo, network: NodeNetwork) -> Iterator[Clust
     for kind, summary, fault in faults:
         if fault:
             message = f"{summary} on node {info.id}: {fault}"
-            yield build_problem(kind, info.id, message, _READ_AGENT_LOG.format(node=info.id), nodes=[info.id])
+            severity = WARNING if network.plain and kind == "port-unpublished" else ERROR
+            fix = _READ_AGENT_LOG.format(node=info.id)
+            yield build_problem(kind, info.id, message, fix, severity=severity, nodes=[info.id])
     if network.firewall_cures:
         yield build_problem(
             "firewall-blocks",

@@ -525,6 +525,7 @@ class HeartbeatAck(_message.Message):
     CORDONED_FIELD_NUMBER: _builtins.int
     REACHABLE_REVISION_FIELD_NUMBER: _builtins.int
     REACHABLE_AGE_S_FIELD_NUMBER: _builtins.int
+    WALL_MS_FIELD_NUMBER: _builtins.int
     sequence: _builtins.int
     heartbeat_period_s: _builtins.float
     """The new heartbeat interval in seconds, or 0 if it is unchanged. Large clusters use a longer interval."""
@@ -550,6 +551,8 @@ class HeartbeatAck(_message.Message):
     """
     reachable_age_s: _builtins.float
     """The seconds since that status was known to be current. Unlike `behind_s`, a small value is not rounded to 0."""
+    wall_ms: _builtins.int
+    """The coordinator's wall clock, with which the agent detects clock skew. Since 0.12."""
     def __init__(
         self,
         *,
@@ -561,10 +564,11 @@ class HeartbeatAck(_message.Message):
         cordoned: _builtins.bool | None = ...,
         reachable_revision: _builtins.int = ...,
         reachable_age_s: _builtins.float = ...,
+        wall_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_cordoned", b"_cordoned", "_unreached", b"_unreached", "cordoned", b"cordoned", "unreached", b"unreached"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_cordoned", b"_cordoned", "_unreached", b"_unreached", "behind_s", b"behind_s", "cordoned", b"cordoned", "cut_off", b"cut_off", "heartbeat_period_s", b"heartbeat_period_s", "reachable_age_s", b"reachable_age_s", "reachable_revision", b"reachable_revision", "sequence", b"sequence", "unreached", b"unreached"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_cordoned", b"_cordoned", "_unreached", b"_unreached", "behind_s", b"behind_s", "cordoned", b"cordoned", "cut_off", b"cut_off", "heartbeat_period_s", b"heartbeat_period_s", "reachable_age_s", b"reachable_age_s", "reachable_revision", b"reachable_revision", "sequence", b"sequence", "unreached", b"unreached", "wall_ms", b"wall_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__cordoned: _TypeAlias = _typing.Literal["cordoned"]  # noqa: Y015
     _WhichOneofArgType__cordoned: _TypeAlias = _typing.Literal["_cordoned", b"_cordoned"]  # noqa: Y015

@@ -23,26 +23,27 @@ _sym_db = _symbol_database.Default()
 
 
 from cloudless.rpc.v1 import objects_pb2 as cloudless_dot_rpc_dot_v1_dot_objects__pb2
+from cloudless.rpc.v1 import problem_pb2 as cloudless_dot_rpc_dot_v1_dot_problem__pb2
 from cloudless.rpc.v1 import service_map_pb2 as cloudless_dot_rpc_dot_v1_dot_service__map__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x63loudless/rpc/v1/peer.proto\x12\x10\x63loudless.rpc.v1\x1a\x1e\x63loudless/rpc/v1/objects.proto\x1a\"cloudless/rpc/v1/service_map.proto\"\xda\x02\n\x08PeerBeat\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\x12\x10\n\x08sequence\x18\x02 \x01(\x03\x12+\n\x05heard\x18\x03 \x03(\x0b\x32\x1c.cloudless.rpc.v1.HeardAgent\x12\x32\n\x08progress\x18\x04 \x01(\x0b\x32 .cloudless.rpc.v1.MemberProgress\x12\x0f\n\x07\x61ilment\x18\x05 \x01(\t\x12\x16\n\x0etasks_unplaced\x18\x06 \x01(\x03\x12\x37\n\nunrecorded\x18\x07 \x03(\x0b\x32#.cloudless.rpc.v1.UnrecordedRequest\x12\x14\n\x0bmap_awaited\x18\xa0\x01 \x01(\x08\x12\x32\n\x0bmap_applied\x18\xa1\x01 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MapApplied\x12\x17\n\x0emissing_backup\x18\xbe\x01 \x01(\t\"W\n\x11UnrecordedRequest\x12\x30\n\x07request\x18\x01 \x01(\x0b\x32\x1f.cloudless.rpc.v1.RequestRecord\x12\x10\n\x08revision\x18\x02 \x01(\x03\"-\n\nHeardAgent\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0e\n\x06\x61ge_ms\x18\x02 \x01(\x03\"Y\n\x0eMemberProgress\x12\x11\n\tmember_id\x18\x01 \x01(\x04\x12\x12\n\nraft_index\x18\x02 \x01(\x04\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x0e\n\x06\x64igest\x18\x04 \x01(\x0c\"\xdd\x02\n\x0bPeerBeatAck\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\x12\x10\n\x08sequence\x18\x02 \x01(\x03\x12+\n\x05heard\x18\x03 \x03(\x0b\x32\x1c.cloudless.rpc.v1.HeardAgent\x12\x32\n\x08progress\x18\x04 \x01(\x0b\x32 .cloudless.rpc.v1.MemberProgress\x12\x0f\n\x07\x61ilment\x18\x05 \x01(\t\x12\x16\n\x0etasks_unplaced\x18\x06 \x01(\x03\x12\x37\n\nunrecorded\x18\x07 \x03(\x0b\x32#.cloudless.rpc.v1.UnrecordedRequest\x12\x14\n\x0bmap_awaited\x18\xa0\x01 \x01(\x08\x12\x32\n\x0bmap_applied\x18\xa1\x01 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MapApplied\x12\x17\n\x0emissing_backup\x18\xbe\x01 \x01(\t2T\n\x0bPeerService\x12\x45\n\x04Link\x12\x1a.cloudless.rpc.v1.PeerBeat\x1a\x1d.cloudless.rpc.v1.PeerBeatAck(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x63loudless/rpc/v1/peer.proto\x12\x10\x63loudless.rpc.v1\x1a\x1e\x63loudless/rpc/v1/objects.proto\x1a\x1e\x63loudless/rpc/v1/problem.proto\x1a\"cloudless/rpc/v1/service_map.proto\"\xa1\x03\n\x08PeerBeat\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\x12\x10\n\x08sequence\x18\x02 \x01(\x03\x12+\n\x05heard\x18\x03 \x03(\x0b\x32\x1c.cloudless.rpc.v1.HeardAgent\x12\x32\n\x08progress\x18\x04 \x01(\x0b\x32 .cloudless.rpc.v1.MemberProgress\x12\x0f\n\x07\x61ilment\x18\x05 \x01(\t\x12\x16\n\x0etasks_unplaced\x18\x06 \x01(\x03\x12\x37\n\nunrecorded\x18\x07 \x03(\x0b\x32#.cloudless.rpc.v1.UnrecordedRequest\x12\x14\n\x0bmap_awaited\x18\xa0\x01 \x01(\x08\x12\x32\n\x0bmap_applied\x18\xa1\x01 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MapApplied\x12\x17\n\x0emissing_backup\x18\xbe\x01 \x01(\t\x12\x10\n\x07wall_ms\x18\xea\x08 \x01(\x03\x12\x33\n\x08problems\x18\xeb\x08 \x03(\x0b\x32 .cloudless.rpc.v1.ClusterProblem\"W\n\x11UnrecordedRequest\x12\x30\n\x07request\x18\x01 \x01(\x0b\x32\x1f.cloudless.rpc.v1.RequestRecord\x12\x10\n\x08revision\x18\x02 \x01(\x03\"-\n\nHeardAgent\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0e\n\x06\x61ge_ms\x18\x02 \x01(\x03\"Y\n\x0eMemberProgress\x12\x11\n\tmember_id\x18\x01 \x01(\x04\x12\x12\n\nraft_index\x18\x02 \x01(\x04\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x0e\n\x06\x64igest\x18\x04 \x01(\x0c\"\xa4\x03\n\x0bPeerBeatAck\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\x12\x10\n\x08sequence\x18\x02 \x01(\x03\x12+\n\x05heard\x18\x03 \x03(\x0b\x32\x1c.cloudless.rpc.v1.HeardAgent\x12\x32\n\x08progress\x18\x04 \x01(\x0b\x32 .cloudless.rpc.v1.MemberProgress\x12\x0f\n\x07\x61ilment\x18\x05 \x01(\t\x12\x16\n\x0etasks_unplaced\x18\x06 \x01(\x03\x12\x37\n\nunrecorded\x18\x07 \x03(\x0b\x32#.cloudless.rpc.v1.UnrecordedRequest\x12\x14\n\x0bmap_awaited\x18\xa0\x01 \x01(\x08\x12\x32\n\x0bmap_applied\x18\xa1\x01 \x03(\x0b\x32\x1c.cloudless.rpc.v1.MapApplied\x12\x17\n\x0emissing_backup\x18\xbe\x01 \x01(\t\x12\x10\n\x07wall_ms\x18\xea\x08 \x01(\x03\x12\x33\n\x08problems\x18\xeb\x08 \x03(\x0b\x32 .cloudless.rpc.v1.ClusterProblem2T\n\x0bPeerService\x12\x45\n\x04Link\x12\x1a.cloudless.rpc.v1.PeerBeat\x1a\x1d.cloudless.rpc.v1.PeerBeatAck(\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.rpc.v1.peer_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_PEERBEAT']._serialized_start=118
-  _globals['_PEERBEAT']._serialized_end=464
-  _globals['_UNRECORDEDREQUEST']._serialized_start=466
-  _globals['_UNRECORDEDREQUEST']._serialized_end=553
-  _globals['_HEARDAGENT']._serialized_start=555
-  _globals['_HEARDAGENT']._serialized_end=600
-  _globals['_MEMBERPROGRESS']._serialized_start=602
-  _globals['_MEMBERPROGRESS']._serialized_end=691
-  _globals['_PEERBEATACK']._serialized_start=694
-  _globals['_PEERBEATACK']._serialized_end=1043
-  _globals['_PEERSERVICE']._serialized_start=1045
-  _globals['_PEERSERVICE']._serialized_end=1129
+  _globals['_PEERBEAT']._serialized_start=150
+  _globals['_PEERBEAT']._serialized_end=567
+  _globals['_UNRECORDEDREQUEST']._serialized_start=569
+  _globals['_UNRECORDEDREQUEST']._serialized_end=656
+  _globals['_HEARDAGENT']._serialized_start=658
+  _globals['_HEARDAGENT']._serialized_end=703
+  _globals['_MEMBERPROGRESS']._serialized_start=705
+  _globals['_MEMBERPROGRESS']._serialized_end=794
+  _globals['_PEERBEATACK']._serialized_start=797
+  _globals['_PEERBEATACK']._serialized_end=1217
+  _globals['_PEERSERVICE']._serialized_start=1219
+  _globals['_PEERSERVICE']._serialized_end=1303
 # @@protoc_insertion_point(module_scope)

@@ -4,6 +4,7 @@ isort:skip_file
 The protocol between coordinators."""
 
 from cloudless.rpc.v1 import objects_pb2 as _objects_pb2
+from cloudless.rpc.v1 import problem_pb2 as _problem_pb2
 from cloudless.rpc.v1 import service_map_pb2 as _service_map_pb2
 from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
@@ -34,6 +35,8 @@ class PeerBeat(_message.Message):
     MAP_AWAITED_FIELD_NUMBER: _builtins.int
     MAP_APPLIED_FIELD_NUMBER: _builtins.int
     MISSING_BACKUP_FIELD_NUMBER: _builtins.int
+    WALL_MS_FIELD_NUMBER: _builtins.int
+    PROBLEMS_FIELD_NUMBER: _builtins.int
     coordinator_id: _builtins.str
     sequence: _builtins.int
     ailment: _builtins.str
@@ -46,6 +49,8 @@ class PeerBeat(_message.Message):
     """
     missing_backup: _builtins.str
     """The name of the last scheduled backup, if the sender has found that its file no longer exists."""
+    wall_ms: _builtins.int
+    """The sender's wall clock, and the problems that it has detected about itself. Since 0.12."""
     @_builtins.property
     def heard(self) -> _containers.RepeatedCompositeFieldContainer[Global___HeardAgent]:
         """The agents that have contacted the sender since its previous heartbeat, each with the age of the latest contact in
@@ -62,6 +67,8 @@ class PeerBeat(_message.Message):
 
     @_builtins.property
     def map_applied(self) -> _containers.RepeatedCompositeFieldContainer[_service_map_pb2.MapApplied]: ...
+    @_builtins.property
+    def problems(self) -> _containers.RepeatedCompositeFieldContainer[_problem_pb2.ClusterProblem]: ...
     def __init__(
         self,
         *,
@@ -75,10 +82,12 @@ class PeerBeat(_message.Message):
         map_awaited: _builtins.bool = ...,
         map_applied: _abc.Iterable[_service_map_pb2.MapApplied] | None = ...,
         missing_backup: _builtins.str = ...,
+        wall_ms: _builtins.int = ...,
+        problems: _abc.Iterable[_problem_pb2.ClusterProblem] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ailment", b"ailment", "coordinator_id", b"coordinator_id", "heard", b"heard", "map_applied", b"map_applied", "map_awaited", b"map_awaited", "missing_backup", b"missing_backup", "progress", b"progress", "sequence", b"sequence", "tasks_unplaced", b"tasks_unplaced", "unrecorded", b"unrecorded"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ailment", b"ailment", "coordinator_id", b"coordinator_id", "heard", b"heard", "map_applied", b"map_applied", "map_awaited", b"map_awaited", "missing_backup", b"missing_backup", "problems", b"problems", "progress", b"progress", "sequence", b"sequence", "tasks_unplaced", b"tasks_unplaced", "unrecorded", b"unrecorded", "wall_ms", b"wall_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -180,6 +189,8 @@ class PeerBeatAck(_message.Message):
     MAP_AWAITED_FIELD_NUMBER: _builtins.int
     MAP_APPLIED_FIELD_NUMBER: _builtins.int
     MISSING_BACKUP_FIELD_NUMBER: _builtins.int
+    WALL_MS_FIELD_NUMBER: _builtins.int
+    PROBLEMS_FIELD_NUMBER: _builtins.int
     coordinator_id: _builtins.str
     sequence: _builtins.int
     ailment: _builtins.str
@@ -187,6 +198,8 @@ class PeerBeatAck(_message.Message):
     map_awaited: _builtins.bool
     missing_backup: _builtins.str
     """The name of the last scheduled backup, if the sender has found that its file no longer exists."""
+    wall_ms: _builtins.int
+    """The sender's wall clock, and the problems that it has detected about itself. Since 0.12."""
     @_builtins.property
     def heard(self) -> _containers.RepeatedCompositeFieldContainer[Global___HeardAgent]:
         """This and the following fields mirror PeerBeat, because a connection may be possible in only one direction."""
@@ -197,6 +210,8 @@ class PeerBeatAck(_message.Message):
     def unrecorded(self) -> _containers.RepeatedCompositeFieldContainer[Global___UnrecordedRequest]: ...
     @_builtins.property
     def map_applied(self) -> _containers.RepeatedCompositeFieldContainer[_service_map_pb2.MapApplied]: ...
+    @_builtins.property
+    def problems(self) -> _containers.RepeatedCompositeFieldContainer[_problem_pb2.ClusterProblem]: ...
     def __init__(
         self,
         *,
@@ -210,10 +225,12 @@ class PeerBeatAck(_message.Message):
         map_awaited: _builtins.bool = ...,
         map_applied: _abc.Iterable[_service_map_pb2.MapApplied] | None = ...,
         missing_backup: _builtins.str = ...,
+        wall_ms: _builtins.int = ...,
+        problems: _abc.Iterable[_problem_pb2.ClusterProblem] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ailment", b"ailment", "coordinator_id", b"coordinator_id", "heard", b"heard", "map_applied", b"map_applied", "map_awaited", b"map_awaited", "missing_backup", b"missing_backup", "progress", b"progress", "sequence", b"sequence", "tasks_unplaced", b"tasks_unplaced", "unrecorded", b"unrecorded"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ailment", b"ailment", "coordinator_id", b"coordinator_id", "heard", b"heard", "map_applied", b"map_applied", "map_awaited", b"map_awaited", "missing_backup", b"missing_backup", "problems", b"problems", "progress", b"progress", "sequence", b"sequence", "tasks_unplaced", b"tasks_unplaced", "unrecorded", b"unrecorded", "wall_ms", b"wall_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
