@@ -1461,6 +1461,7 @@ class FindImageRequest(_message.Message):
     TASK_ID_FIELD_NUMBER: _builtins.int
     VERIFY_FIELD_NUMBER: _builtins.int
     LOGIN_FIELD_NUMBER: _builtins.int
+    HEAD_ONLY_FIELD_NUMBER: _builtins.int
     image: _builtins.str
     in_registry: _builtins.bool
     """Query the registry instead of the node's images."""
@@ -1468,6 +1469,8 @@ class FindImageRequest(_message.Message):
     """Describe the image of this task's container, which the name may no longer refer to."""
     verify: _builtins.bool
     """Allow a query to the registry for a local image. See `FindImageResponse.needs_verification`."""
+    head_only: _builtins.bool
+    """With `in_registry`, send a HEAD request, which returns no platforms."""
     @_builtins.property
     def login(self) -> Global___RegistryCredentials.Login: ...
     def __init__(
@@ -1478,10 +1481,11 @@ class FindImageRequest(_message.Message):
         task_id: _builtins.str = ...,
         verify: _builtins.bool = ...,
         login: Global___RegistryCredentials.Login | None = ...,
+        head_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["login", b"login"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "in_registry", b"in_registry", "login", b"login", "task_id", b"task_id", "verify", b"verify"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["head_only", b"head_only", "image", b"image", "in_registry", b"in_registry", "login", b"login", "task_id", b"task_id", "verify", b"verify"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1498,6 +1502,7 @@ class FindImageResponse(_message.Message):
     NEEDS_VERIFICATION_FIELD_NUMBER: _builtins.int
     IMAGE_ID_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    IS_INDEX_FIELD_NUMBER: _builtins.int
     exists: _builtins.bool
     digest: _builtins.str
     """The digest of the index or manifest, or "" if the image is not known to come from the registry."""
@@ -1508,6 +1513,8 @@ class FindImageResponse(_message.Message):
     image_id: _builtins.str
     """The following fields are set only for a local image."""
     created_at_ms: _builtins.int
+    is_index: _builtins.bool
+    """Whether the digest belongs to an index. Set only for `head_only`."""
     @_builtins.property
     def platforms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Such as linux/amd64."""
@@ -1522,10 +1529,11 @@ class FindImageResponse(_message.Message):
         needs_verification: _builtins.bool = ...,
         image_id: _builtins.str = ...,
         created_at_ms: _builtins.int = ...,
+        is_index: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "digest", b"digest", "error", b"error", "exists", b"exists", "image_id", b"image_id", "needs_verification", b"needs_verification", "platforms", b"platforms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "digest", b"digest", "error", b"error", "exists", b"exists", "image_id", b"image_id", "is_index", b"is_index", "needs_verification", b"needs_verification", "platforms", b"platforms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
