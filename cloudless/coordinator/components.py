@@ -118,6 +118,7 @@ from cloudless.coordinator.peers.store_health import describe_health_problem
 from cloudless.coordinator.problems.backup_presence import BackupPresence
 from cloudless.coordinator.problems.monitor import ProblemMonitor
 from cloudless.coordinator.problems.observations import observe_cluster
+from cloudless.coordinator.problems.self_check import SelfCheck
 from cloudless.coordinator.recovery.process_restart import SHUTDOWN_TIMEOUT_S, read_restarts, schedule_restart
 from cloudless.coordinator.recovery.replica_watchdog import ReplicaWatchdog
 from cloudless.coordinator.recovery.task_supervision import supervise_task
@@ -286,6 +287,7 @@ class Components:
             "notifications": partial(run_notifier, self._notifier_dependencies),
             "problems": self.problems.run,
             "backup-presence": self.backup_presence.run,
+            "self-check": self._build_self_check().run,
             # agents
             "sessions": self.sessions.run,
             "service-map": self.sessions.maps.run,
@@ -322,7 +324,8 @@ class Components:
     async def _run_controllers(self, term: int, committer: Committer) -> None:
         """Run all controllers for the duration of one leadership term."""
         self.backoff.clear_all()
-        async with asyncio.TaskGroup() as group:
+        async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
+            stack.callback(self.backoff.clear_all)
             for controller in self._list_controllers():
                 running = supervise_controller(controller, term, committer, self.backoff, self.clock)
                 name = type(controller).__name__.lower()
@@ -554,6 +557,18 @@ class Components:
         self.problems = ProblemMonitor(self.replica, self.clock, observe)
         self._notifier_dependencies = NotifierDependencies(
             self.settings.node_id, self.replica, self.committer, self.issuer, self.problems, observe, self.clock
+        )
+
+    def _build_self_check(self) -> SelfCheck:
+        return SelfCheck(
+            own_id=self.settings.node_id,
+            data_dir=self.settings.data_dir,
+            clock=self.clock,
+            exchange=self.peers.problems,
+            quota=self.quota,
+            backoff=self.backoff,
+            get_member=lambda: self.supervisor.state,
+            find_certificate=lambda: self.credentials.validity,
         )
 
     def _build_sessions(self) -> None:

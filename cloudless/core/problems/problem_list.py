@@ -11,15 +11,22 @@ from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE, S
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.status_summary import stored_downtimes
 from cloudless.core.orchestration.workload_planner import WorkloadPlan, count_planned, plan_workload, sort_by_priority
+from cloudless.core.problems.artifact_problems import find_artifact_problems
 from cloudless.core.problems.backup_problems import find_backup_problems
 from cloudless.core.problems.catalog import build_problem
-from cloudless.core.problems.coordinator_problems import Observations, find_coordinator_problems
+from cloudless.core.problems.coordinator_problems import (
+    Observations,
+    find_authority_problems,
+    find_coordinator_problems,
+    list_self_reported,
+)
 from cloudless.core.problems.image_problems import find_mixed_versions
 from cloudless.core.problems.node_contents import ContentsIndex, NodeContents
 from cloudless.core.problems.node_problems import blocks_tasks, find_node_problems
 from cloudless.core.problems.notification_problems import find_notification_problems
 from cloudless.core.problems.recovery_problems import find_recovery_problems
 from cloudless.core.problems.release_problems import find_release_problems
+from cloudless.core.problems.stuck_operations import find_stuck_drains, find_stuck_moves
 from cloudless.core.problems.workload_problems import Blockers, WorkloadAnalysis
 from cloudless.core.problems.workload_scan import Ref, scan_workloads
 from cloudless.core.scheduling import FreeCapacity
@@ -126,6 +133,11 @@ def list_problems(
         *(problem for problem in nodes if problem.id in host_ids),
         *coordinators,
         *(problem for problem in nodes if problem.id not in host_ids),
+        *list_self_reported(observed, [*nodes, *coordinators], restricted=restricted),
+        *find_authority_problems(view, now_ms),
+        *find_stuck_drains(view, now_ms, may_see),
+        *find_stuck_moves(view, now_ms, may_see),
+        *find_artifact_problems(view, now_ms, may_see),
         *find_recovery_problems(view, now_ms, restricted=restricted),
         *find_release_problems(view, may_see),
         *(problem for problem in workloads.problems if may_see(problem.subject.partition("/")[0])),
