@@ -9,6 +9,7 @@ from cloudless.core.backup_methods.method_advice import Profiles, advise, get_fr
 from cloudless.core.backup_methods.method_selection import advise_other_method
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.model import BackupRepository, VolumeRecord
+from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.standbys.groups import is_pooled
 from cloudless.core.standbys.standby_choice import check_disk
@@ -69,11 +70,13 @@ def _check_conversion(view: View, volume: VolumeRecord) -> Iterator[ClusterProbl
 def _check_omitted_data(volume: VolumeRecord, repository: BackupRepository) -> Iterator[ClusterProblem]:
     profile = repository.profile
     if profile and profile.database and (size_bytes := profile.disk_bytes - profile.database_bytes) > OMITTED_BYTES_MIN:
-        command = f"cloudless backup run {qualified(volume.namespace, volume.name)}"
+        run = build_action("backup run", volume.namespace, volume.name)
         finding = f"contains {format_size(size_bytes)} outside its database, which the dumps do not include"
-        yield _build(volume, finding, f"Move these files to another volume, and run `{command}`.")
+        yield _build(volume, finding, f"Move these files to another volume, and run {run}.", run)
 
 
-def _build(volume: VolumeRecord, finding: str, fix: str) -> ClusterProblem:
+def _build(volume: VolumeRecord, finding: str, fix: str, *actions: ProblemAction) -> ClusterProblem:
     subject, name = f"{volume.namespace}/{volume.name}", qualified(volume.namespace, volume.name)
-    return build_problem("volume-backup-at-risk", subject, f"volume {name} {finding}", fix, volumes=[subject])
+    return build_problem(
+        "volume-backup-at-risk", subject, f"volume {name} {finding}", fix, actions=actions, volumes=[subject]
+    )

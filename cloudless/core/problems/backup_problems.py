@@ -83,7 +83,9 @@ def _find_schedule_problems(settings: BackupSettings, status: BackupStatus, now_
     if status.failures_in_a_row >= FAILURES_MIN:
         message = f"the last {status.failures_in_a_row} scheduled backups failed: {status.last_error}"
         first_due_ms = status.last_success_at_ms and status.last_success_at_ms + settings.interval_s * 1000
-        since_ms = min(first_due_ms, status.last_failure_at_ms)
+        # The last success can be much older than the first failure, because the schedule may have been off.
+        earliest_ms = status.last_failure_at_ms - (status.failures_in_a_row - 1) * settings.interval_s * 1000
+        since_ms = first_due_ms and min(max(first_due_ms, earliest_ms), status.last_failure_at_ms)
         yield build_problem("backup-failing", "", message, _CHECK_TARGET, since_ms=since_ms)
     elif status.last_error and not status.failures_in_a_row:
         fix = "Check the disk or bucket of the backup target. The problem clears when a later backup is intact."

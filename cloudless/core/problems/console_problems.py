@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.network.console.status import ConsoleState, describe_console
+from cloudless.core.problem_actions import build_action
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.state.cluster_view import View
 
@@ -15,5 +16,6 @@ def find_console_problems(view: View, now_ms: int) -> Iterator[ClusterProblem]:
     if status.state in (ConsoleState.DEGRADED, ConsoleState.UNAVAILABLE):
         state = status.state.value.lower()
         message = f"the published console is {state}: {status.problem}"
-        fix = f"{status.hint[:1].upper()}{status.hint[1:]}. For details, run `cloudless console status`."
-        yield build_problem(f"console-{state}", "", message, fix)
+        details = build_action("console status")
+        fix = f"{status.hint[:1].upper()}{status.hint[1:]}. For details, run {details}."
+        yield build_problem(f"console-{state}", "", message, fix, actions=[details])

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from cloudless.core.cluster_problem import ClusterProblem
 from cloudless.core.keys import Kind
 from cloudless.core.model import NotificationStatus
+from cloudless.core.problem_actions import build_action
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.state.cluster_view import View
 
@@ -16,11 +17,12 @@ NOTIFICATION_FAILING = "notification-failing"
 def find_notification_problems(view: View) -> Iterator[ClusterProblem]:
     for (name,), entry in sorted(view.entries_of(Kind.NOTIFICATION_STATUS).items()):
         if isinstance(status := entry.record, NotificationStatus) and status.last_error:
+            test, add = build_action("notify test", name=name), build_action("notify add", name=name, arguments="")
             yield build_problem(
                 NOTIFICATION_FAILING,
                 name,
                 f"cannot send to the notification destination {name}: {status.last_error}",
-                f"Check the service with `cloudless notify test {name}`, or replace its URL with `cloudless notify "
-                "add`. The leader retries automatically.",
+                f"To test the delivery, run {test}. If the URL is wrong, run {add}. The leader retries automatically.",
+                actions=[test, add],
                 since_ms=status.failing_since_ms,
             )

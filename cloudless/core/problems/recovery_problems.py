@@ -65,7 +65,8 @@ def _find_delays(target: BackupTargetRecord, status: StateBackupStatus, now_ms: 
 def _find_target_problems(status: StateBackupStatus) -> Iterator[ClusterProblem]:
     if error := status.error or status.artifact_error:
         message = f"the backup of the cluster state and images to target {status.target} failed: {error}"
-        yield build_problem("state-backup-failing", status.target, message, _CHECK_TARGET)
+        since_ms = 0 if status.error else status.missing_since_ms
+        yield build_problem("state-backup-failing", status.target, message, _CHECK_TARGET, since_ms=since_ms)
     if status.damaged_ids:
         yield build_problem(
             "state-backup-damaged",

@@ -7,10 +7,11 @@ from collections.abc import Callable, Iterator
 from cloudless.core.cluster_problem import ERROR, WARNING, ClusterProblem
 from cloudless.core.keys import Kind
 from cloudless.core.model import RestorePhase, VolumeRecord
+from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volumes.restore_state import format_retry_command, is_data_available
+from cloudless.core.volumes.restore_state import build_retry_action, is_data_available
 
 
 def find_restore_problems(view: View, may_see: Callable[[str], bool]) -> Iterator[ClusterProblem]:
@@ -18,15 +19,14 @@ def find_restore_problems(view: View, may_see: Callable[[str], bool]) -> Iterato
         record = entry.record
         if not isinstance(record, VolumeRecord) or (restore := record.restore) is None or not may_see(record.namespace):
             continue
-        subject, argument = f"{record.namespace}/{record.name}", qualified(record.namespace, record.name)
+        subject = f"{record.namespace}/{record.name}"
         is_intact = is_data_available(view, record) or restore.source.volume != record.name
+        actions = []
         if restore.phase is RestorePhase.FAILED:
-            alternative = (
-                f"To dismiss the failure, run `cloudless backup restore {argument} --cancel`."
-                if is_intact
-                else f"To start with an empty volume instead, run `cloudless volume release {argument}`."
-            )
-            fix = f"Fix the cause and run {format_retry_command(record)}, or select another backup. {alternative}"
+            retry = build_retry_action(record)
+            purpose, alternative = _suggest_alternative(record, is_intact=is_intact)
+            fix = f"Fix the cause and run {retry}, or select another backup. To {purpose}, run {alternative}."
+            actions = [retry, alternative]
         elif restore.message and not restore.node_id:
             fix = "Add a suitable node, or change the placement of the workload. The restore then continues."
         else:
@@ -37,6 +37,16 @@ def find_restore_problems(view: View, may_see: Callable[[str], bool]) -> Iterato
             f"volume {subject} has not been restored: {restore.message}",
             fix,
             severity=WARNING if is_intact else ERROR,
-            since_ms=restore.ordered_at_ms,
+            # A download can run for hours before it fails, and the time of the failure is not stored.
+            since_ms=0 if restore.phase is RestorePhase.FAILED else restore.ordered_at_ms,
+            actions=actions,
             volumes=[subject],
         )
+
+
+def _suggest_alternative(record: VolumeRecord, *, is_intact: bool) -> tuple[str, ProblemAction]:
+    ref = record.namespace, record.name
+    if not is_intact:
+        return "start with an empty volume instead", build_action("volume release", *ref)
+    cancel = build_action("backup restore", *ref, arguments=f"{qualified(*ref)} --cancel", kind="backup-restore-cancel")
+    return "dismiss the failure", cancel

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from cloudless.core.cluster_problem import WARNING, ClusterProblem
 from cloudless.core.model import VolumeFailover, VolumeRecord
 from cloudless.core.model.node_condition import DISK_PRESSURE, POOL_BROKEN, POOL_FULL, SHUTTING_DOWN
+from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import build_problem, join_names
 from cloudless.core.standbys.failover import find_suspension, is_being_replaced
 from cloudless.core.standbys.groups import find_directory, list_volume_records
@@ -56,12 +57,16 @@ def _report_standby(view: View, status: StandbyStatus, node_problems: Sequence[C
         # A problem is notified only together with its cause, and a full disk may have been notified long ago.
         causes, summary = _OUTAGES, f"{summary}, so automatic failover is suspended"
     failures = (problem for problem in node_problems if problem.kind in causes and problem.severity != WARNING)
+    related = [problem for problem in failures if problem.subject in (group.node_id, status.node_id)]
+    fix, actions = _suggest_fix(view, status)
     return build_problem(
         kind,
         status.subject,
         ": ".join(filter(None, (summary.format(volumes=_format_volumes(volumes)), status.message))),
-        _suggest_fix(view, status),
-        causes=[problem.id for problem in failures if problem.subject in (group.node_id, status.node_id)],
+        fix,
+        since_ms=min((problem.since_ms for problem in related if problem.kind in _OUTAGES), default=0),
+        causes=[problem.id for problem in related],
+        actions=actions,
         volumes=volumes,
     )
 
@@ -82,36 +87,45 @@ def _report_suspension(status: StandbyStatus, reason: str) -> ClusterProblem:
     )
 
 
-def _suggest_fix(view: View, status: StandbyStatus) -> str:
+def _suggest_fix(view: View, status: StandbyStatus) -> tuple[str, list[ProblemAction]]:
     group = status.group
-    argument = qualified(group.namespace, group.names[0])
+    ref = group.namespace, group.names[0]
     match status.state:
         case StandbyState.LAGGING:
-            return (
+            action = build_action("volume protect", *ref, arguments=f"{qualified(*ref)} --max-lag DURATION")
+            fix = (
                 f"Check the disks of nodes {group.node_id} and {status.node_id}, and the network between them. If you "
-                f"accept a larger loss, run `cloudless volume protect {argument} --max-lag DURATION`."
+                f"accept a larger loss, run {action}."
             )
         case StandbyState.BROKEN:
-            return (
+            action = build_action("volume unprotect", *ref)
+            fix = (
                 "Fix the reported cause; the cluster retries automatically. If you do not need a standby, run "
-                f"`cloudless volume unprotect {argument}`."
+                f"{action}."
             )
         case StandbyState.PRIMARY_DOWN:
-            if pending := describe_pending_failover(view, group.namespace, group.names[0]):
-                return f"{pending} You do not need to do anything."
-            failover = suggest_failover(view, group.namespace, group.names[0])
-            return f"Repair node {group.node_id} to keep all data." + (f" Otherwise, {failover}." if failover else "")
-    return f"Wait, and run `cloudless volume get {argument}` to see the progress."
+            if pending := describe_pending_failover(view, *ref):
+                return f"{pending} You do not need to do anything.", []
+            fix = f"Repair node {group.node_id} to keep all data."
+            if not (failover := suggest_failover(view, *ref)):
+                return fix, []
+            action, fix = build_action("volume failover", *ref), f"{fix} Otherwise, {failover}."
+        case _:
+            action = build_action("volume get", *ref)
+            fix = f"Wait, and run {action} to see the progress."
+    return fix, [action]
 
 
 def _report_failovers(view: View, records: Sequence[VolumeRecord]) -> ClusterProblem:
     namespace, names, failovers = records[0].namespace, [record.name for record in records], records[0].failovers
-    volumes, argument = [f"{namespace}/{name}" for name in names], qualified(namespace, names[0])
+    volumes = [f"{namespace}/{name}" for name in names]
+    details = build_action("volume get", namespace, names[0])
+    acknowledge = build_action("volume acknowledge", namespace, names[0])
     latest = failovers[-1]
     captured_at = datetime.fromtimestamp(latest.captured_at_ms / 1000, UTC)
     count = f" {len(failovers)} times, most recently" if len(failovers) > 1 else ""
     if any(find_directory(view, latest.from_node_id, record.failovers[-1].displaced_id) for record in records):
-        location = f"They exist only in the copy on node {latest.from_node_id} (see `cloudless volume get {argument}`)"
+        location = f"They exist only in the copy on node {latest.from_node_id} (see {details})"
     else:
         location = f"The copy on node {latest.from_node_id} that contained them is no longer available"
     return build_problem(
@@ -119,7 +133,8 @@ def _report_failovers(view: View, records: Sequence[VolumeRecord]) -> ClusterPro
         volumes[0],
         f"{_format_volumes(volumes)} failed over{count} from node {latest.from_node_id} to node {latest.to_node_id}, "
         f"and lost any writes after {captured_at:%Y-%m-%d %H:%M:%S} UTC",
-        f"Check the application for missing writes. {location}. Then run `cloudless volume acknowledge {argument}`.",
+        f"Check the application for missing writes. {location}. Then run {acknowledge}.",
+        actions=[details, acknowledge],
         since_ms=latest.completed_at_ms,
         volumes=volumes,
     )

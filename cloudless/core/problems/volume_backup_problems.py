@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 
 from cloudless.core.cluster_problem import ERROR, WARNING, ClusterProblem
 from cloudless.core.model import BackupOperation, BackupPolicy, BackupRepository
+from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.backup_method_problems import find_method_problems
 from cloudless.core.problems.catalog import build_problem
 from cloudless.core.state.cluster_view import View
@@ -23,6 +24,8 @@ START_GRACE_MS = 3_600_000
 COMPLETION_GRACE_MS = 12 * 3_600_000
 NOTICE_MS = 86_400_000
 """How long repaired damage, and a failure that is not retried, remain in the problem list."""
+_ADD_TARGET = build_action("backup target add")
+_SHOW_KEY = build_action("backup key")
 
 
 def find_volume_backup_problems(view: View, now_ms: int, may_see: Callable[[str], bool]) -> list[ClusterProblem]:
@@ -53,7 +56,8 @@ def _find_unsaved_key(view: View) -> Iterator[ClusterProblem]:
             "recovery-key-unsaved",
             "",
             "no admin has received the recovery key, so the backups cannot be read if the cluster is lost",
-            "Run `cloudless backup key`. An admin must store the key outside the cluster.",
+            f"Run {_SHOW_KEY}. An admin must store the key outside the cluster.",
+            actions=[_SHOW_KEY],
         )
 
 
@@ -66,7 +70,8 @@ def _report_no_destination(view: View, assignment: placement.Assignment) -> Clus
         "volume-backup-failed",
         subject,
         f"volume {qualified(volume.namespace, volume.name)} is not backed up: {reason}",
-        "Add a target with `cloudless backup target add`.",
+        f"To add a target, run {_ADD_TARGET}.",
+        actions=[_ADD_TARGET],
         causes=[f"node-offline/{node_id}" for node_id in offline],
         volumes=[subject],
     )
@@ -102,14 +107,16 @@ def _find_unreplaced_loss(view: View, lost: BackupRepository) -> Iterator[Cluste
     if any(other.volume_id == lost.volume_id and catalog.list_restorable(view, other) for other in related):
         return
     subject, name = f"{lost.namespace}/{lost.volume}", qualified(lost.namespace, lost.volume)
-    renewal = (
-        f"Create a new backup with `cloudless backup run {name}`. " if catalog.find_source_volume(view, lost) else ""
+    actions = (
+        [build_action("backup run", lost.namespace, lost.volume)] if catalog.find_source_volume(view, lost) else []
     )
+    renewal = f"Create a new backup with {actions[0]}. " if actions else ""
     yield build_problem(
         "volume-backup-damaged",
         subject,
         f"the backups of volume {name} are lost, because node {storage.node_id} no longer has their disk",
         f"{renewal}If the disk is gone permanently, run `cloudless backup delete {name} --id {lost.id}`.",
+        actions=actions,
         volumes=[subject],
     )
 
@@ -127,6 +134,10 @@ class _RepositoryAnalysis:
     def _name(self) -> str:
         return qualified(self.repository.namespace, self.repository.volume)
 
+    @property
+    def _ref(self) -> tuple[str, str]:
+        return self.repository.namespace, self.repository.volume
+
     def find_problems(self) -> Iterator[ClusterProblem]:
         if not self.repository.deleting:
             yield from self._check_backup()
@@ -139,31 +150,53 @@ class _RepositoryAnalysis:
         status, volume = self.repository.backup, catalog.find_source_volume(self.view, self.repository)
         if volume is None:
             return
-        restorable = catalog.list_restorable(self.view, self.repository)
-        snapshots = [other for other in restorable if not other.check_failed and not is_unconfirmed(other)]
-        age = format_age(snapshots[-1].captured_at_ms, self.now_ms) if snapshots else ""
-        last = f"The last usable backup is {age} old." if age else "The volume has no usable backup in this target."
-        run = f"`cloudless backup run {self._name}`"
+        run = build_action("backup run", *self._ref)
         if self._has_failed(status):
             message = f"the backup of volume {self._name} to {self.repository.target} failed: {status.error}"
-            yield self._build("failed", message, f"{last} {self._advise_backup_retry(run)}", volume.node_id)
+            fix = f"{self._describe_last_backup()} {self._advise_backup_retry(run)}"
+            yield self._build("failed", message, fix, _get_failure_start_ms(status), volume.node_id, actions=[run])
         elif self.policy is not None:
             due_ms = schedule.compute_next_backup_ms(self.view, self.repository, self.policy, self.now_ms)
             if due_ms is not None and self._is_overdue(status, due_ms):
                 message = f"the backup of volume {self._name} is overdue"
-                yield self._build("overdue", message, f"{last} Run {run} to see the cause.", volume.node_id)
+                fix = f"{self._describe_last_backup()} Run {run} to see the cause."
+                yield self._build("overdue", message, fix, self._get_due_ms(due_ms), volume.node_id, actions=[run])
+
+    def _describe_last_backup(self) -> str:
+        """A restore gives a volume a new repository, but the backups in its earlier repositories remain usable."""
+        if last_ms := self._find_last_usable_ms(self.repository):
+            return f"The last usable backup is {format_age(last_ms, self.now_ms)} old."
+        other = max(catalog.list_repositories(self.view, *self._ref), key=self._find_last_usable_ms)
+        if not (last_ms := self._find_last_usable_ms(other)):
+            return "The volume has no usable backup."
+        is_earlier = other.volume_id != self.repository.volume_id
+        origin = " It was made before the volume was restored or replaced." if is_earlier else ""
+        return f"The last usable backup is {format_age(last_ms, self.now_ms)} old, and is in {other.target}.{origin}"
+
+    def _find_last_usable_ms(self, repository: BackupRepository) -> int:
+        restorable = catalog.list_restorable(self.view, repository)
+        usable = (snapshot for snapshot in restorable if not snapshot.check_failed and not is_unconfirmed(snapshot))
+        return max((snapshot.captured_at_ms for snapshot in usable), default=0)
 
     def _check_verification(self) -> Iterator[ClusterProblem]:
-        status, verify = self.repository.verification, f"`cloudless backup verify {self._name}`"
+        status, verify = self.repository.verification, build_action("backup verify", *self._ref)
         if self._has_failed(status):
             message = f"the backup of volume {self._name} could not be verified: {status.error}"
-            yield self._build("unverified", message, self._advise_retry(status, verify), status.node_id)
+            fix, since_ms = self._advise_retry(status, verify), _get_failure_start_ms(status)
+            yield self._build("unverified", message, fix, since_ms, status.node_id, actions=[verify])
         elif self.policy is not None:
             due_ms = schedule.compute_next_verification_ms(self.view, self.repository, self.policy, self.now_ms)
             if due_ms is not None and self._is_overdue(status, due_ms):
                 message = f"the verification of the backup of volume {self._name} is overdue"
                 fix = f"Run {verify} to see the cause."
-                yield self._build("unverified", message, fix, self.repository.backup.node_id)
+                yield self._build(
+                    "unverified",
+                    message,
+                    fix,
+                    self._get_due_ms(due_ms),
+                    self.repository.backup.node_id,
+                    actions=[verify],
+                )
 
     def _check_damage(self) -> Iterator[ClusterProblem]:
         repository, is_unresolved = self.repository, has_unresolved_damage(self.repository)
@@ -171,12 +204,14 @@ class _RepositoryAnalysis:
         is_recent = repository.damage and self.now_ms < repository.damaged_at_ms + NOTICE_MS
         if not (is_unresolved or is_kept or is_recent):
             return
+        actions = [build_action("backup list", *self._ref)]
         if is_kept and catalog.can_prune(self.view, repository.target):
             advice = f"The repository frees no space until you run `cloudless backup delete {self._name} --damaged`."
         elif not is_unresolved and not is_kept:
             advice = "A backup has been verified since then. This warning clears a day after the damage was found."
         elif not catalog.can_prune(self.view, repository.target):
-            advice = "Add pruning credentials with `cloudless backup target add`, so that the leader can repair it."
+            advice = f"Add pruning credentials with {_ADD_TARGET}, so that the leader can repair it."
+            actions.append(_ADD_TARGET)
         elif self.policy is not None:
             advice = "The leader repairs the repository, and then creates and verifies a new backup."
         else:
@@ -186,7 +221,9 @@ class _RepositoryAnalysis:
             "volume-backup-damaged",
             subject,
             f"backups of volume {self._name} in {repository.target} were damaged: {repository.damage}",
-            f"Check the target's storage. `cloudless backup list {self._name}` shows the affected backups. {advice}",
+            f"Check the target's storage. Run {actions[0]} to see the affected backups. {advice}",
+            actions=actions,
+            since_ms=repository.damaged_at_ms,
             severity=ERROR if is_unresolved else WARNING,
             volumes=[subject],
         )
@@ -196,9 +233,10 @@ class _RepositoryAnalysis:
         is_retried = catalog.can_prune(self.view, target) or is_check_due(self.view, self.repository, self.now_ms)
         if self.repository.pruning.failures > 1 and is_retried:
             message = f"old backups of volume {self._name} in {target} cannot be checked or removed: {error}"
-            yield self._build("pruning-failed", message, "Fix the reported error. The leader retries automatically.")
+            fix = "Fix the reported error. The leader retries automatically."
+            yield self._build("pruning-failed", message, fix, _get_failure_start_ms(self.repository.pruning))
 
-    def _advise_backup_retry(self, command: str) -> str:
+    def _advise_backup_retry(self, command: ProblemAction) -> str:
         repository = self.repository
         # The advice for a limit is part of the error, and a second command would compete with it.
         has_command = "`cloudless backup " in repository.backup.error
@@ -214,7 +252,7 @@ class _RepositoryAnalysis:
         is_pending = self.policy is not None and retry_ms > self.now_ms
         return f" Otherwise, the leader retries by {format_backup_time(retry_ms)}." if is_pending else ""
 
-    def _advise_retry(self, status: BackupOperation, command: str) -> str:
+    def _advise_retry(self, status: BackupOperation, command: ProblemAction) -> str:
         retry_ms = schedule.compute_retry_ms(self.view, self.repository, status)
         return f"Fix the reported error, and run {command}.{self._describe_retry(retry_ms)}"
 
@@ -226,11 +264,29 @@ class _RepositoryAnalysis:
         return not policy.enabled and max(policy.updated_at_ms, self.now_ms - NOTICE_MS) < status.finished_at_ms
 
     def _is_overdue(self, status: BackupOperation, due_ms: int) -> bool:
-        since_ms = max(due_ms, self.policy.updated_at_ms if self.policy is not None else 0)
-        return self.now_ms > since_ms + (COMPLETION_GRACE_MS if status.phase else START_GRACE_MS)
+        return self.now_ms > self._get_due_ms(due_ms) + (COMPLETION_GRACE_MS if status.phase else START_GRACE_MS)
 
-    def _build(self, kind: str, message: str, fix: str, *node_ids: str) -> ClusterProblem:
+    def _get_due_ms(self, scheduled_ms: int) -> int:
+        """An operation cannot have been due before its policy was set."""
+        return max(scheduled_ms, self.policy.updated_at_ms if self.policy is not None else 0)
+
+    def _build(
+        self, kind: str, message: str, fix: str, since_ms: int, *node_ids: str, actions: Sequence[ProblemAction] = ()
+    ) -> ClusterProblem:
         subject = f"{self.repository.namespace}/{self.repository.volume}"
         offline = placement.list_offline_nodes(self.view, self.repository, *node_ids)
         causes = [f"node-offline/{node_id}" for node_id in offline]
-        return build_problem(f"volume-backup-{kind}", subject, message, fix, causes=causes, volumes=[subject])
+        return build_problem(
+            f"volume-backup-{kind}",
+            subject,
+            message,
+            fix,
+            since_ms=since_ms,
+            causes=causes,
+            actions=actions,
+            volumes=[subject],
+        )
+
+
+def _get_failure_start_ms(status: BackupOperation) -> int:
+    return status.finished_at_ms if status.failures == 1 else 0

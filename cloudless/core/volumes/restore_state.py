@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from cloudless.core.model import RestorePhase, VolumeRecord, VolumeRestore
+from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.quantities import format_mb
@@ -63,12 +64,18 @@ def mark_failed(record: VolumeRecord, message: str) -> VolumeRecord:
     return replace(record, restore=replace(record.restore, phase=phase, message=message))
 
 
-def format_retry_command(record: VolumeRecord) -> str:
+def build_retry_action(record: VolumeRecord) -> ProblemAction:
     """Return the command that repeats a volume's failed restore."""
     assert record.restore is not None, "cannot repeat the restore: the volume has no restore request"
     source = record.restore.source
     flags = f"--id {source.snapshot_id[:8]}" + (f" --as {record.name}" if record.name != source.volume else "")
-    return f"`cloudless backup restore {qualified(record.namespace, source.volume)} {flags}`"
+    arguments = f"{qualified(record.namespace, source.volume)} {flags}"
+    # A client must not mistake the restore of a copy for a restore that replaces the source volume.
+    if record.name != source.volume:
+        return build_action(
+            "backup restore", record.namespace, record.name, arguments=arguments, kind="backup-restore-as"
+        )
+    return build_action("backup restore", record.namespace, record.name, arguments=arguments)
 
 
 def require_not_restoring(stored: StoredVolume | None, action: str) -> None:
@@ -102,7 +109,7 @@ def _describe_wait(view: View, record: VolumeRecord) -> str:
     if not is_data_available(view, record):
         full_name = qualified(record.namespace, record.name)
         return (
-            f"volume {record.name} was not restored: {restore.message}. Run {format_retry_command(record)} "
+            f"volume {record.name} was not restored: {restore.message}. Run {build_retry_action(record)} "
             f"to try again, or `cloudless volume release {full_name}` to start with an empty volume"
         )
     if restore.node_id in list_stale_nodes(view):

@@ -1,12 +1,13 @@
-// The cluster's problems, as the coordinator lists them: root causes first, each with its severity, age, fix and
-// affected objects.
+// The cluster's problems in the coordinator's order and groups, each with its severity, age, fix and affected objects.
 
+import { openLazily } from "../changes/lazy_dialog.js";
 import { h, say } from "../dom.js";
-import { age, count, moment } from "../format.js";
+import { age, count, moment, tone, workloadState } from "../format.js";
 import { to } from "../router.js";
 import { badge, button, buttonRow } from "../ui/components.js";
 import { redraw } from "../ui/live.js";
 import { buildFix } from "./fixes.js";
+import { getNamespace, isSilenced, listGroups, selectOwnProblems } from "./groups.js";
 
 const COLLAPSED_MAX = 4;
 const OBJECTS_MAX = 6;
@@ -28,18 +29,24 @@ export const plain = (text) => text.replaceAll("`", "");
 export function problemsOfWorkload(status, id, explained) {
   const named = problemsOf(status).filter((problem) => problem.workloads?.includes(id));
   const selected = [...named, ...problemsOf(explained)];
-  const ids = new Set(selected.flatMap((problem) => [problem.id, ...(problem.causes ?? [])]));
+  const ids = new Set(selected.flatMap((problem) => [problem.id, problem.group, ...(problem.causes ?? [])]));
   const listed = problemsOf(status).filter((problem) => ids.has(problem.id));
   if (!Number(status?.clusterProblemsOmitted ?? 0)) return listed;
   return [...listed, ...problemsOf(explained).filter((problem) => !listed.some((other) => other.id === problem.id))];
 }
 
+// Return the state of a workload for display. Its tasks can be running although all requests to it fail.
+export function stateWithOutages(status, id, summary) {
+  const state = workloadState(summary);
+  const isDown = selectOwnProblems(problemsOf(status), id).some(({ severity }) => severity === "critical");
+  return isDown && tone(state) !== "bad" ? "DOWN" : state;
+}
+
 export class ProblemList {
-  // With `criticalFirst`, outages and their actions come before their causes.
-  constructor(context, { criticalFirst = false } = {}) {
-    this._criticalFirst = criticalFirst;
+  constructor(context) {
     this._context = context;
     this._expanded = false;
+    this._openGroups = new Set();
     this.element = h("ul", { class: "problems", "aria-label": "Problems" });
   }
 
@@ -47,17 +54,30 @@ export class ProblemList {
   // have changed, so that a user can select and copy a command.
   update(problems, omitted = 0) {
     this._latest = [problems, omitted];
-    const sorted = moveWarningsLast(problems);
-    if (this._criticalFirst) sorted.sort((a, b) => (b.severity === "critical") - (a.severity === "critical"));
-    const collapsed = selectCollapsed(sorted);
-    const shown = this._expanded ? sorted : collapsed;
-    const content = JSON.stringify([shown, problems.length, omitted]);
+    const groups = listGroups(problems);
+    const collapsed = groups.filter((group, index) => index < COLLAPSED_MAX || isUrgent(group));
+    const shown = this._expanded ? groups : collapsed;
+    const content = JSON.stringify([shown, groups.length, omitted, [...this._openGroups]]);
     if (content !== this._content) {
       this._content = content;
-      redraw(this.element, shown.map((problem) => item(this._context, problem)),
-        this._buildFooter(problems.length - collapsed.length, Number(omitted)));
+      redraw(this.element, shown.map((group) => this._buildGroup(group)),
+        this._buildFooter(groups.length - collapsed.length, Number(omitted)));
     }
     for (const time of this.element.querySelectorAll("time")) say(time, `for ${age(time.dataset.sinceMs)}`);
+  }
+
+  _buildGroup({ root, members }) {
+    const isOpen = this._openGroups.has(root.id);
+    const toggle = () => {
+      if (!this._openGroups.delete(root.id)) this._openGroups.add(root.id);
+      this.update(...this._latest);
+      this.element.querySelector(`[data-problem="${CSS.escape(root.id)}"] .consequences button`).focus();
+    };
+    const hidden = members.filter((member) => !isFailover(member)).length;
+    const label = `${isOpen ? "Hide" : "Show"} ${count(hidden, "consequence")}`;
+    const footer = hidden > 0 && h("p", { class: "consequences" }, button(label, toggle, { kind: "plain" }));
+    const shown = members.filter((member) => isOpen || isFailover(member));
+    return [item(this._context, root, { footer }), shown.map((member) => item(this._context, member, { root }))];
   }
 
   _buildFooter(collapsible, omitted) {
@@ -73,32 +93,47 @@ export class ProblemList {
   }
 }
 
-// A collapsed list shows the first problems, their causes, and every failover, because a failover can lose writes.
-function selectCollapsed(problems) {
-  const ids = new Set(problems.slice(0, COLLAPSED_MAX).flatMap((problem) => [problem.id, ...(problem.causes ?? [])]));
-  return problems.filter((problem) => ids.has(problem.id) || problem.kind === "volume-failed-over");
+// A failover can lose writes, so it is never hidden.
+const isFailover = (problem) => problem.kind === "volume-failed-over";
+
+function isUrgent({ root, members }) {
+  return !isSilenced(root) && [root, ...members].some((other) => other.severity === "critical" || isFailover(other));
 }
 
-// A collapsed list must not hide an error behind warnings. A warning that causes another problem keeps its position.
-function moveWarningsLast(problems) {
-  const causes = new Set(problems.flatMap((problem) => problem.causes ?? []));
-  const isMinor = (problem) => problem.severity === "warning" && !causes.has(problem.id);
-  return problems.toSorted((a, b) => isMinor(a) - isMinor(b));
-}
-
-function item(context, problem) {
+// `root` is set if the problem is shown as a consequence of that problem.
+function item(context, problem, { root, footer }) {
   const { text, controls } = buildFix(context, problem);
   const sinceMs = Number(problem.sinceMs);
   const since = sinceMs > 0 && h("time", { title: moment(sinceMs), "data-since-ms": sinceMs }, `for ${age(sinceMs)}`);
-  return h("li", { "data-problem": problem.id, "data-key": problem.id },
-    h("div", { class: "severity dim" }, badge(problem.severity), since),
+  const severity = problem.groupSeverity || problem.severity;
+  const badges = isSilenced(problem) ? [badge(severity, "idle"), "silenced"] : badge(severity);
+  return h("li", { class: root ? "consequence" : null, "data-problem": problem.id, "data-key": problem.id },
+    h("div", { class: "severity dim" }, badges, since),
     h("div", {},
-      h("p", {}, h("strong", {}, withCode(toSentence(problem)))),
+      h("p", {}, h("strong", {}, withCode(toSentence({ ...problem, message: problem.headline || problem.message })))),
       h("p", { class: "fix" }, text),
+      isSilenced(problem) && h("p", { class: "silence dim" }, describeSilence(problem)),
       h("p", { class: "affected dim" },
-        problem.namespace && affected([problem.namespace], "Project", (id) => to("projects", id)),
-        OBJECTS.map(([field, label, link]) => affected(problem[field] ?? [], label, link)))),
-    buttonRow(controls));
+        OBJECTS.map(([field, label, link]) => affected(problem[field] ?? [], label, link))),
+      footer),
+    buttonRow(controls, !(root && isSilenced(root)) && silenceButton(context, problem)));
+}
+
+function describeSilence({ silencedBy, silencedUntilMs, silenceReason }) {
+  return `Silenced${silencedBy ? ` by ${silencedBy}` : ""} until ${moment(silencedUntilMs)}` +
+    (silenceReason ? `: ${silenceReason}` : ".");
+}
+
+// Only the cluster status assigns groups and silences, and only from release 0.12 on.
+function silenceButton(context, problem) {
+  if (!problem.group) return null;
+  const { access } = context;
+  const verb = isSilenced(problem) ? "Unsilence" : "Silence";
+  const namespace = getNamespace(problem);
+  if (access.namespaces.length && !namespace) return null;
+  if (!access.may(`POST /v1/problems/${verb.toLowerCase()}`, namespace)) return null;
+  const open = () => openLazily(`problems/silences.js#open${verb}`, context, problem.id);
+  return button(verb, open, { kind: "plain", label: `${verb}: ${problem.id}` });
 }
 
 // Capitalize a problem's message unless it starts with a name, and end it with a period.

@@ -18,16 +18,13 @@ export function home(context, parts, values) {
   const { store, access } = context;
   const mayDeploy = access.may(DEPLOY_OPERATION, access.namespaces[0]);
   const headline = h("p", { class: "dim", id: "headline" });
-  const problems = new ProblemList(context, { criticalFirst: true });
+  const problems = new ProblemList(context);
   const render = (projects) =>
     (projects.length ? h("ul", { class: "projects" }, projects.map(projectCard)) : noProjects(mayDeploy));
   const list = new FilteredList({ name: "projects", values, textOf: searchText, render });
-  let projectProblems = [];
-  const showProblems = () =>
-    problems.update([...problemsOf(store.status), ...projectProblems], store.status?.clusterProblemsOmitted);
+  const showProblems = () => problems.update(problemsOf(store.status), store.status?.clusterProblemsOmitted);
   const source = watchProjects(store, access.queries("projects"), (listed) => {
     const projects = [...listed, ...listUnusedNamespaces(access, listed)];
-    projectProblems = projects.flatMap((project) => project.ownProblems);
     showProblems();
     say(headline, summarize(projects));
     list.update([...projects.filter(needsAttention).sort(byUrgency), ...projects.filter((p) => !needsAttention(p))]);

@@ -6,6 +6,7 @@ import { noticeList, workloadPlan } from "../changes/plan.js";
 import { liveRollout } from "../changes/rollout.js";
 import { getServiceName, isComposeService, listWorkloads, pathOf } from "../changes/workloads.js";
 import { h } from "../dom.js";
+import { replaceCommands } from "../operations/requests.js";
 
 const DATA_NOTE = "The data in volumes is not rolled back.";
 
@@ -24,17 +25,21 @@ export function openUndo(context, { namespace, name, generation = 0 }) {
 
 async function planRollback(context, namespace, number, newest) {
   const path = `/v1/releases/${encodeURIComponent(namespace)}/restore`;
-  const [plan, deployed] = await Promise.all([
+  const [plan, deployed, { releases }] = await Promise.all([
     call("POST", path, { body: { number, ifNewestNumber: newest, dryRun: true } }),
     listWorkloads(namespace),
+    get(`/v1/releases/${encodeURIComponent(namespace)}`),
   ]);
   const { restoredNumber, replacedNumber, volumeChanges } = plan;
   if (!Number(plan.number) && !plan.workloads.length) {
     return { content: h("p", {}, `The project already matches release ${restoredNumber}.`) };
   }
   const body = { number: restoredNumber, ifNewestNumber: replacedNumber, acceptedVolumeChanges: volumeChanges };
+  const warnings = releases
+    .filter((release) => release.number === restoredNumber && release.status === "RELEASE_STATUS_FAILED")
+    .map(({ reason }) => `Release ${restoredNumber} failed when it was deployed, and may fail again: ${reason}`);
   return {
-    content: describeRollback(plan),
+    content: [noticeList(warnings, "warning"), describeRollback(plan)],
     verb: "Roll back", danger: volumeChanges.length > 0, typedName: volumeChanges.length ? namespace : null,
     request: { path, body },
     showResult: (result) => {
@@ -58,7 +63,7 @@ function describeRollback(plan) {
       ],
     })),
     noticeList([...volumeChanges, ...folders], "warning"),
-    noticeList(notes.map((note) => note.replace(/run `cloudless compose start [^`]*`/, "use Scale"))),
+    noticeList(notes.map(replaceCommands)),
   ];
 }
 

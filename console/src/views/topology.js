@@ -123,7 +123,7 @@ class Wanting {
     fill(this._list, shown.map(([{ record, summary }, trouble]) => h("li", {},
       h("a", { href: to("workloads", record.namespace, record.name) }, `${record.namespace}/${record.name}`),
       mark(word(workloadState(summary))), h("span", { class: "dim" }, `${summary.running ?? 0} of ${summary.desired ?? 0} running`),
-      h("span", { class: trouble.startsWith(FAILED) ? "trouble problem" : "trouble" }, trouble))),
+      h("span", { class: failedRollout(this._store, { record }) ? "trouble problem" : "trouble" }, trouble))),
       found.length > shown.length ? h("li", {}, h("a", { href: "#/workloads?q=-state:running+-state:completed+-state:scaled" }, `${found.length - shown.length} more`)) : null);
   }
 }

@@ -6,14 +6,14 @@ import { get, query } from "../api.js";
 import { h } from "../dom.js";
 import { Facts, Loaded, Page, heading, section } from "../facts.js";
 import { ended } from "../fold.js";
-import { cores, megabytes, moment, word, workloadState } from "../format.js";
+import { cores, megabytes, moment, word } from "../format.js";
 import { workloadPath } from "../refresh.js";
 import { TERMINAL_OPERATION } from "../terminal/permission.js";
 import { buttonRow, linkButton } from "../ui/components.js";
 import { LazyView } from "../ui/lazy.js";
 import { to } from "../router.js";
 import { eventsOf } from "./events.js";
-import { ProblemList, problemsOfWorkload } from "../problems/list.js";
+import { ProblemList, problemsOfWorkload, stateWithOutages } from "../problems/list.js";
 import { fetchRollout, rolloutFacts } from "./rollouts.js";
 import { taskTable } from "./tasks.js";
 import { endpoints, explanation, exposure, revisions, usage, volumes } from "./workload_parts.js";
@@ -27,7 +27,7 @@ export function workload({ store, access, announce }, { namespace, name }) {
   const path = workloadPath(id);
   const held = () => store.workloads.get(id);
   const bar = new ActionBar(access, WORKLOAD, { namespace, name }, announce);
-  const facts = workloadFacts();
+  const facts = workloadFacts(store, id);
   const hidden = access.namespaces.length && !access.namespaces.includes(namespace);
   const absent = h("p", { class: "dim" }, hidden ? `You can only access workloads in these namespaces: ${access.namespaces.join(", ")}.` : "There is no workload with this name.");
   const problems = new ProblemList({ store, access, announce });
@@ -82,6 +82,7 @@ export function workload({ store, access, announce }, { namespace, name }) {
   return new Page(name, heading(name, ...trail), bar.element, absent, body, events.element)
     .also(store.on(["workloads", "rollouts"], (changes) => [...changes.values()].some((ids) => ids.has(id)) && changed()),
       store.on("status", showProblems),
+      store.on("status", () => held() && facts.update(held())),
       store.on("listed", () => { fetchRollout(store, id, path); changed(); tasks.update(); }),
       store.on("workload-tasks", (changes) => {
         if (!changes.get("workload-tasks").has(id)) return;
@@ -96,10 +97,10 @@ function failedLast(store, task) {
   return task.observed?.state === "TASK_STATE_FAILED" && Date.now() - Number(task.observed.finishedAtMs ?? 0) < 600_000;
 }
 
-function workloadFacts() {
+function workloadFacts(store, id) {
   const sum = (one) => one.summary ?? {};
   return new Facts([
-    ["State", (one) => word(workloadState(one.summary)), "state"],
+    ["State", (one) => word(stateWithOutages(store.status, id, one.summary)), "state"],
     ["Tasks", (one) => (Number(sum(one).running ?? 0) || !Number(sum(one).completed ?? 0) ? `${progress(one)} running, ${sum(one).ready ?? 0} ready` : progress(one))],
     ["Unknown", (one) => Number(sum(one).unknown ?? 0) || ""],
     ["Completed", (one) => Number(sum(one).completed ?? 0) || ""],

@@ -2,7 +2,8 @@
 
 import { h } from "../dom.js";
 import { Page } from "../facts.js";
-import { age, word, workloadState } from "../format.js";
+import { age, word } from "../format.js";
+import { stateWithOutages } from "../problems/list.js";
 import { workloadId } from "../refresh.js";
 import { to } from "../router.js";
 import { Table } from "../table.js";
@@ -10,13 +11,14 @@ import { Table } from "../table.js";
 const summary = (workload) => workload.summary ?? {};
 
 export function workloads({ store }, parts, values) {
+  const stateOf = (workload) => stateWithOutages(store.status, workloadId(workload), workload.summary);
   const table = new Table({
     isLoaded: () => store.listed,
     name: "Workloads", values, items: () => [...store.workloads.values()], idOf: workloadId,
     empty: "No workloads yet. You can deploy an application on the Projects page.",
     columns: [
       { key: "name", title: "Name", text: (one) => one.record.name, href: (one) => to("workloads", one.record.namespace, one.record.name) },
-      { key: "state", title: "State", text: (one) => word(workloadState(one.summary)), tone: (one) => workloadState(one.summary) },
+      { key: "state", title: "State", text: (one) => word(stateOf(one)), tone: stateOf },
       { key: "namespace", title: "Namespace", text: (one) => one.record.namespace },
       { key: "running", title: "Running", kind: "number", text: progress, sort: (one) => Number(summary(one).running ?? 0) },
       { key: "ready", title: "Ready", kind: "number", text: (one) => summary(one).ready ?? 0, sort: (one) => Number(summary(one).ready ?? 0) },
@@ -29,7 +31,7 @@ export function workloads({ store }, parts, values) {
   });
   const page = new Page("Workloads", h("h1", {}, "Workloads"), table.element);
   page.take = (next) => table.take(next);
-  return page.also(store.on(["workloads", "listed"], () => table.update()), () => table.end());
+  return page.also(store.on(["workloads", "listed", "status"], () => table.update()), () => table.end());
 }
 
 // Format the number of running tasks out of the desired number. For a job that has completed tasks and no running
