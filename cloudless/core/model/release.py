@@ -110,6 +110,7 @@ class ReleaseSummary(Evolving):
     `restored_number` is the release that a rollback restored. `reason` explains the status. `image_volume_users` lists
     the workloads that had an image volume when the status was recorded, because a spec does not mention that volume.
     An automatic rollback has the same `auto_rollback` as the release that it replaces.
+    `failed_workload` is the workload that `reason` refers to, if the release has failed.
     """
 
     number: int
@@ -122,6 +123,7 @@ class ReleaseSummary(Evolving):
     reason: str = ""
     image_volume_users: tuple[str, ...] = ()
     auto_rollback: AutoRollback | None = None
+    failed_workload: str | None = None
 
     @property
     def is_monitored(self) -> bool:

@@ -4463,6 +4463,7 @@ class ReleaseSummary(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     IMAGE_VOLUME_USERS_FIELD_NUMBER: _builtins.int
     AUTO_ROLLBACK_FIELD_NUMBER: _builtins.int
+    FAILED_WORKLOAD_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     kind: Global___ReleaseKind.ValueType
     created_at_ms: _builtins.int
@@ -4472,6 +4473,8 @@ class ReleaseSummary(_message.Message):
     status: Global___ReleaseStatus.ValueType
     reason: _builtins.str
     """Explains the status."""
+    failed_workload: _builtins.str
+    """The workload that `reason` refers to, if the release has failed. Since 0.12."""
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceChange]: ...
     @_builtins.property
@@ -4495,12 +4498,15 @@ class ReleaseSummary(_message.Message):
         reason: _builtins.str = ...,
         image_volume_users: _abc.Iterable[_builtins.str] | None = ...,
         auto_rollback: Global___AutoRollback | None = ...,
+        failed_workload: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["auto_rollback", b"auto_rollback"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_failed_workload", b"_failed_workload", "auto_rollback", b"auto_rollback", "failed_workload", b"failed_workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_rollback", b"auto_rollback", "changes", b"changes", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "image_volume_users", b"image_volume_users", "kind", b"kind", "number", b"number", "reason", b"reason", "restored_number", b"restored_number", "status", b"status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failed_workload", b"_failed_workload", "auto_rollback", b"auto_rollback", "changes", b"changes", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "failed_workload", b"failed_workload", "image_volume_users", b"image_volume_users", "kind", b"kind", "number", b"number", "reason", b"reason", "restored_number", b"restored_number", "status", b"status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__failed_workload: _TypeAlias = _typing.Literal["failed_workload"]  # noqa: Y015
+    _WhichOneofArgType__failed_workload: _TypeAlias = _typing.Literal["_failed_workload", b"_failed_workload"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__failed_workload) -> _WhichOneofReturnType__failed_workload | None: ...
 
 Global___ReleaseSummary: _TypeAlias = ReleaseSummary  # noqa: Y015
 
