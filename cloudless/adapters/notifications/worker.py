@@ -1,4 +1,7 @@
-"""The subprocess that handles one JSON request from standard input, and writes a JSON response to standard output."""
+"""The subprocess that handles one JSON request from standard input.
+
+It writes lines of JSON to standard output: an empty object just before it contacts the service, and then the response.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +13,11 @@ import sys
 from contextlib import redirect_stdout
 from urllib.parse import unquote
 
-LIFETIME_S = 60
+LIFETIME_S = 150
 """The process exits after this time even if its coordinator was killed."""
 HEARTBEAT_TIMEOUT_S = 10
+READ_TIMEOUT_S = 20
+"""A service that responds later has usually accepted the message, so the retry is a duplicate."""
 ERROR_LENGTH_MAX = 300
 
 
@@ -36,12 +41,17 @@ def main() -> None:
             response = _send_heartbeat(request["url"]) if request["action"] == "heartbeat" else _call_apprise(request)
         except Exception as error:
             response = {"error": hide_url(_describe_error(error), request["url"])}
-    json.dump(response, sys.stdout)
+    _write_line(response)
+
+
+def _write_line(response: dict[str, str]) -> None:
+    print(json.dumps(response), file=sys.__stdout__, flush=True)
 
 
 def _send_heartbeat(url: str) -> dict[str, str]:
     import requests
 
+    _write_line({})
     with requests.get(url, timeout=HEARTBEAT_TIMEOUT_S, stream=True) as response:
         return {} if response.ok else {"error": f"the server responded with HTTP status {response.status_code}"}
 
@@ -59,8 +69,11 @@ def _call_apprise(request: dict[str, str]) -> dict[str, str]:
         return {"service": str(service.service_name)}
     if "overflow=" not in url:
         service.overflow_mode = apprise.OverflowMode.SPLIT  # otherwise, a service may reject every long message
+    if "rto=" not in url:
+        service.socket_read_timeout = READ_TIMEOUT_S
     warning.reason = ""
     sender = apprise.Apprise(service, asset=asset)
+    _write_line({})
     if sender.notify(request["body"], request["title"], request["type"], body_format=apprise.NotifyFormat.TEXT):
         return {}
     return {"error": hide_url(warning.reason, url) or "the service rejected the message"}

@@ -35,6 +35,7 @@ from cloudless.core.membership.membership_queries import (
     JoinRequest,
     autopilot_of,
     autopilot_status_of,
+    count_peak_voters,
     joins_of,
     replacements_of,
     revision_of,
@@ -42,6 +43,8 @@ from cloudless.core.membership.membership_queries import (
 from cloudless.core.model import AutopilotRecord, AutopilotStatus, AutopilotWait
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import Applied
+from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError, Fenced, LeaseLost
 from cloudless.ports import Clock
 from cloudless.rpc.v1 import cluster_pb2 as pb
@@ -309,6 +312,8 @@ class Autopilot:
             since_ms=stored.since_ms,
             dropped_member_ids=tuple(self._dropped),
         )
+        if has_reached(feature_level_of(self._replica.machine), "0.12"):
+            status = replace(status, voters_peak=count_peak_voters(self._replica.machine, len(self._members.voters())))
         if replace(status, term=stored.term) == stored:
             return
         status = replace(status, since_ms=self._clock.wall_ms())

@@ -32,7 +32,7 @@ from cloudless.errors import CloudlessError
 
 PERIOD_S = 5.0
 HEARTBEAT_PERIOD_S = 60.0
-RETRY_MIN_S, RETRY_MAX_S = 10.0, 300.0
+RETRY_MIN_S, RETRY_MAX_S = 10.0, 120.0
 COMMIT_TIMEOUT_S = 3.0
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from cloudless.core import keys
 from cloudless.core.keys import Kind
-from cloudless.core.model import AutopilotRecord, AutopilotStatus, JoinRecord, ReplacementRecord
+from cloudless.core.model import AutopilotRecord, AutopilotStatus, JoinRecord, ReplacementRecord, Role
 from cloudless.core.state import View
 
 
@@ -35,6 +35,19 @@ def autopilot_status_of(view: View) -> AutopilotStatus:
     """Return the stored autopilot status, or an empty status if the leader has not written one."""
     record = next((entry.record for entry in view.entries_of(Kind.AUTOPILOT_STATUS).values()), None)
     return record if isinstance(record, AutopilotStatus) else AutopilotStatus()
+
+
+def count_peak_voters(view: View, voters: int) -> int:
+    """Return the highest number of voters that the cluster has had, given the current number.
+
+    Before feature level 0.12, that number was not recorded. Such a cluster has had a second member if its autopilot has
+    ever acted, or if a second coordinator has an identity.
+    """
+    status = autopilot_status_of(view)
+    if status.voters_peak:
+        return max(voters, status.voters_peak)
+    identities = sum(identity.record.role is Role.COORDINATOR for identity in view.identities.values())
+    return max(voters, 2 if status.doing or identities > 1 else 1)
 
 
 def joins_of(view: View) -> dict[str, JoinRequest]:

@@ -6,10 +6,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from cloudless.core.cluster_problem import SEVERITIES, WARNING
+from cloudless.core.cluster_problem import WARNING
 from cloudless.core.model import NotifiedProblem
-from cloudless.core.notifications.grouping import ProblemGroup
 from cloudless.core.notifications.markup import disable_markup
+from cloudless.core.problem_groups.faults import is_rollback
+from cloudless.core.problem_groups.grouping import ProblemGroup
 from cloudless.core.redaction import redact
 from cloudless.core.state.cluster_view import View
 
@@ -89,11 +90,11 @@ def shorten(text: str, bytes_max: int = TEXT_BYTES_MAX) -> str:
 
 
 def _describe_groups(groups: Sequence[ProblemGroup], label: str) -> Iterator[list[str]]:
-    for group in sorted(groups, key=_rank)[:PROBLEMS_SHOWN_MAX]:
-        root = group.root
-        related = sorted(group.related, key=lambda problem: SEVERITIES.index(problem.severity))
+    for group in sorted(groups, key=lambda group: group.rank)[:PROBLEMS_SHOWN_MAX]:
+        root, *related = group.problems
+        heading = label or ("Rolled back" if is_rollback(root) else group.severity.capitalize())
         yield [
-            f"{label or SEVERITIES[_rank(group)].capitalize()}: {shorten(root.message)}",
+            f"{heading}: {shorten(group.headline)}",
             *([f"Since: {format_time(root.since_ms)}"] if root.since_ms else []),
             *(f"Related: {shorten(problem.message)}" for problem in related[:PROBLEMS_SHOWN_MAX]),
             *_count_omitted(related, "Related"),
@@ -107,12 +108,8 @@ def _count_omitted(problems: Sequence[object], label: str) -> list[str]:
     return [f"{label}: {omitted} more. Run `cloudless status` to see the current problems."] if omitted > 0 else []
 
 
-def _rank(group: ProblemGroup) -> int:
-    return min(SEVERITIES.index(problem.severity) for problem in (group.root, *group.related))
-
-
 def _select_type(report: Report) -> str:
     groups = (*report.new, *report.reminders)
-    if any(group.root.severity != WARNING for group in groups):
+    if any(group.severity != WARNING for group in groups):
         return "failure"
     return "warning" if groups or report.events else "success"

@@ -9,29 +9,28 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from cloudless.core.cluster_problem import SEVERITIES, WARNING, ClusterProblem
+from cloudless.core.cluster_problem import WARNING, ClusterProblem
 from cloudless.core.model import NotificationStatus, NotifiedProblem
-from cloudless.core.notifications.grouping import (
-    FAILED_ATTEMPTS,
-    ProblemGroup,
-    group_by_cause,
-    is_outage,
-    is_workload_problem_in,
-    key_of,
-    list_disrupted_namespaces,
-    list_namespaces,
-    may_result_from,
-    outage_key_of,
+from cloudless.core.notifications.incidents import (
+    DOWN,
+    build_incident,
+    include_keys,
+    list_down_keys,
+    match_incidents,
+    needs_all_clear,
 )
 from cloudless.core.notifications.messages import Report, shorten
+from cloudless.core.notifications.node_outages import FAILED_ATTEMPTS, may_result_from, outage_key_of
+from cloudless.core.problem_groups.faults import is_node_outage, is_rollback, is_worse, key_of, normalize_key
+from cloudless.core.problem_groups.grouping import ProblemGroup, group_by_cause
 
 DELAY_S = 60.0
 OUTAGE_DELAY_S = 300.0
-"""The delay for a problem that may result from the outage of a node, or from the recovery after that outage."""
+"""The delay for a problem that may result from a node that has just failed or returned. An outage does not wait."""
 RECOVERY_DELAY_S = 900.0
 """How long a failed attempt waits for the all-clear of a node that has returned, so that it can be listed there."""
-RECURRENCE_MS = 3_600_000
-"""A problem that was sent as part of an outage counts as a new problem if it starts again after this time."""
+RELAPSE_S = 600.0
+"""If a fault continues, a further outage is sent only after this time without one."""
 BATCH_WINDOW_S = 30.0
 """A message also includes the problems that would be due within this time."""
 CLEAR_DELAY_S = 60.0
@@ -43,7 +42,7 @@ REMINDER_WINDOW_MS = 3_600_000
 EVENTS_PER_MESSAGE = 20
 NAMESPACED_PROBLEMS_MAX = 500
 """Bounds the size of the delivery state. Problems of nodes and of the cluster are sent regardless of this limit."""
-_OUTLASTING_KINDS = FAILED_ATTEMPTS | {"volume-failed-over"}
+_OUTLASTING_KINDS = FAILED_ATTEMPTS | {"volume-failed-over", "workload-restarting"}
 """These problems remain after a node has recovered, so they do not delay its all-clear."""
 _FAILOVER_RISKS = frozenset({"volume-failover-suspended", "volume-standby-broken", "volume-standby-lagging"})
 """These problems matter most while nodes are failing, so an outage does not delay them."""
@@ -67,21 +66,31 @@ class NotificationPlanner:
         self._status = NotificationStatus()
         self._notified: dict[str, NotifiedProblem] = {}
         self._groups: dict[str, ProblemGroup] = {}
+        self._incident_keys: dict[str, str] = {}
         self._unsent: dict[str, ProblemGroup] = {}
+        self._news: dict[str, list[str]] = {}
         self._timers: dict[str, _Timer] = {}
         self._last_active_s: dict[str, float] = {}
+        self._last_present_s: dict[str, float] = {}
 
     def update(self, status: NotificationStatus, problems: Sequence[ClusterProblem], now_s: float) -> None:
-        self._status, self._notified = status, {notified.key: notified for notified in status.problems}
+        incidents = [replace(incident, key=normalize_key(incident.key)) for incident in status.problems]
+        self._status, self._notified = status, {incident.key: incident for incident in incidents}
         self._groups = group_by_cause(problems)
-        for notified in status.problems:
-            if is_outage(notified.key) and notified.key in self._groups:
-                self._merge_consequences(notified)
-        self._update_timers({key: group for key, group in self._groups.items() if self._is_unsent(group.root)}, now_s)
-        present = {key_of(problem) for problem in problems}
+        self._incident_keys = match_incidents(self._groups, self._notified)
+        included = {key for incident in incidents for key in incident.included}
+        self._news = {key: self._list_news(key, included) for key in self._groups}
+        self._unsent = {key: group for key, group in self._groups.items() if self._news[key]}
+        self._update_timers(now_s)
+        present = {*map(key_of, problems), *(key for group in self._groups.values() for key in list_down_keys(group))}
+        tracked = sorted(included | {key.removeprefix(DOWN) for key in included})
+        self._last_present_s = {
+            key: now_s if key in present else self._last_present_s.get(key, now_s) for key in tracked
+        }
+        present.update(self._incident_keys.values())
         self._last_active_s = {
-            key: now_s if self._is_active(notified, present) else self._last_active_s.get(key, now_s)
-            for key, notified in self._notified.items()
+            key: now_s if self._is_active(incident, present) else self._last_active_s.get(key, now_s)
+            for key, incident in self._notified.items()
         }
 
     def plan(self, now_ms: int, *, is_leader: bool) -> tuple[Report, NotificationStatus]:
@@ -89,20 +98,22 @@ class NotificationPlanner:
 
         Only the leader sends all-clears and events, because the state of another coordinator may be outdated.
         """
-        new, reminders = self._select_new(), self._select_reminders(now_ms)
+        new, reminders = self._select_new(now_ms), self._select_reminders(now_ms)
         resolved = self._select_resolved() if is_leader else {}
-        residual = self._select_residual(new) if any(map(is_outage, resolved)) else {}
+        residual = self._select_residual(new) if any(map(is_node_outage, resolved)) else {}
         # An outage can replace volumes. Their events wait for the message about the outage.
-        awaits_outage = not new and any(map(is_outage, self._unsent))
+        awaits_outage = not new and any(map(is_node_outage, self._unsent))
         events = self._status.pending_events[:EVENTS_PER_MESSAGE] if is_leader and not awaits_outage else ()
-        notified = {key: problem for key, problem in self._notified.items() if key not in resolved}
-        notified |= {key: replace(notified[key], notified_at_ms=now_ms, residual=False) for key in reminders}
-        notified |= {key: replace(_to_notified(group, now_ms), residual=True) for key, group in residual.items()}
-        notified |= {key: _to_notified(group, now_ms) for key, group in new.items()}
+        current = self._refresh_incidents() if is_leader else self._notified
+        notified = {key: incident for key, incident in current.items() if key not in resolved}
+        notified |= {key: replace(build_incident(group, now_ms), residual=True) for key, group in residual.items()}
+        for key, group in (reminders | new).items():
+            incident_key = self._incident_keys.get(key, key)
+            notified[incident_key] = build_incident(group, now_ms, notified.get(incident_key))
         report = Report(
             new=tuple(new.values()),
-            reminders=tuple(self._groups[key] for key in reminders if key not in new),
-            resolved=tuple(problem for problem in resolved.values() if not problem.residual),
+            reminders=tuple(group for key, group in reminders.items() if key not in new),
+            resolved=tuple(ended for ended in resolved.values() if needs_all_clear(ended, notified.values(), now_ms)),
             residual=tuple(residual.values()),
             events=events,
             failing_since_ms=self._status.failing_since_ms if is_leader else 0,
@@ -110,47 +121,62 @@ class NotificationPlanner:
         pending_events = self._status.pending_events[len(events) :]
         return report, replace(self._status, problems=tuple(notified.values()), pending_events=pending_events)
 
-    def _merge_consequences(self, outage: NotifiedProblem) -> None:
-        """Move the problems that a continuing outage probably causes into its group, whose reminders list them."""
-        disrupted, included = list_disrupted_namespaces(self._groups[outage.key]), set(outage.included)
-        for key, group in list(self._groups.items()):
-            was_sent = key in included and group.root.since_ms < outage.notified_at_ms + RECURRENCE_MS
-            if key != outage.key and (was_sent or is_workload_problem_in(group.root, disrupted)):
-                self._groups[outage.key].related.append(self._groups.pop(key).root)
+    def _refresh_incidents(self) -> dict[str, NotifiedProblem]:
+        """Add the current root causes to their incidents, and remove the faults that have ended."""
+        incidents = {
+            key: replace(incident, included=tuple(filter(self._is_recent, incident.included)))
+            if self._last_active_s[key] == self._now_s
+            else incident
+            for key, incident in self._notified.items()
+        }
+        for key, incident_key in self._incident_keys.items():
+            incidents[incident_key] = include_keys(incidents[incident_key], [key])
+        return incidents
 
-    def _update_timers(self, unsent: dict[str, ProblemGroup], now_s: float) -> None:
-        for key in unsent:
+    def _is_recent(self, key: str) -> bool:
+        fault_absent_s = self._now_s - self._last_present_s[key.removeprefix(DOWN)]
+        return fault_absent_s < CLEAR_DELAY_S and self._now_s - self._last_present_s[key] < RELAPSE_S
+
+    def _update_timers(self, now_s: float) -> None:
+        for key in sorted({key for news in self._news.values() for key in news}):
             timer = self._timers.setdefault(key, _Timer(now_s))
-            if key in self._unsent:
+            if timer.last_seen_s == self._now_s:
                 timer.total_s += now_s - timer.last_seen_s
             timer.last_seen_s = now_s
         self._timers = {
             key: timer for key, timer in self._timers.items() if now_s - timer.last_seen_s < self._find_gap_s(key)
         }
-        self._unsent, self._now_s = unsent, now_s
+        self._now_s = now_s
 
     def _find_gap_s(self, key: str) -> float:
         is_risk = key.partition("/")[0] in _FAILOVER_RISKS and key not in self._notified
         return FAILOVER_RISK_GAP_S if is_risk else CLEAR_DELAY_S
 
-    def _is_unsent(self, problem: ClusterProblem) -> bool:
-        notified = self._notified.get(key_of(problem))
-        if notified is None or (notified.residual and notified.summary != shorten(problem.message)):
-            return True
-        return notified.severity in SEVERITIES[SEVERITIES.index(problem.severity) + 1 :]
+    def _list_news(self, key: str, included: set[str]) -> list[str]:
+        """Return the keys of a group's unsent faults and outages. Their timers survive a change of the root cause."""
+        group, incident = self._groups[key], self._notified.get(self._incident_keys.get(key, ""))
+        if group.root.silenced_until_ms:
+            return []
+        outages = [down_key for down_key in list_down_keys(group) if down_key not in included]
+        if incident is None:
+            return [key, *outages, *(() if is_node_outage(key) else map(key_of, group.related))]
+        may_repeat = incident.residual or (is_rollback(group.root) and group.root.since_ms > incident.notified_at_ms)
+        has_repeated = may_repeat and incident.summary != shorten(group.root.message)
+        has_worsened = any(is_worse(p.severity, incident.severity) for p in group.problems if not p.silenced_until_ms)
+        return [key, *outages] if has_repeated or has_worsened else outages
 
     def _is_active(self, notified: NotifiedProblem, present: set[str]) -> bool:
         """Return whether an all-clear would be premature. The other problems of an offline node are unknown."""
         if notified.key in present or outage_key_of(notified.key) in present:
             return True
         ongoing = (group.root for group in self._unsent.values() if group.root.kind not in _OUTLASTING_KINDS)
-        return is_outage(notified.key) and any(may_result_from(problem, notified) for problem in ongoing)
+        return is_node_outage(notified.key) and any(may_result_from(problem, notified) for problem in ongoing)
 
     def _select_resolved(self) -> dict[str, NotifiedProblem]:
         absent_s = {key: self._now_s - at_s for key, at_s in self._last_active_s.items() if at_s < self._now_s}
         if absent_s and min(absent_s.values()) < CLEAR_DELAY_S and max(absent_s.values()) < CLEAR_DELAY_MAX_S:
             return {}
-        outages_first = sorted(absent_s, key=is_outage, reverse=True)  # the first problem becomes the title
+        outages_first = sorted(absent_s, key=is_node_outage, reverse=True)  # the first problem becomes the title
         return {key: self._notified[key] for key in outages_first if absent_s[key] >= CLEAR_DELAY_S}
 
     def _select_residual(self, new: dict[str, ProblemGroup]) -> dict[str, ProblemGroup]:
@@ -159,7 +185,7 @@ class NotificationPlanner:
         return {key: self._unsent[key] for key in failed[:capacity]}
 
     def _select_delay_s(self, problem: ClusterProblem, outages: Sequence[NotifiedProblem]) -> float:
-        if (problem.kind, problem.severity) == ("release-failed", WARNING):  # A rollback is final, so it cannot flap.
+        if is_rollback(problem):  # A rollback is final, so it cannot flap.
             return 0.0
         if problem.kind in _FAILOVER_RISKS:
             return DELAY_S
@@ -167,44 +193,49 @@ class NotificationPlanner:
             return RECOVERY_DELAY_S
         return OUTAGE_DELAY_S if any(may_result_from(problem, outage) for outage in outages) else DELAY_S
 
-    def _select_new(self) -> dict[str, ProblemGroup]:
-        outages = [notified for key, notified in self._notified.items() if is_outage(key)]
-        outages += [_to_notified(group, 0) for key, group in self._unsent.items() if is_outage(key)]
+    def _find_remaining_s(self, key: str, outages: Sequence[NotifiedProblem]) -> float:
+        delay_s = self._select_delay_s(self._unsent[key].root, outages)
+        return min(
+            (DELAY_S if news.startswith(DOWN) else delay_s) - self._timers[news].total_s for news in self._news[key]
+        )
+
+    def _list_unsettled_outages(self, now_ms: int) -> list[NotifiedProblem]:
+        """Return the outages of the nodes that have just failed or returned."""
+        sent = [incident for key, incident in self._notified.items() if is_node_outage(key)]
+        return [
+            *(o for o in sent if o.key not in self._groups or abs(now_ms - o.notified_at_ms) < DELAY_S * 1000),
+            *(build_incident(group, 0) for key, group in self._unsent.items() if is_node_outage(key)),
+        ]
+
+    def _select_new(self, now_ms: int) -> dict[str, ProblemGroup]:
+        outages = self._list_unsettled_outages(now_ms)
         remaining_s, capacity = {}, NAMESPACED_PROBLEMS_MAX - len(self._notified)
         for key, group in self._unsent.items():
-            if "/" in group.root.subject and (capacity := capacity - 1) < 0:
+            if group.root.namespace and key not in self._incident_keys and (capacity := capacity - 1) < 0:
                 continue
-            remaining_s[key] = self._select_delay_s(group.root, outages) - self._timers[key].total_s
+            remaining_s[key] = self._find_remaining_s(key, outages)
         if all(seconds > 0 for seconds in remaining_s.values()):
             return {}
-        due = [key for key, seconds in remaining_s.items() if seconds <= BATCH_WINDOW_S]
-        waiting = [self._unsent[key].root for key, seconds in remaining_s.items() if seconds > BATCH_WINDOW_S]
-        return {key: _include_in_outage(self._unsent[key], waiting) for key in due}
+        due = {key: self._unsent[key] for key, seconds in remaining_s.items() if seconds <= BATCH_WINDOW_S}
+        waiting = [self._unsent[key] for key in remaining_s if key not in due]
+        return {key: _include_in_outage(group, waiting) for key, group in due.items()}
 
-    def _select_reminders(self, now_ms: int) -> list[str]:
+    def _select_reminders(self, now_ms: int) -> dict[str, ProblemGroup]:
         remaining_ms = {
             # The absolute value prevents a timestamp from a wrong clock from suppressing reminders.
-            key: (WARNING_REMINDER_MS if group.root.severity == WARNING else REMINDER_MS)
-            - abs(now_ms - self._notified[key].notified_at_ms)
+            key: (WARNING_REMINDER_MS if group.severity == WARNING else REMINDER_MS)
+            - abs(now_ms - self._notified[self._incident_keys[key]].notified_at_ms)
             for key, group in self._groups.items()
-            if key in self._notified
+            if key in self._incident_keys and not group.root.silenced_until_ms
         }
         if all(time_ms > 0 for time_ms in remaining_ms.values()):
-            return []
-        return [key for key, time_ms in remaining_ms.items() if time_ms <= REMINDER_WINDOW_MS]
+            return {}
+        return {key: self._groups[key] for key, time_ms in remaining_ms.items() if time_ms <= REMINDER_WINDOW_MS}
 
 
-def _include_in_outage(group: ProblemGroup, waiting: Sequence[ClusterProblem]) -> ProblemGroup:
-    if not is_outage(key_of(group.root)):
+def _include_in_outage(group: ProblemGroup, waiting: Sequence[ProblemGroup]) -> ProblemGroup:
+    if not is_node_outage(key_of(group.root)):
         return group
-    outage = _to_notified(group, 0)
-    return ProblemGroup(group.root, [*group.related, *(other for other in waiting if may_result_from(other, outage))])
-
-
-def _to_notified(group: ProblemGroup, now_ms: int) -> NotifiedProblem:
-    key, root = key_of(group.root), group.root
-    notified = NotifiedProblem(key=key, summary=shorten(root.message), severity=root.severity, notified_at_ms=now_ms)
-    if not is_outage(key):
-        return notified
-    included = tuple(key_of(problem) for problem in group.related if not problem.causes)
-    return replace(notified, namespaces=tuple(sorted(list_namespaces(group))), included=included)
+    outage = build_incident(group, 0)
+    suspected = (problem for other in waiting if may_result_from(other.root, outage) for problem in other.problems)
+    return ProblemGroup(group.root, [*group.related, *suspected])

@@ -86,7 +86,8 @@ class NotificationHandlers:
         if request.read.consistency != CONSISTENCY_STALE:  # A test with a stale read must work without a quorum.
             await self._record_test(destination.name, context)
         try:
-            await deliver(url, message, min(TIMEOUT_S, deadline_s(context)))
+            timeout_s = min(TIMEOUT_S, deadline_s(context))
+            await deliver(url, message, timeout_s, timeout_s)
         except Unavailable as error:
             return pb.TestDestinationResponse(header=self._access.header(), error=error.message)
         return pb.TestDestinationResponse(header=self._access.header())

@@ -87,6 +87,11 @@ async def test_a_server_that_never_responds_causes_a_timeout():
         await deliver(f"http://127.0.0.1:{server.getsockname()[1]}", None, timeout_s=0.3)
 
 
+async def test_a_slow_start_is_not_blamed_on_the_destination():
+    with socket.create_server(("127.0.0.1", 0)) as server, pytest.raises(Unavailable, match="host is overloaded"):
+        await deliver(f"http://127.0.0.1:{server.getsockname()[1]}", None, start_timeout_s=0)
+
+
 def test_an_error_does_not_quote_the_url():
     url = "mailtos://ann:p%40ss@secrettoken1?to=ops"
     assert hide_url("cannot log in to botSecretToken1 as ann:p@ss", url) == "cannot log in to bot… as …:…@…"

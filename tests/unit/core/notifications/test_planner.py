@@ -7,9 +7,9 @@ import pytest
 from cloudless.core.cluster_problem import CRITICAL, ERROR, WARNING
 from cloudless.core.model import EventRecord, NotificationStatus, NotifiedProblem
 from cloudless.core.notifications.data_loss_events import PENDING_EVENTS_MAX, build_initial_status, queue_events
-from cloudless.core.notifications.grouping import FAILED_ATTEMPTS
 from cloudless.core.notifications.markup import disable_markup
 from cloudless.core.notifications.messages import format_report
+from cloudless.core.notifications.node_outages import FAILED_ATTEMPTS
 from cloudless.core.notifications.planner import NAMESPACED_PROBLEMS_MAX, NotificationPlanner
 from cloudless.core.notifications.status_merge import merge_status
 from cloudless.core.problems.catalog import KINDS, build_problem
@@ -138,7 +138,7 @@ def test_an_unavailable_database_hides_neither_damaged_backups_nor_other_namespa
     outage = OFFLINE, problem("workload-waiting", "shop/db", CRITICAL, causes=[OFFLINE.id])
     ops.run(100, *outage)
     others = problem("workload-failed", "blog/web"), problem("volume-backup-damaged", "shop/db-data")
-    assert ops.run(400, *outage, *others) == [f"Error: {other.message}" for other in others]
+    assert ops.run(120, *outage, *others) == [f"Error: {others[0].message} (and 1 more)"]
 
 
 def test_the_kinds_of_failed_attempts_exist():
@@ -202,3 +202,79 @@ def test_workload_text_cannot_inject_markup_or_mentions(ops, markup):
 def test_ordinary_commands_and_names_are_unchanged():
     text = "cloudless node add --replace root@HOST && echo CLOUDLESS_ETCD_QUOTA_MB | tee shop/db-data"
     assert disable_markup(text) == text
+
+
+SITE = {"workloads": ["shop/web"], "routes": ["https://shop.example.com"]}
+FAILING = problem("route-failing", "shop/shop.example.com", CRITICAL, **SITE)
+ROLLBACK = problem("release-failed", "shop/3", WARNING, workloads=["shop/web"])
+
+
+def labels(ops):
+    return [message.title.split(": ")[1] for message in ops.messages]
+
+
+def test_a_site_that_passes_through_several_kinds_is_one_message_and_one_all_clear(ops):
+    closed, release = problem("route-port-closed", "shop/web", CRITICAL, **SITE), replace(ROLLBACK, severity=ERROR)
+    restarting = problem("workload-restarting", "shop/web")
+    for stage in ([FAILING], [closed], [replace(CRASH, severity=CRITICAL), FAILING], [restarting], [release], []):
+        ops.run(200, *stage)
+    assert labels(ops) == ["Critical", "Resolved"]
+
+
+def test_a_certificate_is_sent_again_only_when_it_expires(ops):
+    for kind, severity in (("failing", WARNING), ("expiring", WARNING), ("expired", CRITICAL), ("missing", CRITICAL)):
+        ops.run(200, problem(f"certificate-{kind}", "shop/shop.example.com", severity))
+    ops.run(200)
+    assert labels(ops) == ["Warning", "Critical", "Resolved"]
+
+
+@pytest.mark.parametrize("first_s", [40, 200])
+def test_a_changing_root_cause_neither_delays_nor_repeats_the_message(ops, first_s):
+    database = problem("workload-degraded", "shop/db")
+    both = database, replace(FAILING, causes=(database.id,))
+    assert len(ops.run(first_s, FAILING) + ops.run(30, *both)) == 1
+    assert ops.run(200, *both) + ops.run(200, FAILING) == []
+    ops.run(200)
+    assert labels(ops) == ["Critical", "Resolved"]
+
+
+@pytest.mark.parametrize("causes", [(), (OFFLINE.id,)])
+@pytest.mark.parametrize("severity", [ERROR, CRITICAL])
+def test_a_site_that_goes_down_during_a_notified_outage_is_sent_promptly_each_time(ops, causes, severity):
+    outage = OFFLINE, problem("workload-waiting", "shop/db", severity, causes=[OFFLINE.id])
+    for _ in range(2):
+        ops.run(70, *outage)
+        (title,) = ops.run(65, *outage, replace(FAILING, causes=causes))
+        assert "shop.example.com" in title
+        assert ops.run(900, *outage, replace(FAILING, causes=causes)) == []
+
+
+def test_a_node_that_stays_offline_delays_no_fault_beyond_two_minutes(ops):
+    ops.run(65, OFFLINE)
+    assert ops.run(120, OFFLINE, CRASH) == [f"Error: {CRASH.message}"]
+
+
+def test_a_rollback_replaces_the_all_clear_and_is_never_resolved(ops):
+    ops.run(200, CRASH, FAILING)
+    assert ops.run(60, FAILING, ROLLBACK) == [f"Rolled back: {ROLLBACK.message}"]
+    assert ops.run(900, ROLLBACK) + ops.run(200) == []
+    assert ops.status.problems == ()
+
+
+def test_a_failure_that_outlasts_or_follows_a_rollback_gets_an_all_clear(ops):
+    for stage in ([CRASH], [CRASH, ROLLBACK], [ROLLBACK], [CRASH, ROLLBACK], [ROLLBACK]):
+        ops.run(700, *stage)
+    assert labels(ops) == ["Error", "Rolled back", "Resolved", "Error", "Resolved"]
+
+
+def test_a_silenced_problem_is_not_sent_repeated_or_resolved(ops):
+    silenced = replace(CRASH, silenced_until_ms=1)
+    assert ops.run(200, silenced) + ops.run(200) + ops.run(200, silenced) == []
+    assert ops.run(70, CRASH) == [f"Error: {CRASH.message}"]
+    assert ops.run(86_400, silenced, step_s=600) == []
+    assert ops.run(70) == [f"Resolved: {CRASH.message}"]
+
+
+def test_a_key_of_an_earlier_release_continues_its_incident(ops):
+    ops.status = NotificationStatus(problems=(NotifiedProblem(key="schedule-blocked/shop/job", severity=ERROR),))
+    assert ops.run(200, problem("schedule-blocked", "shop/job")) == []

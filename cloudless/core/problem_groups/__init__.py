@@ -1,0 +1,1 @@
+"""Group, order and silence the problems. The status, the console and notifications share this grouping."""

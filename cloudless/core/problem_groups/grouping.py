@@ -1,0 +1,107 @@
+"""Group the problems by root cause, so that one failure is one entry and one notification."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from cloudless.core.cluster_problem import CRITICAL, SEVERITIES, WARNING, ClusterProblem
+from cloudless.core.problem_groups.faults import SYMPTOM_KINDS, is_node_outage, is_rollback, key_of
+from cloudless.core.problems.catalog import WORKLOAD_KINDS, join_names
+
+DETECTION_MS = 60_000
+"""A consequence can start this long before its node is recorded as offline."""
+
+
+@dataclass(slots=True)
+class ProblemGroup:
+    """A root cause and its consequences."""
+
+    root: ClusterProblem
+    related: list[ClusterProblem] = field(default_factory=list)
+
+    @property
+    def problems(self) -> list[ClusterProblem]:
+        """The root cause, followed by its consequences in order of severity."""
+        return [self.root, *sorted(self.related, key=lambda problem: SEVERITIES.index(problem.severity))]
+
+    @property
+    def severity(self) -> str:
+        return min((problem.severity for problem in (self.root, *self.related)), key=SEVERITIES.index)
+
+    @property
+    def sites_down(self) -> list[str]:
+        urls = (url for problem in self.problems if problem.severity == CRITICAL for url in problem.routes)
+        return sorted({url.split("://", 1)[-1].removesuffix("/") for url in urls})
+
+    @property
+    def headline(self) -> str:
+        sites = self.sites_down
+        if all(site in self.root.message for site in sites):
+            return self.root.message
+        return f"{join_names(sites)} {'is' if len(sites) == 1 else 'are'} down: {self.root.message}"
+
+    @property
+    def rank(self) -> tuple[bool, int, bool]:
+        """The sort key that puts outages first and silenced groups last."""
+        return bool(self.root.silenced_until_ms), SEVERITIES.index(self.severity), not self.sites_down
+
+
+def group_by_cause(problems: Sequence[ClusterProblem]) -> dict[str, ProblemGroup]:
+    """Return the groups by the fault key of their root cause. Every problem is in exactly one group."""
+    parents = _find_parents(problems)
+    groups: dict[str, ProblemGroup] = {}
+    for problem in problems:
+        root = _find_root(problem, parents)
+        group = groups.setdefault(key_of(root), ProblemGroup(root))
+        if problem is not group.root:
+            group.related.append(problem)
+    for key in sorted(filter(is_node_outage, groups)):
+        _merge_indirect_failures(groups[key], groups)
+    return groups
+
+
+def _find_parents(problems: Sequence[ClusterProblem]) -> dict[str, ClusterProblem]:
+    """Map the ID of each consequence to its cause, or else to the problem that best explains the same fault."""
+    by_id = {problem.id: problem for problem in problems if not is_rollback(problem)}
+    parents: dict[str, ClusterProblem] = {}
+    explanations: dict[str, ClusterProblem] = {}
+    for problem in sorted(by_id.values(), key=_rank_explanation):
+        if problem.severity == CRITICAL and not problem.subject:
+            continue  # a failure of the whole cluster is an entry of its own
+        key, causes = key_of(problem), [by_id[cause] for cause in problem.causes if cause in by_id]
+        cause = min(causes, key=lambda other: other.severity == WARNING, default=None)
+        if cause is None or key_of(cause) != key:
+            explanations.setdefault(key, problem)
+        if (parent := cause or explanations[key]) is not problem:
+            parents[problem.id] = parent
+    return parents
+
+
+def _rank_explanation(problem: ClusterProblem) -> tuple[bool, int, int, str]:
+    symptom = SYMPTOM_KINDS.index(problem.kind) if problem.kind in SYMPTOM_KINDS else -1
+    return problem.severity == WARNING, symptom, SEVERITIES.index(problem.severity), problem.id
+
+
+def _find_root(problem: ClusterProblem, parents: Mapping[str, ClusterProblem]) -> ClusterProblem:
+    path: list[ClusterProblem] = []
+    while problem.id in parents:
+        if problem in path:  # the causes form a cycle
+            return min(path[path.index(problem) :], key=_rank_explanation)
+        path.append(problem)
+        problem = parents[problem.id]
+    return problem
+
+
+def _merge_indirect_failures(outage: ProblemGroup, groups: dict[str, ProblemGroup]) -> None:
+    """Move later failures into a node's outage if it has left a workload in their namespace without a ready replica.
+
+    An example is an application that has lost its database.
+    """
+    disrupted = {p.namespace for p in outage.related if p.severity == CRITICAL and p.kind in WORKLOAD_KINDS}
+    for key, group in list(groups.items()):
+        root = group.root
+        is_failure = (root.kind in WORKLOAD_KINDS or root.kind == "route-failing") and root.severity != WARNING
+        is_older = 0 < root.since_ms < outage.root.since_ms - DETECTION_MS
+        if is_failure and root.namespace in disrupted and not is_older:
+            outage.related += groups.pop(key).problems
