@@ -17,6 +17,7 @@ from loguru import logger
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.core.cluster_problem import ClusterProblem
+from cloudless.core.problem_groups.arrangement import arrange_problems
 from cloudless.core.problems.backup_problems import is_last_backup_missing
 from cloudless.core.problems.coordinator_problems import Observations
 from cloudless.core.problems.node_contents import ContentsIndex
@@ -94,7 +95,7 @@ class ProblemMonitor:
         workloads = self._analyze_workloads(now_ms)
         is_visible = may_see if restricted else lambda namespace: True
         problems = list_problems(view, self._observe(), workloads, now_ms, is_visible, restricted=restricted)
-        return [self._add_start_time(problem) for problem in problems]
+        return arrange_problems(view, [self._add_start_time(problem) for problem in problems], now_ms)
 
     def _add_start_time(self, problem: ClusterProblem) -> ClusterProblem:
         if problem.since_ms:

@@ -202,7 +202,7 @@ def _select_with_causes(
         problem_id
         for problem in problems
         if any(map(selects_workload, problem.workloads)) or any(map(selects_volume, problem.volumes))
-        for problem_id in (problem.id, *problem.causes)
+        for problem_id in (problem.id, problem.group, *problem.causes)
     }
     return [
         replace(
