@@ -108,6 +108,7 @@ _COMMANDS = {
         "Manage credentials for private registries: login, list, logout.",
     ),
     "events": ("cloudless.cli.commands.events:events", "List or follow cluster events."),
+    "problem": ("cloudless.cli.commands.problem:problem", "Silence a known problem for a time: silence, unsilence."),
     "notify": (
         "cloudless.cli.commands.notify:notify",
         "Send problems to email, chat or a webhook: add, list, test, delete.",
@@ -147,6 +148,7 @@ _ALIASES = {
     "namespaces": "namespace", "ns": "namespace", "secrets": "secret", "volumes": "volume",
     "registries": "registry", "configs": "config", "images": "image", "folders": "folder",
     "credentials": "credential", "backups": "backup", "notifications": "notify", "notification": "notify",
+    "problems": "problem",
 }  # fmt: skip
 
 

@@ -29,7 +29,7 @@ def show_status(options: Options, response: GetStatusResponse) -> None:
         show_fields(
             options,
             [
-                ("health", response.health),
+                ("health", _describe_health(response)),
                 ("problems", _describe_problems(options, response)),
                 ("cluster", header.cluster_id),
                 ("leader", leader),
@@ -62,6 +62,12 @@ def show_status(options: Options, response: GetStatusResponse) -> None:
         for name in (response.coordinators_away if options.output != "name" else ())
     ]
     show_list(options, COORDINATORS, sorted([*response.coordinators, *unavailable], key=lambda c: c.record.id))
+
+
+def _describe_health(response: GetStatusResponse) -> str:
+    problems = response.cluster_problems
+    is_silenced = response.health == "degraded" and problems and all(problem.silenced_until_ms for problem in problems)
+    return response.health + (" (all problems are silenced)" if is_silenced else "")
 
 
 def _describe_problems(options: Options, response: GetStatusResponse) -> str:

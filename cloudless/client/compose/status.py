@@ -98,7 +98,7 @@ def list_problems(client: Client, namespace: str, workloads: Sequence[Workload])
         if not names.isdisjoint(problem.workloads)
         or any(_uses_volume(workload, volume) for workload in workloads for volume in problem.volumes)
     ]
-    ids = {problem_id for problem in selected for problem_id in (problem.id, *problem.causes)}
+    ids = {problem_id for problem in selected for problem_id in (problem.id, problem.group, *problem.causes)}
     return [problem for problem in problems if problem.id in ids]
 
 

@@ -121,6 +121,8 @@ SET_DESTINATION: Method[notification_pb2.SetDestinationRequest, notification_pb2
 LIST_DESTINATIONS: Method[notification_pb2.ListDestinationsRequest, notification_pb2.ListDestinationsResponse] = Method("NotificationService/ListDestinations", "notification")
 TEST_DESTINATION: Method[notification_pb2.TestDestinationRequest, notification_pb2.TestDestinationResponse] = Method("NotificationService/TestDestination", "notification", repeatable=False, attempt_s=40.0)
 DELETE_DESTINATION: Method[notification_pb2.DeleteDestinationRequest, notification_pb2.DeleteDestinationResponse] = Method("NotificationService/DeleteDestination", "notification")
+SILENCE_PROBLEM: Method[notification_pb2.SilenceProblemRequest, notification_pb2.SilenceProblemResponse] = Method("NotificationService/SilenceProblem", "notification")
+UNSILENCE_PROBLEM: Method[notification_pb2.UnsilenceProblemRequest, notification_pb2.UnsilenceProblemResponse] = Method("NotificationService/UnsilenceProblem", "notification")
 LIST_PROJECTS: Method[project_pb2.ListProjectsRequest, project_pb2.ListProjectsResponse] = Method("ProjectService/ListProjects", "project", attempt_s=10.0)
 COMPLETE_RECOVERY: Method[recovery_pb2.CompleteRecoveryRequest, recovery_pb2.CompleteRecoveryResponse] = Method("RecoveryService/CompleteRecovery", "recovery")
 RESUME_AUTOMATION: Method[recovery_pb2.ResumeAutomationRequest, recovery_pb2.ResumeAutomationResponse] = Method("RecoveryService/ResumeAutomation", "recovery")

@@ -21,6 +21,7 @@ from cloudless.coordinator.state.cluster_state_replica import STALE_S
 from cloudless.core.backup import find_status
 from cloudless.core.model import BackupStatus, NodePhase
 from cloudless.core.orchestration.task_statistics import ClusterCounts, count_cluster
+from cloudless.core.problem_groups.arrangement import truncate_problems
 from cloudless.core.problems.catalog import BACKUP_KINDS, WORKLOAD_KINDS, degrades_health
 from cloudless.core.problems.problem_list import select_for_namespace
 from cloudless.core.state import View
@@ -72,7 +73,7 @@ class ClusterHandlers:
         return pb.GetStatusResponse(
             header=header,
             health="unavailable" if unavailable else ("degraded" if degrading else "ok"),
-            cluster_problems=to_messages(listed[:PROBLEMS_MAX]),
+            cluster_problems=to_messages(truncate_problems(listed, PROBLEMS_MAX)),
             cluster_problems_omitted=max(0, len(listed) - PROBLEMS_MAX),
             problems=[problem.message for problem in degrading[:PROBLEMS_MAX]],
             task_problems=[problem.message for problem in degrading[:PROBLEMS_MAX] if problem.kind in WORKLOAD_KINDS],

@@ -96,6 +96,8 @@ LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("notifications", "ListDestinations"): "automation.notifications.NotificationHandlers",
     ("notifications", "TestDestination"): "automation.notifications.NotificationHandlers",
     ("notifications", "DeleteDestination"): "automation.notifications.NotificationHandlers",
+    ("notifications", "SilenceProblem"): "automation.silences.SilenceHandlers",
+    ("notifications", "UnsilenceProblem"): "automation.silences.SilenceHandlers",
     ("projects", "ListProjects"): "projects.handler.ProjectHandler",
     ("recovery", "CompleteRecovery"): "disaster_recovery.handlers.RecoveryHandlers",
     ("recovery", "ResumeAutomation"): "disaster_recovery.handlers.RecoveryHandlers",

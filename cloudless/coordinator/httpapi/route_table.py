@@ -82,6 +82,8 @@ TABLE: tuple[Path, ...] = (
     Path("POST", "/nodes/{node_id}/drain", "NodeService/UpdateNode", fixed={'draining': True}, revision="node.revision"),
     Path("DELETE", "/nodes/{node_id}", "NodeService/RemoveNode"),
     Path("GET", "/notification-destinations", "NotificationService/ListDestinations"),
+    Path("POST", "/problems/silence", "NotificationService/SilenceProblem"),
+    Path("POST", "/problems/unsilence", "NotificationService/UnsilenceProblem"),
     Path("GET", "/projects", "ProjectService/ListProjects"),
     Path("GET", "/releases/{namespace}", "ReleaseService/ListReleases"),
     Path("POST", "/releases/{namespace}/restore", "ReleaseService/RestoreRelease"),

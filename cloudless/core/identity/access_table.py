@@ -136,6 +136,8 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.NotificationService/ListDestinations": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.NotificationService/TestDestination": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.NotificationService/DeleteDestination": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
+    "cloudless.rpc.v1.NotificationService/SilenceProblem": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
+    "cloudless.rpc.v1.NotificationService/UnsilenceProblem": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.PeerService/Link": Rule(machines=(Role.COORDINATOR,), own=True, newcomers=True),
     "cloudless.rpc.v1.ProjectService/ListProjects": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.RecoveryService/CompleteRecovery": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),

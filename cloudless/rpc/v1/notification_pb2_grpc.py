@@ -54,6 +54,16 @@ class NotificationServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_notification__pb2.DeleteDestinationRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_notification__pb2.DeleteDestinationResponse.FromString,
                 _registered_method=True)
+        self.SilenceProblem = channel.unary_unary(
+                '/cloudless.rpc.v1.NotificationService/SilenceProblem',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_notification__pb2.SilenceProblemRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_notification__pb2.SilenceProblemResponse.FromString,
+                _registered_method=True)
+        self.UnsilenceProblem = channel.unary_unary(
+                '/cloudless.rpc.v1.NotificationService/UnsilenceProblem',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_notification__pb2.UnsilenceProblemRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_notification__pb2.UnsilenceProblemResponse.FromString,
+                _registered_method=True)
 
 
 class NotificationServiceServicer:
@@ -87,6 +97,20 @@ class NotificationServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SilenceProblem(self, request, context):
+        """Silence a current problem and its consequences, or replace its silence. Since 0.12.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def UnsilenceProblem(self, request, context):
+        """End the silence of a problem. Since 0.12.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_NotificationServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -109,6 +133,16 @@ def add_NotificationServiceServicer_to_server(servicer, server):
                     servicer.DeleteDestination,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_notification__pb2.DeleteDestinationRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_notification__pb2.DeleteDestinationResponse.SerializeToString,
+            ),
+            'SilenceProblem': grpc.unary_unary_rpc_method_handler(
+                    servicer.SilenceProblem,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_notification__pb2.SilenceProblemRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_notification__pb2.SilenceProblemResponse.SerializeToString,
+            ),
+            'UnsilenceProblem': grpc.unary_unary_rpc_method_handler(
+                    servicer.UnsilenceProblem,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_notification__pb2.UnsilenceProblemRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_notification__pb2.UnsilenceProblemResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -219,6 +253,60 @@ class NotificationService:
             '/cloudless.rpc.v1.NotificationService/DeleteDestination',
             cloudless_dot_rpc_dot_v1_dot_notification__pb2.DeleteDestinationRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_notification__pb2.DeleteDestinationResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SilenceProblem(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.NotificationService/SilenceProblem',
+            cloudless_dot_rpc_dot_v1_dot_notification__pb2.SilenceProblemRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_notification__pb2.SilenceProblemResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UnsilenceProblem(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.NotificationService/UnsilenceProblem',
+            cloudless_dot_rpc_dot_v1_dot_notification__pb2.UnsilenceProblemRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_notification__pb2.UnsilenceProblemResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -1,0 +1,76 @@
+"""The RPCs that silence problems."""
+
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import pytest
+
+from cloudless.coordinator.api.automation.silences import SilenceHandlers
+from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
+from cloudless.core.identity.authorization import Caller
+from cloudless.core.model import Role
+from cloudless.core.problem_groups.arrangement import arrange_problems
+from cloudless.core.problem_groups.silences import read_silences
+from cloudless.errors import Conflict, Denied, InvalidSpec, NotFound
+from tests.harness.virtual_time import virtually
+from tests.unit.coordinator.api.test_notifications import serving_api
+from tests.unit.coordinator.leading import CLOCK
+from tests.unit.core.notifications.test_planner import CRASH, FAILING, OFFLINE
+
+
+@asynccontextmanager
+async def silencing(folder, level="0.12"):
+    async with serving_api(folder, level) as api:
+        api.list_visible = lambda: arrange_problems(api.service.view, [OFFLINE, CRASH, FAILING], CLOCK.wall_ms())
+        api.handlers = SilenceHandlers(SimpleNamespace(access=api.service.access, problems=api))
+        yield api
+
+
+async def silence(api, **fields):
+    return await api.call("SilenceProblem", **{"problem_id": CRASH.id, "duration_s": 60, "reason": "known", **fields})
+
+
+@virtually
+async def test_a_restricted_operator_changes_only_the_silences_of_their_namespaces(tmp_path):
+    async with silencing(tmp_path) as api:
+        set_current_caller(AuthenticatedCaller(Caller("ann", Role.OPERATOR, ("shop",)), None))
+        for problem_id in (OFFLINE.id, "node-offline/shop", "run-failed/blog/job"):
+            for method in ("SilenceProblem", "UnsilenceProblem"):
+                with pytest.raises(Denied):
+                    await api.call(method, problem_id=problem_id)
+        for _ in range(2):
+            await silence(api, options={"request_id": "a" * 32})
+        assert [problem.silence_reason for problem in api.list_visible()] == ["", "known", "known"]
+        await api.call("UnsilenceProblem", problem_id=FAILING.id)
+        assert not any(problem.silenced_until_ms for problem in api.list_visible())
+        events = [event for event in api.service.view.events.values() if event.subject == "namespace/shop"]
+        assert sorted(event.kind for event in events if "ann" in event.actor) == [
+            "ProblemSilenced",
+            "ProblemUnsilenced",
+        ]
+
+
+@virtually
+async def test_a_write_removes_expired_silences(tmp_path):
+    async with silencing(tmp_path) as api:
+        await silence(api)
+        await CLOCK.sleep(61)
+        await silence(api, problem_id=OFFLINE.id)
+        assert [stored.problem_id for stored in read_silences(api.service.view, 0).silences] == [OFFLINE.id]
+
+
+@pytest.mark.parametrize(
+    ("level", "fields", "error"),
+    [
+        ("0.11", {}, Conflict),
+        ("0.12", {"problem_id": "unknown"}, NotFound),
+        ("0.12", {"duration_s": 2**62}, InvalidSpec),
+        ("0.12", {"reason": " "}, InvalidSpec),
+        ("0.12", {"reason": "a\x1b[2J"}, InvalidSpec),
+    ],
+)
+@virtually
+async def test_an_invalid_request_is_rejected(tmp_path, level, fields, error):
+    async with silencing(tmp_path, level) as api:
+        with pytest.raises(error):
+            await silence(api, **fields)
