@@ -52,11 +52,11 @@ def _format_headline(root: ClusterProblem) -> str:
 
 
 def _format_consequences(problems: Sequence[ClusterProblem], *, wide: bool, with_fix: bool) -> Iterator[str]:
-    """By default, a fix is shown only for unavailable data, because a failover or a restore can end that outage."""
+    """By default, a fix is shown only if the cause is uncertain, or if a failover or a restore can end the outage."""
     shown = problems if wide else problems[:CONSEQUENCES_SHOWN_MAX]
     for problem in shown:
         yield f"{_INDENT}- {problem.message}{_format_age(problem)}" + (f"  [{problem.id}]" if wide else "")
-        needs_fix = wide or problem.kind in ("workload-waiting", "volume-primary-down")
+        needs_fix = wide or not problem.causes or problem.kind in ("workload-waiting", "volume-primary-down")
         yield from _format_details(problem, f"{_INDENT}  ", with_fix=with_fix and needs_fix)
     if hidden := len(problems) - len(shown):
         yield f"{_INDENT}- and {hidden} more; use `-o wide` to show them"

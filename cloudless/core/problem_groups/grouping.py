@@ -11,6 +11,11 @@ from cloudless.core.problems.catalog import WORKLOAD_KINDS, join_names
 
 DETECTION_MS = 60_000
 """A consequence can start this long before its node is recorded as offline."""
+_RUNTIME_FAILURES = frozenset(
+    {"route-failing", "route-port-closed", "run-failed", "schedule-blocked", "schedule-stalled"}
+    | {"workload-crash-looping", "workload-degraded", "workload-failed", "workload-restarting"}
+)
+"""The kinds of problems that an unavailable dependency can cause."""
 
 
 @dataclass(slots=True)
@@ -101,7 +106,6 @@ def _merge_indirect_failures(outage: ProblemGroup, groups: dict[str, ProblemGrou
     disrupted = {p.namespace for p in outage.related if p.severity == CRITICAL and p.kind in WORKLOAD_KINDS}
     for key, group in list(groups.items()):
         root = group.root
-        is_failure = (root.kind in WORKLOAD_KINDS or root.kind == "route-failing") and root.severity != WARNING
         is_older = 0 < root.since_ms < outage.root.since_ms - DETECTION_MS
-        if is_failure and root.namespace in disrupted and not is_older:
+        if root.kind in _RUNTIME_FAILURES and root.namespace in disrupted and not is_older:
             outage.related += groups.pop(key).problems

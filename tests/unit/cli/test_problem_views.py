@@ -11,6 +11,7 @@ from click.testing import CliRunner
 from cloudless.cli.doctor import host_facts
 from cloudless.cli.doctor.problems_reference_generator import write_manual
 from cloudless.cli.main import cli
+from cloudless.cli.output.problem_views import format_problems
 from cloudless.client.transport import rpc_catalog
 from cloudless.coordinator.api.cluster import ClusterHandlers
 from cloudless.coordinator.api.nodes import NodeHandlers
@@ -24,6 +25,7 @@ from cloudless.core.model import BackupStatus, LeaderRecord, Resources, TaskStat
 from cloudless.core.problems.catalog import KINDS
 from cloudless.core.state import StoredEntry
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, node_pb2, workload_pb2
+from cloudless.rpc.v1.problem_pb2 import ClusterProblem
 from tests.architecture.tree import ROOT
 from tests.harness.virtual_time import virtually
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
@@ -35,13 +37,13 @@ from tests.unit.core.problems.shop import NOW_MS, Shop
 
 EXPECTED = [
     "node-offline/h1",
-    "coordinator-down/h1",
-    "runtime-down/h2",
     "workload-waiting/shop/backup",
     "workload-waiting/shop/db",
+    "workload-crash-looping/shop/worker",
+    "coordinator-down/h1",
+    "runtime-down/h2",
     "workload-degraded/shop/redis",
     "workload-unplaced/shop/vast",
-    "workload-crash-looping/shop/worker",
     "backup-missing",
     "disk-pressure/h3",
 ]
@@ -137,7 +139,9 @@ def shown_in(served, result):
 
 @pytest.mark.parametrize("command", [("status",), ("cluster", "status")])
 def test_the_status_lists_every_problem_with_its_fix_and_root_causes_first(served, command):
-    result = served.run(*command)
+    entries = re.findall(r"(critical|error|warning) .*\[([a-z-]+)\S*\]$", served.run(*command).stdout, re.MULTILINE)
+    assert entries[:3] == [("critical", kind) for kind in ("node-offline", "runtime-down", "workload-unplaced")]
+    result = served.run(*command, "-o", "wide")
     assert shown_in(served, result) == list(served.problems) == EXPECTED
     assert all(f"fix: {problem['fix']}" in result.stdout for problem in served.problems.values())
     assert re.search(r"^health +degraded$", result.stdout, re.MULTILINE)
@@ -145,10 +149,18 @@ def test_the_status_lists_every_problem_with_its_fix_and_root_causes_first(serve
     assert re.search(r"^state backup +the backup from \S+ ago no longer exists$", result.stdout, re.MULTILINE)
 
 
+def test_a_silenced_group_is_collapsed_and_shows_the_reason():
+    root = ClusterProblem(
+        id="a", group="a", headline="h1 failed", fix="Fix it.", silenced_until_ms=1, silence_reason="disk"
+    )
+    headline, silence = format_problems([root, ClusterProblem(id="b", group="a")])
+    assert (headline, silence.split(": ")[-1]) == ("silenced  h1 failed  [a]", "disk")
+
+
 def test_the_earlier_json_keys_contain_the_messages_of_the_same_problems(served):
     status = json.loads(served.run("status", "-o", "json").stdout)
     assert status["problems"] == [served.problems[id]["message"] for id in EXPECTED[:-1]]
-    assert status["taskProblems"] == [served.problems[id]["message"] for id in EXPECTED[3:8]]
+    assert status["taskProblems"] == [served.problems[id]["message"] for id in EXPECTED if id.startswith("workload-")]
     assert status["backupProblem"] == served.problems["backup-missing"]["message"]
 
 
@@ -160,7 +172,7 @@ def test_the_doctor_has_a_finding_for_every_problem(served, command, monkeypatch
     assert {id: (f["says"], f["cure"]) for id, f in findings.items()} == {
         id: (problem["message"], problem["fix"]) for id, problem in served.problems.items()
     }
-    codes = [findings[id]["code"] for id in ("node-offline/h1", "runtime-down/h2", "backup-missing", EXPECTED[4])]
+    codes = [findings[id]["code"] for id in ("node-offline/h1", "runtime-down/h2", "backup-missing", EXPECTED[2])]
     assert (codes, result.exit_code) == (["nodes-offline", "node-failing", "backups-unwell", "tasks-unwell"], 1)
 
 
@@ -180,7 +192,7 @@ def test_the_node_views_show_the_problems_of_the_nodes(served):
     assert shown_in(served, listed) == list(expected.values())
     assert [f"{row.split()[-1]}/{row.split()[0]}" for row in listed.stdout.splitlines()[1:]] == list(expected.values())
     for node in json.loads(served.run("node", "list", "-o", "json").stdout):
-        assert node["clusterProblems"] == [served.problems[expected[node["id"]]]]
+        assert [problem["id"] for problem in node["clusterProblems"]] == [expected[node["id"]]]
         assert shown_in(served, served.run("node", "describe", node["id"])) == [expected[node["id"]]]
 
 
@@ -190,7 +202,7 @@ def test_the_node_views_show_the_problems_of_the_nodes(served):
         ("db", ["node-offline/h1", "workload-waiting/shop/db"]),
         ("redis", ["runtime-down/h2", "workload-degraded/shop/redis"]),
         ("vast", ["workload-unplaced/shop/vast"]),
-        ("worker", ["workload-crash-looping/shop/worker"]),
+        ("worker", ["node-offline/h1", "workload-crash-looping/shop/worker"]),
     ],
 )
 def test_explain_and_compose_ps_show_a_workloads_problem_after_its_cause(served, name, expected):

@@ -7,8 +7,9 @@ import pytest
 
 from cloudless.coordinator.api.automation.silences import SilenceHandlers
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
+from cloudless.core import keys
 from cloudless.core.identity.authorization import Caller
-from cloudless.core.model import Role
+from cloudless.core.model import Role, Silence, SilenceList
 from cloudless.core.problem_groups.arrangement import arrange_problems
 from cloudless.core.problem_groups.silences import read_silences
 from cloudless.errors import Conflict, Denied, InvalidSpec, NotFound
@@ -53,8 +54,7 @@ async def test_a_restricted_operator_changes_only_the_silences_of_their_namespac
 @virtually
 async def test_a_write_removes_expired_silences(tmp_path):
     async with silencing(tmp_path) as api:
-        await silence(api)
-        await CLOCK.sleep(61)
+        await api.put(keys.SILENCES, SilenceList(silences=(Silence(problem_id=CRASH.id, until_ms=1),)))
         await silence(api, problem_id=OFFLINE.id)
         assert [stored.problem_id for stored in read_silences(api.service.view, 0).silences] == [OFFLINE.id]
 
