@@ -22,7 +22,7 @@ from typing import Any
 import yaml
 
 from cloudless.core.text.unquoted_scalar import UnquotedScalar
-from cloudless.core.text.yaml_diagnostics import diagnose_yaml_error, is_compose_text
+from cloudless.core.text.yaml_diagnostics import is_compose_text, locate_yaml_error
 from cloudless.errors import InvalidSpec, Problem, TooLarge
 
 TEXT_BYTES_MAX = 1 << 20
@@ -121,11 +121,13 @@ def load_documents(text: str) -> list[object]:
         _check_structure(text)
         documents = list(yaml.load_all(text, Loader=_StrictLoader))
     except yaml.YAMLError as error:
-        raise InvalidSpec([Problem("", _describe_error(text, error))]) from error
+        raise InvalidSpec([_describe_error(text, error)]) from error
     except (ValueError, RecursionError, OverflowError) as error:
         raise InvalidSpec([Problem("", f"not valid YAML: {error}")]) from error
-    if any(isinstance(document, str) for document in documents) and (cause := diagnose_yaml_error(text)):
-        raise InvalidSpec([Problem("", cause)])
+    if any(isinstance(document, str) for document in documents):
+        line, cause = locate_yaml_error(text)
+        if cause:
+            raise InvalidSpec([Problem("", cause, line=line)])
     return documents
 
 
@@ -258,19 +260,20 @@ def _limit_error(limit: str, event: Any) -> InvalidSpec:
         f"the manifest has more than {limit} (limit reached on line {event.start_mark.line + 1}); split it into "
         "smaller manifests and apply them separately"
     )
-    return InvalidSpec([Problem("", message)])
+    return InvalidSpec([Problem("", message, line=event.start_mark.line + 1)])
 
 
 def _yaml_error(problem: str, node: Any) -> yaml.YAMLError:
     return yaml.MarkedYAMLError(problem=problem, problem_mark=node.start_mark)
 
 
-def _describe_error(text: str, error: yaml.YAMLError) -> str:
+def _describe_error(text: str, error: yaml.YAMLError) -> Problem:
     if is_compose_text(text):  # Compose allows aliases, merge keys and tags, which manifests do not.
-        return "this file is a Compose file; use `cloudless compose up` to run its services as workloads"
+        return Problem("", "this file is a Compose file; use `cloudless compose up` to run its services as workloads")
     mark = getattr(error, "problem_mark", None)
-    cause = diagnose_yaml_error(text, mark.line + 1) if mark else diagnose_yaml_error(text)
-    return f"not valid YAML: {_format_error(error)}" + (f"; {cause}" if cause else "")
+    line, cause = locate_yaml_error(text, mark.line + 1) if mark else locate_yaml_error(text)
+    message = f"not valid YAML: {_format_error(error)}" + (f"; {cause}" if cause else "")
+    return Problem("", message, line=mark.line + 1 if mark else line)
 
 
 def _format_error(error: yaml.YAMLError) -> str:

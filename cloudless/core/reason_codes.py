@@ -1,56 +1,105 @@
-"""Reason codes, which are fixed markers that let programs identify a status message.
+"""Reason codes, which let programs identify a message without depending on its wording.
 
-These messages are stored in etcd or in an agent's journal as plain strings, and they travel between releases during an
-upgrade. The value of each code is therefore a fixed marker inside the message. Earlier releases write and search for
-the same markers, so a marker never changes. The rest of a message can be reworded freely.
+A status, error or validation problem has a `reason_code` field next to its message. A response with a list of messages
+has a `reason_codes` map from message to code. The value is `CODE` or `CODE/SUBJECT`. A message without a code may come
+from an older release, and is identified by `core.legacy_messages`.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from enum import StrEnum
+
+from cloudless.core import legacy_messages
+from cloudless.core.versions import has_reached
+
+LEVEL = "0.12"
+"""The feature level from which reason codes are stored in etcd."""
 
 
 class ReasonCode(StrEnum):
-    """A fixed marker that identifies a type of message.
+    """The values are stored and sent to other releases, so they never change."""
 
-    The sender includes the code in its message, and the receiver calls `matches`.
-    """
+    # The status of a task.
+    EXITED = "exited"
+    """The task has exited, and its exit status is all that is known about the cause."""
+    OUT_OF_MEMORY = "out-of-memory"
+    CONTAINER_PAUSED = "container-paused"
+    STOPPED_EXTERNALLY = "stopped-externally"
+    """The container was stopped with `docker stop` or `docker kill`."""
+    DIGEST_MISSING = "digest-missing"
+    """A pull by digest has failed, for example because the registry has deleted a pinned image."""
+    SHARED_DATABASE = "shared-database"
+    """The task is running, but another task writes to the same database files."""
+    DATABASE_IN_USE = "database-in-use"
+    """The task cannot start, because another server uses its database. The subject is `CLAIM/SLOT/WORKLOAD`."""
+    WAITING_FOR_WRITER = "waiting-for-writer"
+    """The task cannot start until another task, which is the subject, has stopped using a volume."""
 
-    MEMBER_REMOVAL_BLOCKED = "is not removed"
-    """Marks an autopilot status that explains why a dead voter cannot be removed yet."""
-    VOLUME_KEEPS_FILES = "keeps its own"
-    """Marks a task message about a volume that keeps files that differ from the pushed folder."""
-    SHARED_DATABASE = "warning: volume "
-    """Marks a task message that warns that another task writes to the data directory of a database."""
-    WAITING_FOR_WRITER = "to stop because it is"
-    """Marks the message of a task that cannot start until another task on its node has stopped using a volume."""
-    AWAITING_WORKLOAD = "are waiting until workload"
-    """Marks the message about an unmet start condition. The name of the dependency follows the marker."""
-    OUTDATED_VALUES = "--new-values"
-    """Marks an apply warning about tasks that use outdated versions of secrets or configs."""
-    PORT_RESERVED = "is reserved by cloudless"
-    """Marks the rejection of a port that cloudless listens on. The marker follows the port, as in `port 8080/tcp`."""
-    NAMESPACE_FORBIDDEN = "cannot access namespace"
-    """Marks the rejection of a request for a namespace that the caller's identity is not bound to."""
-    INCREMENT_FAILED = "the incremental transfer failed"
-    """Marks the error of a snapshot transfer that may succeed as a full copy."""
-    DIGEST_MISSING = "the registry does not have the digest"
-    """Marks the error of a pull by digest, for example after the registry has deleted a pinned image."""
-    IMAGE_NOT_UPDATED = "the image is not updated"
-    """Marks the warning of a start or restart whose pull has failed."""
-    SOURCE_UNREACHABLE = "no direct connection to node"
-    """Marks the error of a snapshot transfer that may succeed if a coordinator relays it."""
-    STOPS_FIRST = "the old task stops first because"
-    """Marks the reason why an update that prefers to start the new task first could not do so."""
-    OUT_OF_MEMORY = "ran out of memory"
-    """Marks the exit message of a task after an OOM kill."""
-    CONTAINER_PAUSED = "the container is paused"
-    """Marks the message of a running task after `docker pause`."""
-    STOPPED_EXTERNALLY = "was stopped through Docker"
-    """Marks the exit message of a task after `docker stop` or `docker kill`."""
-    TARGET_DATA_MISSING = "the repositories of target"
-    """Marks the error of a backup target that responds but lacks its repositories, as with an unmounted disk."""
+    # The decisions of the leader, and warnings.
+    STOPPED_BY_USER = "stopped-by-user"
+    STOPS_FIRST = "stops-first"
+    """An update that prefers to start the new task first could not do so."""
+    AWAITING_WORKLOAD = "awaiting-workload"
+    """A start condition is not met. The subject is the name of the dependency."""
+    MEMBER_REMOVAL_BLOCKED = "member-removal-blocked"
+    OUTDATED_VALUES = "outdated-values"
+    """Tasks use outdated versions of secrets or configs."""
+    IMAGE_NOT_UPDATED = "image-not-updated"
+    """The pull of a start or restart has failed."""
 
-    def matches(self, message: str) -> bool:
-        """Return whether `message` contains this reason code."""
-        return self.value in message
+    # Errors.
+    INVALID_KEY = "invalid-key"
+    """A mapping has an unknown or malformed key, which is the subject."""
+    REVISION_MISMATCH = "revision-mismatch"
+    PORT_RESERVED = "port-reserved"
+    """cloudless itself listens on the port. The subject is the port, as in `8080/tcp`."""
+    NAMESPACE_FORBIDDEN = "namespace-forbidden"
+    INCREMENT_FAILED = "increment-failed"
+    """A snapshot transfer has failed, but may succeed as a full copy."""
+    SOURCE_UNREACHABLE = "source-unreachable"
+    """A snapshot transfer has failed, but may succeed if a coordinator relays it."""
+    TARGET_DATA_MISSING = "target-data-missing"
+    """A backup target responds but lacks its repositories, as with an unmounted disk."""
+    BACKUP_LIMIT = "backup-limit"
+    """A volume has outgrown its backup method, and the error suggests another one."""
+
+    @property
+    def marker(self) -> str:
+        """The words that a message with this code must contain, because older releases search for them."""
+        return legacy_messages.MARKERS[self]
+
+    def with_subject(self, *parts: object) -> str:
+        return "/".join(map(str, (self, *parts)))
+
+    def find_subject(self, message: str, reason_code: str) -> str | None:
+        """Return the subject, which may be empty, or None if the message has another reason."""
+        if not reason_code:
+            return legacy_messages.parse_subject(self, message) if message else None
+        code, _, subject = reason_code.partition("/")
+        return subject if code == self else None
+
+    def matches(self, message: str, reason_code: str = "") -> bool:
+        return self.find_subject(message, reason_code) is not None
+
+    def select(self, messages: Iterable[str], reason_codes: Mapping[str, str]) -> dict[str, str]:
+        """Return the messages of a response that have this reason, with their subjects."""
+        subjects = {message: self.find_subject(message, reason_codes.get(message, "")) for message in messages}
+        return {message: subject for message, subject in subjects.items() if subject is not None}
+
+
+@dataclass(frozen=True, slots=True)
+class Reason:
+    """A message and its code. A reason without a message is false."""
+
+    message: str = ""
+    code: str = ""
+
+    def __bool__(self) -> bool:
+        return bool(self.message)
+
+
+def to_stored_code(reason_code: str, feature_level: str) -> str:
+    """Return the value to store in etcd, which is empty while older coordinators may be running."""
+    return reason_code if reason_code and has_reached(feature_level, LEVEL) else ""

@@ -25,7 +25,7 @@ class ValidationErrors:
     def add(self, error: UserError, workload: str = "", field: str = "") -> None:
         """Record an error. `workload` (`namespace/name`) and `field` apply if the error does not specify them."""
         self._errors.append(error)
-        for problem in error.problems or [Problem(field, error.message)]:
+        for problem in error.problems or [Problem(field, error.message, reason_code=error.reason_code)]:
             self._problems.append(replace(problem, workload=problem.workload or workload))
 
     @contextmanager
@@ -44,4 +44,4 @@ class ValidationErrors:
         if isinstance(first, InvalidSpec):
             raise InvalidSpec(self._problems, hint=hint)
         message = "; ".join(dict.fromkeys(error.message for error in self._errors))
-        raise type(first)(message, hint=hint, problems=self._problems)
+        raise type(first)(message, hint=hint, problems=self._problems).with_reason(first.reason_code)

@@ -128,5 +128,5 @@ async def test_a_pinned_image_survives_a_moved_tag_and_never_falls_back_to_it(do
         await docker.prepare(request)
         for _ in range(2):  # The containerd image store may keep the name with the digest until the second pass.
             await remove_unused_images(docker.engine, ledger, [], set, 1)
-        with pytest.raises(ImageMissing, match=ReasonCode.DIGEST_MISSING.value):
+        with pytest.raises(ImageMissing, match=ReasonCode.DIGEST_MISSING.marker):
             await docker.prepare(request)

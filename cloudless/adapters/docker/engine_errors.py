@@ -125,9 +125,9 @@ def classify_pull_error(image: str, message: str, login: ImageLogin | None = Non
     if error_type is ImageMissing:
         if not is_denied and "@" in image and not _contains_any(("no match", "invalid"), message):
             return ImageMissing(
-                f"{ReasonCode.DIGEST_MISSING.value} of image {image}: {message}",
+                f"{ReasonCode.DIGEST_MISSING.marker} of image {image}: {message}",
                 hint="push that version again, or deploy another one, for example with `compose up --pull always`",
-            )
+            ).with_reason(ReasonCode.DIGEST_MISSING)
         if not is_denied:
             return ImageMissing(f"cannot pull image {image}: {message}", hint="check the image name")
         # Put the fix first, because listings truncate long messages.

@@ -44,6 +44,7 @@ def to_status(error: CloudlessError, coordinator_id: str) -> grpc.Status:
         hint=_truncate(error.hint, TEXT_BYTES_MAX),
         retryable=error.retryable,
         coordinator_id=coordinator_id,
+        reason_code=_truncate(error.reason_code, PROBLEM_BYTES_MAX),
     )
     target = detail.problems if isinstance(error, InvalidSpec | BadSettings) else detail.manifest_problems
     target.extend(_truncate_problems(getattr(error, "problems", ())))
@@ -72,10 +73,12 @@ def _truncate_problems(problems: Sequence[Problem]) -> list[pb.Problem]:
     for problem in problems:
         field, message = _truncate(problem.field, PROBLEM_BYTES_MAX), _truncate(problem.message, PROBLEM_BYTES_MAX)
         workload = _truncate(problem.workload, PROBLEM_BYTES_MAX)
-        size += len(field.encode()) + len(message.encode()) + len(workload.encode()) + 12
+        reason_code = _truncate(problem.reason_code, PROBLEM_BYTES_MAX)
+        entry = pb.Problem(field=field, message=message, workload=workload, reason_code=reason_code, line=problem.line)
+        size += entry.ByteSize() + 4  # The tag and the length of the entry.
         if size > PROBLEMS_BYTES_MAX:
             return [*included, pb.Problem(message=f"and {len(problems) - len(included)} more")]
-        included.append(pb.Problem(field=field, message=message, workload=workload))
+        included.append(entry)
     return included
 
 
@@ -83,7 +86,7 @@ def from_rpc_error(error: grpc.RpcError) -> CloudlessError:
     """Convert a gRPC error to a cloudless exception. Transport errors become Unavailable or CommitUncertain."""
     detail = find_detail(error)
     if detail is not None:
-        return _from_detail(detail)
+        return _from_detail(detail).with_reason(detail.reason_code)
     code, text = error.code(), error.details() or ""
     if code is grpc.StatusCode.UNAVAILABLE:
         return Unavailable("the server is unreachable" if not text or "failed to connect" in text.lower() else text)
@@ -115,7 +118,10 @@ def find_detail(error: grpc.RpcError) -> pb.ErrorDetail | None:
 def _from_detail(detail: pb.ErrorDetail) -> CloudlessError:
     error_type = error_with_code(detail.code)
     received = detail.problems or detail.manifest_problems
-    problems = [Problem(problem.field, problem.message, problem.workload) for problem in received]
+    problems = [
+        Problem(problem.field, problem.message, problem.workload, problem.reason_code, problem.line)
+        for problem in received
+    ]
     if issubclass(error_type, InvalidSpec):
         return error_type(problems, hint=detail.hint)
     if issubclass(error_type, UserError):

@@ -16,7 +16,7 @@ from weakref import WeakValueDictionary
 from cloudless.agent.state.database_file_detection import Contents, InspectClaim
 from cloudless.agent.tasks.volumes.write_reservations import ClaimWriters, Peer, Writer, identify_peer
 from cloudless.core.model import TaskDesired, TaskState
-from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.reason_codes import Reason
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.core.volumes.database_detection import SQLITE
 from cloudless.core.volumes.database_server_identity import Program, identify_program, is_same_server
@@ -84,17 +84,15 @@ class WriterGuard:
             self._set_note(task.id, task.attempt, note)
             await asyncio.sleep(STARTUP_POLL_S)
 
-    async def find_blocker(self, task: LocalTask) -> str:
-        """Return the reason why a task still cannot write to its volumes. Return "" if the task should try to start
-        again.
-        """
+    async def find_blocker(self, task: LocalTask) -> Reason:
+        """Return why a task still cannot write to its volumes, or an empty reason if it should try to start again."""
         if task.id in self._blocked:
             self._writers.refresh()
             with suppress(ExecutorError):
                 reason = await self._find_block(task, INSPECTION_AGE_MAX_S)
                 # If the holder has changed, a new attempt replaces the outdated message.
-                return reason if task.state is not TaskState.BACKOFF or reason == task.message else ""
-        return ""
+                return reason if task.state is not TaskState.BACKOFF or reason.message == task.message else Reason()
+        return Reason()
 
     async def update_warnings(self) -> None:
         """Update the warnings for running tasks that write to the same database files. Also remove outdated cache
@@ -113,7 +111,7 @@ class WriterGuard:
             if (
                 task is not None
                 and task.note != warning
-                and (not task.note or task.note.startswith(ReasonCode.SHARED_DATABASE))
+                and (not task.note or task.note.startswith("warning: volume "))
             ):
                 self._set_note(task.id, task.attempt, warning)
 
@@ -128,10 +126,10 @@ class WriterGuard:
         if reason := await self._find_block(task, 0.0):
             self._blocked.add(task.id)
             self._writers.release_slot(task.desired)
-            raise ExecutorUnavailable(reason)
+            raise ExecutorUnavailable(reason.message).with_reason(reason.code)
         return note
 
-    async def _find_block(self, task: LocalTask, age_max_s: float) -> str:
+    async def _find_block(self, task: LocalTask, age_max_s: float) -> Reason:
         desired = task.desired
         users: dict[tuple[str, str], list[Writer]] = {}
         for writer, overlap in await self._list_conflicts(
@@ -143,7 +141,7 @@ class WriterGuard:
         for (claim, kind), writers in users.items():
             if holder := await self._find_instance(desired, writers, kind):
                 return describe_block(Holder(claim, holder.workload, holder.slot), kind)
-        return ""
+        return Reason()
 
     async def _list_servers(self, contents: Contents, first: TaskDesired, second: TaskDesired) -> list[str]:
         """List the kinds of database found in a directory that two tasks share.
@@ -232,7 +230,7 @@ class WriterGuard:
                         writer.peers.add(identify_peer(other_writer, overlap))
             if databases and (desired.created_at_ms, desired.id) > (other.desired.created_at_ms, other.id):
                 warning = warning or (
-                    f"{ReasonCode.SHARED_DATABASE}{overlap.mount.claim} contains database files ({databases[0]}) and "
+                    f"warning: volume {overlap.mount.claim} contains database files ({databases[0]}) and "
                     f"is also written to by task {other.id}. Mount the volume read-only. If concurrent writes are "
                     "safe, set `shared: true` on the mount instead"
                 )

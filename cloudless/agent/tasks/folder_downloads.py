@@ -24,8 +24,8 @@ from cloudless.adapters.host.safe_paths import open_beneath
 from cloudless.agent.state.volumes import STAGING_PREFIX, data_path
 from cloudless.core.artifacts.file_index import Entry
 from cloudless.core.artifacts.index_encoding import Blob
+from cloudless.core.legacy_messages import KEPT_FILES_MARKER
 from cloudless.core.model import TaskDesired, Volume
-from cloudless.core.reason_codes import ReasonCode
 from cloudless.errors import PermanentError, TemporaryError
 from cloudless.ports import ArtifactProvider
 
@@ -160,8 +160,8 @@ def _remove(path: Path) -> None:
 def _describe_kept(volume: Volume, kept: list[str]) -> str:
     names = ", ".join(ascii(path[-NAME_LENGTH_MAX:])[1:-1] for path in kept[:NAMES_SHOWN_MAX])
     more = f" and {len(kept) - NAMES_SHOWN_MAX} more" if len(kept) > NAMES_SHOWN_MAX else ""
-    # The CLI splits task messages at "; ", so this message must not contain that separator.
+    # An older CLI splits task messages at "; ", so this message must not contain that separator.
     return (
-        f"volume {volume.claim} {ReasonCode.VOLUME_KEEPS_FILES} version of these files instead of the version in the "
+        f"volume {volume.claim} {KEPT_FILES_MARKER} version of these files instead of the version in the "
         f"pushed folder {volume.folder}: {names}{more}"
     )

@@ -68,7 +68,7 @@ class TaskMounts:
     def annotate(self, report: TaskObserved) -> TaskObserved:
         """Add any mount warnings to a task report, and return the new report."""
         if warning := self.warnings.get(report.task_id):
-            report = replace(report, message="; ".join(filter(None, (report.message, warning))))
+            report = replace(report, message="; ".join(filter(None, (report.message, warning))), folder_warning=warning)
         return self.images.state.annotate(report) if self.images is not None else report
 
     async def forget(self, desired: TaskDesired) -> None:

@@ -32,6 +32,8 @@ class ReportBuffer:
         """
         redacted = redact_registered(report.message)
         report = report if redacted == report.message else replace(report, message=redacted)
+        if report.folder_warning:
+            report = replace(report, folder_warning=redact_registered(report.folder_warning))
         previous = self._newest.get(report.task_id)
         self._newest[report.task_id] = report
         if previous is None or previous.sequence != report.sequence or report.task_id in self._pending:

@@ -13,9 +13,9 @@ from pathlib import Path
 
 from cloudless.agent.state.database_file_detection import inspect_directory
 from cloudless.agent.state.volumes import data_path
-from cloudless.agent.tasks.volumes.locks import MAY_RUN
+from cloudless.agent.tasks.volumes.locks import MAY_RUN, describe_wait
 from cloudless.core.model import TaskDesired, TaskState, Volume
-from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.reason_codes import Reason
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.core.volumes.database_detection import SQLITE
 from cloudless.core.volumes.database_server_identity import identify_program
@@ -38,16 +38,16 @@ class OverlapGuard:
         self._data_dir = data_dir
         self._find_image_command = find_image_command
 
-    async def find_blocker(self, desired: TaskDesired) -> str:
-        """Return why a task must wait for the other task of an overlap, or "" if it may start."""
+    async def find_blocker(self, desired: TaskDesired) -> Reason:
+        """Return why a task must wait for the other task of an overlap, or an empty reason if it may start."""
         for other in self._list_others(desired):
             try:
                 risk = await self._find_risk(desired) or await self._find_risk(other)
             except ExecutorError as error:
-                return f"cannot check whether the task runs a database: {error.message}"
+                return Reason(f"cannot check whether the task runs a database: {error.message}", error.reason_code)
             if risk:
-                return f"waiting for task {other.id} {ReasonCode.WAITING_FOR_WRITER} using {risk}"
-        return ""
+                return describe_wait(other.id, risk)
+        return Reason()
 
     def _list_others(self, desired: TaskDesired) -> list[TaskDesired]:
         """Return the running tasks that overlap with this task. An old task that restarts is checked too.

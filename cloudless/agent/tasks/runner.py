@@ -55,6 +55,7 @@ from cloudless.agent.tasks.telemetry import TransitionLog
 from cloudless.agent.tasks.volumes.deletion import VolumeDeleter
 from cloudless.agent.tasks.volumes.locks import VolumeLocks
 from cloudless.core.model import Instance, TaskDesired, TaskState
+from cloudless.core.reason_codes import Reason
 from cloudless.core.tasks.disconnect_timeout import is_fenced
 from cloudless.core.tasks.gpus import Gpu
 from cloudless.core.tasks.host_shutdown import needs_confirmation
@@ -573,11 +574,9 @@ class TaskRunner:
     async def _start(self, task: LocalTask, attempt: int) -> None:
         await self._handle_event(task.id, await self._starter.start(task, attempt))
 
-    async def _find_blocker(self, task: LocalTask) -> str:
-        """Return the reason why the task cannot start now, or "" if it can. A task that cannot start is marked as
-        blocked.
-        """
-        if blocker := self._journal.fault or await self._blockers.find(task):
+    async def _find_blocker(self, task: LocalTask) -> Reason:
+        """Return the reason why the task cannot start now, if any, and mark such a task as blocked."""
+        if blocker := Reason(self._journal.fault) or await self._blockers.find(task):
             self._blocked.add(task.id)
         return blocker
 

@@ -11,7 +11,8 @@ from cloudless.agent.tasks.executor_registry import Executors
 from cloudless.agent.tasks.gpu_allocator import GpuAllocator
 from cloudless.agent.tasks.rollout_overlap import OverlapGuard
 from cloudless.agent.tasks.sidecars import Sidecars
-from cloudless.agent.tasks.volumes.locks import WAITING_FOR_COPY, VolumeLocks, list_lock_keys
+from cloudless.agent.tasks.volumes.locks import WAITING_FOR_COPY, VolumeLocks, describe_wait, list_lock_keys
+from cloudless.core.reason_codes import Reason
 from cloudless.core.tasks.state_machine_types import LocalTask
 
 
@@ -30,29 +31,27 @@ class StartBlockers:
     find_node_fault: Callable[[], Awaitable[str]]
     find_fence_blocker: Callable[[str], Awaitable[str]]
 
-    async def find(self, task: LocalTask) -> str:
-        """Return the first reason why the task cannot start now, or "" if it can."""
+    async def find(self, task: LocalTask) -> Reason:
+        """Return the first reason why the task cannot start now, or an empty reason if it can."""
         return (
-            self.executors.describe_pending(task)
-            or self.sidecars.find_blocker(task.desired)
+            Reason(self.executors.describe_pending(task) or self.sidecars.find_blocker(task.desired))
             or self._find_volume_conflict(task)
             or await self.overlaps.find_blocker(task.desired)
             or await self.writers.find_blocker(task)
-            or self.gpus.find_blocker(task.desired)
-            or await self.find_node_fault()
-            or await self.find_fence_blocker(task.id)
-            or (await self.drives.find_fault(task.desired.spec.volumes) if self.drives else "")
+            or Reason(
+                self.gpus.find_blocker(task.desired)
+                or await self.find_node_fault()
+                or await self.find_fence_blocker(task.id)
+                or (await self.drives.find_fault(task.desired.spec.volumes) if self.drives else "")
+            )
         )
 
-    def _find_volume_conflict(self, task: LocalTask) -> str:
-        """Return a status message if the task must wait for an exclusive volume, or "" otherwise. The task must wait if
-        the volume is in use or is being copied.
-        """
+    def _find_volume_conflict(self, task: LocalTask) -> Reason:
+        """A task must wait while one of its exclusive volumes is in use or is being copied."""
         if self.volume_locks.is_being_copied(task.desired):
-            return WAITING_FOR_COPY
+            return Reason(WAITING_FOR_COPY)
         if holder := self.volume_locks.find_holder(task.desired):
-            return f"waiting for task {holder} to stop because it is using the same volume"
-        orphans = self.list_orphans() if list_lock_keys(task.desired) else []
-        return (
-            f"waiting for orphaned task {orphans[0]} to stop because it may be using the same volume" if orphans else ""
-        )
+            return describe_wait(holder)
+        if list_lock_keys(task.desired) and (orphans := self.list_orphans()):
+            return Reason(f"waiting for orphaned task {orphans[0]} to stop because it may be using the same volume")
+        return Reason()

@@ -30,8 +30,9 @@ from cloudless.agent.tasks.port_allocator import ResolvePorts, resolve_ports
 from cloudless.agent.tasks.sidecars import Sidecars
 from cloudless.agent.tasks.start_limiter import StartLimiter
 from cloudless.agent.tasks.telemetry import record_outcome, start_span
-from cloudless.agent.tasks.volumes.locks import WAITING_FOR_COPY, VolumeLocks
+from cloudless.agent.tasks.volumes.locks import WAITING_FOR_COPY, VolumeLocks, describe_wait
 from cloudless.core.model import Port, TaskState
+from cloudless.core.reason_codes import Reason
 from cloudless.core.tasks.state_machine_types import LocalTask, Started, StartFailed, StartFault
 from cloudless.core.tasks.writable_layer_reuse import list_predecessors
 from cloudless.errors import ExecutorError, ExecutorUnavailable, PermanentError, PortTaken, TemporaryError
@@ -42,8 +43,7 @@ from cloudless.settings import AgentSettings
 class Starter:
     """Starts attempts of the node's tasks.
 
-    The runner updates `tasks` concurrently. `find_blocker` returns the reason why a task cannot start now, or "" if it
-    can.
+    The runner updates `tasks` concurrently. `find_blocker` returns the reason why a task cannot start now, if any.
     """
 
     def __init__(
@@ -52,7 +52,7 @@ class Starter:
         limits: AgentLimits,
         executors: Executors,
         tasks: Mapping[str, LocalTask],
-        find_blocker: Callable[[LocalTask], Awaitable[str]],
+        find_blocker: Callable[[LocalTask], Awaitable[Reason]],
         files: TaskFiles,
         gpus: GpuAllocator,
         hook: TaskHooks,
@@ -160,7 +160,7 @@ class Starter:
         """Raise ExecutorError if the task attempt must not start because it is canceled or blocked."""
         self._require_wanted(task, attempt)
         if blocker := await self._find_blocker(task):
-            raise ExecutorUnavailable(blocker)
+            raise ExecutorUnavailable(blocker.message).with_reason(blocker.code)
 
     def _require_wanted(self, task: LocalTask, attempt: int) -> None:
         current = self._tasks.get(task.id)
@@ -193,7 +193,8 @@ class Starter:
         if self._volume_locks.is_being_copied(task.desired):
             raise ExecutorUnavailable(WAITING_FOR_COPY)
         if holder := self._volume_locks.acquire(task.desired):
-            raise ExecutorUnavailable(f"waiting for task {holder} to stop because it is using the same volume")
+            reason = describe_wait(holder)
+            raise ExecutorUnavailable(reason.message).with_reason(reason.code)
         if self._volumes is not None:
             await self._volumes.open(task.desired)
 

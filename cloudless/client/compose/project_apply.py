@@ -130,8 +130,11 @@ def _report_result(service: str, result: ApplyResult, reported: Sequence[str], *
             changed = [field for field in changed if field not in _VERSION_FIELDS] + ["secrets or configs"]
         fields = ", ".join(changed)
         report(f"{service} {result.action}{f': {fields}' if fields else ''}")
+    value_warnings = ReasonCode.OUTDATED_VALUES.select(result.warnings, result.reason_codes)
     if outdated:  # `up` has just restarted the tasks, so this warning no longer applies.
-        result.warnings[:] = [warning for warning in result.warnings if not ReasonCode.OUTDATED_VALUES.matches(warning)]
+        for warning in value_warnings:
+            result.warnings.remove(warning)
+            result.reason_codes.pop(warning, None)
     for warning in result.warnings:
-        if warning not in reported or ReasonCode.OUTDATED_VALUES.matches(warning):
+        if warning not in reported or warning in value_warnings:
             warn(f"{service}: {warning}")

@@ -93,7 +93,8 @@ def restart_workload(
         keep_files=not recreate,
         images_resolved=True,
     )
-    for warning in filter(ReasonCode.IMAGE_NOT_UPDATED.matches, client.call(UPDATE_ROLLOUT, request).warnings):
+    response = client.call(UPDATE_ROLLOUT, request)
+    for warning in ReasonCode.IMAGE_NOT_UPDATED.select(response.warnings, response.reason_codes):
         warn(f"{record.name}: {warning}")
 
 

@@ -243,7 +243,7 @@ class _StartupTracker:
         return missing
 
     def _report_interruption(self, name: str, response: GetRolloutResponse) -> None:
-        line = next(filter(ReasonCode.STOPS_FIRST.matches, response.waiting), "")
+        line = next(iter(ReasonCode.STOPS_FIRST.select(response.waiting, response.reason_codes)), "")
         if line and name not in self._interrupted:
             self._interrupted.add(name)
             report(f"{self.service_of[name]}: {line}")
@@ -331,8 +331,8 @@ class _StartupTracker:
         name = dependency.workload
         if name not in self.service_of or name in self._done or name in self._stopping:
             return True
-        marker = f"{ReasonCode.AWAITING_WORKLOAD} {name} "
-        is_awaited = has_pending_start(response.workload) or any(marker in line for line in response.hindrances)
+        awaited = ReasonCode.AWAITING_WORKLOAD.select(response.hindrances, response.reason_codes)
+        is_awaited = has_pending_start(response.workload) or name in awaited.values()
         if name in self.failed and is_awaited:  # The dependency has failed without ever starting.
             return False
         has_started = name in self.failed or (name in self._seen and self._seen[name].summary.running > 0)

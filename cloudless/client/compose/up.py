@@ -51,8 +51,8 @@ from cloudless.core.compose.plan.up import (
 from cloudless.core.compose.plan.write_conflicts import (
     require_no_write_conflict,
 )
+from cloudless.core.legacy_messages import parse_folder_warning
 from cloudless.core.model.release import SAFE_RELEASES_LEVEL
-from cloudless.core.reason_codes import ReasonCode
 from cloudless.errors import RolloutFailed, StoreTimeout, TooLarge, Unavailable
 from cloudless.rpc.v1.workload_pb2 import ApplyResult, ResolvedImages
 
@@ -240,11 +240,10 @@ def _find_kept_files(deployment: Deployment) -> dict[str, str]:
     folder. The warnings are keyed by task ID.
     """
     tasks = list_tasks(deployment.client, deployment.namespace) if deployment.conversion.prerequisites.folders else ()
-    code = ReasonCode.VOLUME_KEEPS_FILES
-    messages = {task.desired.id: task.observed.message for task in tasks if code.matches(task.observed.message)}
     return {
-        task: "; ".join(part for part in message.split("; ") if code.matches(part))
-        for task, message in messages.items()
+        task.desired.id: warning
+        for task in tasks
+        if (warning := task.observed.folder_warning or parse_folder_warning(task.observed.message))
     }
 
 

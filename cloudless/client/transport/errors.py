@@ -74,8 +74,9 @@ def to_error(detail: ErrorDetail) -> CloudlessError:
     hint = detail.hint or (_STATUS_HINT if error_class in (Unavailable, NoQuorum, StoreTimeout) else "")
     CloudlessError.__init__(error, detail.message or detail.code, hint=hint)
     if problems := detail.problems or detail.manifest_problems:
-        error.problems = tuple(Problem(p.field, p.message, p.workload) for p in problems)  # type: ignore[attr-defined]
-    return error
+        converted = (Problem(p.field, p.message, p.workload, p.reason_code, p.line) for p in problems)
+        error.problems = tuple(converted)  # type: ignore[attr-defined]
+    return error.with_reason(detail.reason_code)
 
 
 def _find_detail(call_status: CallStatus) -> ErrorDetail | None:

@@ -30,6 +30,7 @@ from cloudless.core import keys
 from cloudless.core.membership.membership_queries import revision_of
 from cloudless.core.model import AutopilotRecord, EventRecord, RequestRecord, SchedulerRecord, Severity
 from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state import View
 from cloudless.errors import (
     CommitUncertain,
@@ -468,7 +469,7 @@ def check_revision(actual: int, options: pb.WriteOptions, subject: str) -> None:
         raise Conflict(
             f"the revision does not match: {subject} is at revision {actual}, not {options.if_revision}",
             hint="read the object again and apply your change to the new revision",
-        )
+        ).with_reason(ReasonCode.REVISION_MISMATCH)
 
 
 def not_found(kind: str, name: str) -> NotFound:

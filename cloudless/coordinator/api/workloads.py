@@ -56,6 +56,7 @@ from cloudless.core.orchestration.start_order.conditions import describe_missing
 from cloudless.core.orchestration.start_order.cycles import guard_against_cycles
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.problems.problem_list import select_for_workload
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.registry_images.selection import ApplyOrigin
 from cloudless.core.secrets import describe_outdated
 from cloudless.core.state import View, Workload
@@ -247,7 +248,9 @@ class WorkloadHandlers:
             result.warnings.extend(
                 describe_missing_dependencies(view, manifest.namespace, manifest.spec.after, applied)
             )
-            result.warnings.extend(() if dry_run and result.action != "unchanged" else describe_outdated(view, *ref))
+            outdated = () if dry_run and result.action != "unchanged" else describe_outdated(view, *ref)
+            result.warnings.extend(outdated)
+            result.reason_codes.update(dict.fromkeys(outdated, ReasonCode.OUTDATED_VALUES))
             result.warnings.extend(list_interruption_warnings(before, after) if after else ())
             if edited := ", ".join(edit.field for edit in list_overwritten_edits(view, before, after)):
                 result.warnings.append(f"this deployment overwrites the console edits of {edited}")

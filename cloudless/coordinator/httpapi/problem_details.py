@@ -27,11 +27,13 @@ def describe_error(error: CloudlessError, coordinator_id: str, revision: int) ->
         "problems": [
             {"field": _sanitize_text(problem.field), "message": _sanitize_text(problem.message)}
             | ({"workload": _sanitize_text(problem.workload)} if problem.workload else {})
+            | ({"reasonCode": _sanitize_text(problem.reason_code)} if problem.reason_code else {})
+            | ({"line": problem.line} if problem.line else {})
             for problem in getattr(error, "problems", ())[:PROBLEMS_MAX]
         ],
         "coordinatorId": coordinator_id,
         "revision": str(revision),
-    }
+    } | ({"reasonCode": _sanitize_text(error.reason_code)} if error.reason_code else {})
 
 
 def to_problem(error: CloudlessError, coordinator_id: str, revision: int) -> HttpResponse:

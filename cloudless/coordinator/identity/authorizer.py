@@ -230,7 +230,7 @@ class Authorizer:
             decision.reason,
         )
         kind = Denied if decision.known else Unauthenticated
-        return kind(decision.reason, hint=decision.hint)
+        return kind(decision.reason, hint=decision.hint).with_reason(decision.reason_code)
 
 
 def _require_same_visibility(previous: Caller, caller: Caller) -> None:

@@ -58,7 +58,7 @@ def require_allowed(check: Callable[[Caller], Allowed | Forbidden]) -> None:
     authenticated = _CURRENT_CALLER.get()
     decision = check(authenticated.caller) if authenticated is not None else Allowed()
     if isinstance(decision, Forbidden):
-        raise Denied(decision.reason, hint=decision.hint, problems=decision.problems)
+        raise Denied(decision.reason, hint=decision.hint, problems=decision.problems).with_reason(decision.reason_code)
 
 
 def allowed_namespaces() -> tuple[str, ...]:

@@ -17,6 +17,7 @@ from cloudless.core.backup_methods.method_advice import (
     select_profiles,
 )
 from cloudless.core.model import VolumeRecord
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.volume_backups import catalog, freeze_timeouts, methods
 from cloudless.errors import FreezeTimeout, InsufficientDiskSpace
 
@@ -42,13 +43,15 @@ async def track_limits(context: JobContext) -> AsyncIterator[None]:
             await context.update(
                 record, freeze_timeouts.record_timeout, record, settings_hash, is_too_large=is_too_large
             )
-        raise FreezeTimeout(error.message, hint=advise(view, volumes, profiles, Limit.FREEZE)) from error
+        hint = advise(view, volumes, profiles, Limit.FREEZE)
+        raise FreezeTimeout(error.message, hint=hint).with_reason(ReasonCode.BACKUP_LIMIT) from error
     except InsufficientDiskSpace as error:
         profiles = await _update_profiles(context, volumes)
         policy = catalog.resolve_policy(view, volumes[0].namespace, volumes[0].name)
         if methods.is_captured_alone(policy) or not copy_limits.find_space_shortage(select_profiles(volumes, profiles)):
             raise
-        raise InsufficientDiskSpace(error.message, hint=advise(view, volumes, profiles, Limit.SPACE)) from error
+        hint = advise(view, volumes, profiles, Limit.SPACE)
+        raise InsufficientDiskSpace(error.message, hint=hint).with_reason(ReasonCode.BACKUP_LIMIT) from error
     await _update_profiles(context, volumes)
 
 

@@ -23,6 +23,7 @@ from cloudless.coordinator.volume_backups.verification_job import verify
 from cloudless.core.backup_methods.pool_conversion import plan_conversions
 from cloudless.core.keys import VOLUME_BACKUP_KINDS, Kind
 from cloudless.core.model import BackupAttempt, BackupRepository
+from cloudless.core.reason_codes import Reason
 from cloudless.core.volume_backups.attempts import drop_attempt, record_interruption, record_result, stores_attempts
 from cloudless.core.volume_backups.catalog import repository_key
 from cloudless.core.volume_backups.planner import Job, is_obsolete, plan_adoptions, plan_jobs, plan_records
@@ -139,7 +140,8 @@ async def _record_result(context: JobContext, record: BackupRepository, error: C
     elif error is not None and _is_caused_by_lock(error):
         locked = await context.update(record, mark_locked, now_ms)
         error = RepositoryLocked(error.message, hint=describe_lock(context.view, locked, operation, now_ms))
-    await context.update(record, record_result, operation, get_status(record, operation), str(error or ""), now_ms)
+    reason = Reason(str(error), error.reason_code) if error else Reason()
+    await context.update(record, record_result, context.view, operation, get_status(record, operation), reason, now_ms)
 
 
 def _is_caused_by_lock(error: CloudlessError) -> bool:

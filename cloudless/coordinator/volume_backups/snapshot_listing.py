@@ -46,6 +46,6 @@ async def _require_target_data(context: JobContext, record: BackupRepository) ->
         command = f"delete {name} --id {record.id}"
         command = command if catalog.can_prune(context.view, target.name) else f"target delete {target.name} --force"
         raise TargetUnreachable(
-            f"{ReasonCode.TARGET_DATA_MISSING} {target.name} are not at {target.url}",
+            f"{ReasonCode.TARGET_DATA_MISSING.marker} {target.name} are not at {target.url}",
             hint=f"check that the server's disk is mounted; if the data is lost, run `cloudless backup {command}`",
-        )
+        ).with_reason(ReasonCode.TARGET_DATA_MISSING)

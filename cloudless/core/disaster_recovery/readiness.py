@@ -143,7 +143,8 @@ def _find_repository_fault(backup: Backup) -> str:
         return "its repository appears to be damaged"
     seen_at_ms = max(snapshot.captured_at_ms, snapshot.verified_at_ms)
     for operation in (repository.backup, repository.verification, repository.pruning):
-        if operation.finished_at_ms >= seen_at_ms and ReasonCode.TARGET_DATA_MISSING.matches(operation.error):
+        is_missing = ReasonCode.TARGET_DATA_MISSING.matches(operation.error, operation.reason_code)
+        if is_missing and operation.finished_at_ms >= seen_at_ms:
             return "its repository was not found in the target"
     return ""
 

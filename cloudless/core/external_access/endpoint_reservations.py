@@ -201,8 +201,10 @@ def _check_claims(
     reserved = map_reserved_ports(view) if any(claim.field is Field.PUBLISH for claim, _ in new) else {}
     reported: set[tuple[str, str, str]] = set()
     for claim, record in new:
+        reservations = list(_list_reserved(claim, reserved))
+        code = ReasonCode.PORT_RESERVED.with_subject(claim.subject) if reservations else ""
         conflicts = chain(
-            _list_reserved(claim, reserved),
+            reservations,
             _list_console_conflicts(claim, list_reserved_hosts(view)),
             _list_proxy_conflicts(claim, holders, may_see),
             ((reason, _CLAIM_CONFLICT_HINT) for reason in _list_collisions(claim, record, holders, may_see)),
@@ -210,7 +212,7 @@ def _check_claims(
         for reason, hint in islice(conflicts, 1):
             if (record.namespace, record.name, reason) not in reported:
                 reported.add((record.namespace, record.name, reason))
-                errors.add(build_conflict(record, _locate_claim(record.spec, claim), reason, hint))
+                errors.add(build_conflict(record, _locate_claim(record.spec, claim), reason, hint, code))
         if len(errors) >= REPORTED_CONFLICTS_MAX:
             break
 
@@ -226,7 +228,7 @@ def _list_reserved(claim: Claim, reserved: dict[str, str]) -> Iterator[tuple[str
         number = int(claim.subject.partition("/")[0])
         alternative = f". Alternatively, an admin can run `{FREE_PORTS_COMMAND}`" if number in UNCOMMON_PORTS else ""
         yield (
-            f"port {claim.subject} {ReasonCode.PORT_RESERVED} ({reserved[claim.subject]})",
+            f"port {claim.subject} {ReasonCode.PORT_RESERVED.marker} ({reserved[claim.subject]})",
             _RESERVED_PORT_HINT.format(10_000 + number % 10_000) + alternative,
         )
 

@@ -92,13 +92,13 @@ def list_host_port_conflicts(
                 yield _build_port_conflict(record, port._replace(purpose=purpose), node_id)
 
 
-def build_conflict(record: WorkloadRecord, field: str, reason: str, hint: str) -> Conflict:
+def build_conflict(record: WorkloadRecord, field: str, reason: str, hint: str, reason_code: str = "") -> Conflict:
     """Build the error for a name or port that a workload cannot use. `field` is its path, with list indexes."""
     section = re.sub(r"\[\d+\]", "[]", field).removesuffix("[]")
     return Conflict(
         f"workload {qualified(record.namespace, record.name)}: {section}: {reason}",
         hint=hint,
-        problems=[Problem(field, reason, f"{record.namespace}/{record.name}")],
+        problems=[Problem(field, reason, f"{record.namespace}/{record.name}", reason_code)],
     )
 
 
@@ -174,8 +174,9 @@ def _build_port_conflict(record: WorkloadRecord, port: NeededPort, node_id: str)
     return build_conflict(
         record,
         f"spec.ports[{index}].hostPort",
-        f"port {port.number}/tcp {ReasonCode.PORT_RESERVED} ({port.purpose}); {placement_detail}",
+        f"port {port.number}/tcp {ReasonCode.PORT_RESERVED.marker} ({port.purpose}); {placement_detail}",
         f"set `hostPort` to another port, such as {10_000 + port.number % 10_000}, or {_PLACEMENT_HINT}",
+        ReasonCode.PORT_RESERVED.with_subject(port.number, "tcp"),
     )
 
 

@@ -73,6 +73,7 @@ class Forbidden:
     hint: str = ""
     known: bool = True
     problems: tuple[Problem, ...] = field(default=(), compare=False)
+    reason_code: str = ""
 
 
 NO_FACTS = RequestFacts()
@@ -279,6 +280,7 @@ def _check_namespaces(caller: Caller, method: str, rule: Rule, facts: RequestFac
     if others:
         return Forbidden(
             f"user {caller.subject} is restricted to specific namespaces ({bound_to}) and "
-            f"{ReasonCode.NAMESPACE_FORBIDDEN} {', '.join(others[:3])}"
+            f"{ReasonCode.NAMESPACE_FORBIDDEN.marker} {', '.join(others[:3])}",
+            reason_code=ReasonCode.NAMESPACE_FORBIDDEN,
         )
     return Allowed()

@@ -76,7 +76,9 @@ def _locate(problem: Problem, manifest: WorkloadManifest, number: int, documents
     """Add the workload to a problem if its name is valid, and the document number if there are several documents."""
     is_named = all(map(NAME_PATTERN.fullmatch, (manifest.namespace, manifest.name)))
     field = problem.field if documents == 1 else ": ".join(filter(None, (f"document {number}", problem.field)))
-    return Problem(field, problem.message, f"{manifest.namespace}/{manifest.name}" if is_named else "")
+    return Problem(
+        field, problem.message, f"{manifest.namespace}/{manifest.name}" if is_named else "", problem.reason_code
+    )
 
 
 def _read_document(document: object, problems: Problems) -> WorkloadManifest:

@@ -55,6 +55,7 @@ class MembershipDecision:
     node_id: str = ""
     reason: str = ""
     waits: tuple[AutopilotWait, ...] = ()
+    reason_code: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,13 +111,13 @@ def plan_membership(
     """
     case = _PlanInputs(observed, settings, history)
     decisions = [decision for rule in _RULES for decision in rule(case)]
-    waits = tuple(AutopilotWait(d.node_id, d.reason) for d in decisions if d.step is MembershipStep.WAIT)
+    waits = tuple(AutopilotWait(d.node_id, d.reason, d.reason_code) for d in decisions if d.step is MembershipStep.WAIT)
     step = next((d for d in decisions if d.step is not MembershipStep.WAIT), MembershipDecision(MembershipStep.WAIT))
     return MembershipDecision(step.step, step.member_id, step.node_id, step.reason, waits)
 
 
-def _wait(subject: str, reason: str) -> MembershipDecision:
-    return MembershipDecision(MembershipStep.WAIT, node_id=subject, reason=reason)
+def _wait(subject: str, reason: str, reason_code: str = "") -> MembershipDecision:
+    return MembershipDecision(MembershipStep.WAIT, node_id=subject, reason=reason, reason_code=reason_code)
 
 
 # --- 1. etcd's leader ---
@@ -266,7 +267,8 @@ def _remove_dead(case: _PlanInputs) -> list[MembershipDecision]:
         blocker = blocker if blocker != "" else check_removal(case.observed.members, voter.id)
         if blocker:
             subject = "the member" if voter.alive else "the member is down, but"
-            decisions.append(_wait(voter.label, f"{subject} {ReasonCode.MEMBER_REMOVAL_BLOCKED}: {blocker}"))
+            code = ReasonCode.MEMBER_REMOVAL_BLOCKED
+            decisions.append(_wait(voter.label, f"{subject} {code.marker}: {blocker}", code))
         elif blocker is not None:
             decisions.append(MembershipDecision(MembershipStep.REMOVE, voter.id, voter.label, reason))
     return decisions

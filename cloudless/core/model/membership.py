@@ -43,6 +43,7 @@ class AutopilotWait(Evolving):
 
     subject: str
     reason: str
+    reason_code: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

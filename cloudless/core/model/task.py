@@ -164,6 +164,7 @@ class TaskDesired(Evolving):
     desired: Desired = Desired.RUNNING
     term: int = 0
     reason: str = ""
+    reason_code: str = ""
     created_at_ms: int = 0
     stopped_at_ms: int = 0
     successor_id: str = ""
@@ -221,6 +222,8 @@ class TaskObserved(Evolving):
 
     `fence` acknowledges `TaskDesired.fence`, once the agent has journaled the fence and passed it to the watchdog.
     `readiness_failure` says why the readiness probe fails, once it has used up its start period and its retries.
+    `reason_code` identifies `message` (see `core.reason_codes`). `folder_warning` repeats the part of `message` that
+    lists the files that a pushed folder did not replace.
     `down_since_ms` is when the task stopped being ready in any attempt, or 0 if it is ready or has never been ready.
     """
 
@@ -248,6 +251,8 @@ class TaskObserved(Evolving):
     prefetch: PrefetchStatus | None = None
     fence: VolumeFence | None = None
     readiness_failure: str = ""
+    reason_code: str = ""
+    folder_warning: str = ""
     crash_history: CrashHistory | None = None
     down_since_ms: int = 0
 
@@ -271,5 +276,6 @@ class Instance:
     finished_at_ms: int = 0
     ran_s: float = 0.0
     message: str = ""
+    reason_code: str = ""
     interrupted: bool = False
     ports: Mapping[str, int] = field(default_factory=dict)

@@ -19,7 +19,7 @@ from collections.abc import Iterable, Sequence
 
 from cloudless.core.model import TaskState
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, TaskInventory
-from cloudless.core.volumes.write_conflicts import parse_block
+from cloudless.core.volumes.write_conflicts import find_holder
 
 
 def choose_slots(inventory: TaskInventory, replicas: int) -> tuple[tuple[Slot, ...], tuple[Slot, ...]]:
@@ -71,15 +71,14 @@ def _slot_rank(slot: Slot) -> tuple[int, bool, int, int]:
 def is_second_server(slot: Slot) -> bool:
     """Return whether the slot's task is blocked because another database server is using its volume."""
     reports = (occupant.task.observed for occupant in slot.occupants)
-    return any(report is not None and parse_block(report.message) is not None for report in reports)
+    return any(find_holder(report) is not None for report in reports)
 
 
 def is_blocked_by_replica(occupant: Occupant) -> bool:
     """Return whether a database task cannot start because another replica is using the same database. Only up-to-date
     tasks are considered.
     """
-    observed = occupant.task.observed
-    holder = parse_block(observed.message) if observed is not None and not occupant.running else None
+    holder = None if occupant.running else find_holder(occupant.task.observed)
     return holder is not None and holder.workload == occupant.task.desired.workload and not occupant.outdated
 
 

@@ -21,6 +21,7 @@ from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.rollout import find_rollback_in_s
 from cloudless.core.orchestration.runs.status import find_pre_deploy_error, uses_runs
 from cloudless.core.orchestration.slot_selection import is_second_server
+from cloudless.core.orchestration.start_first.update_order import list_stop_first_notices
 from cloudless.core.orchestration.start_order.conditions import find_failed_dependency
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, TaskInventory, build_task_inventory
 from cloudless.core.orchestration.unhealthy_reasons import (
@@ -32,6 +33,7 @@ from cloudless.core.orchestration.unhealthy_reasons import (
 )
 from cloudless.core.orchestration.volumes.database_conflicts import find_second_server
 from cloudless.core.orchestration.workload_planner import plan_workload
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.scheduling import Diagnosis, FreeCapacity
 from cloudless.core.state.cluster_view import Task, View, Workload, find_runtime_failure
 from cloudless.core.text.control_characters import escape_controls
@@ -128,6 +130,7 @@ class Explanation:
     - `blocked_by`: the name of a dependency that has failed permanently, or "" if there is none.
     - `second_server`: why a task is blocked as a second database server, or "" if no task is blocked.
     - `prefetch_error`: why a node cannot fetch the new image, or "" if no prefetch has failed.
+    - `reason_codes`: the codes of some entries of `lines` and `hindrances`.
     """
 
     summary: WorkloadSummary
@@ -145,6 +148,7 @@ class Explanation:
     blocked_by: str
     second_server: str
     prefetch_error: str
+    reason_codes: Mapping[str, str]
 
 
 def task_display_state(view: View, task: Task) -> str:
@@ -231,9 +235,11 @@ def explain_workload(
         slots_by.setdefault(diagnosis, []).append(slot)
     inventory = build_task_inventory(view, _get_workload(view, namespace, name), now_ms, downtimes_s)
     failed = find_failed_dependency(view, namespace, plan.awaited, now_ms, downtimes_s)
-    awaited = dict.fromkeys(
-        dependency.text for dependency in (*plan.awaited, *((failed,) if failed is not None else ()))
-    )
+    awaited = {
+        dependency.text: ReasonCode.AWAITING_WORKLOAD.with_subject(dependency.workload)
+        for dependency in (*plan.awaited, *((failed,) if failed is not None else ()))
+    }
+    notices = list_stop_first_notices(view, _get_workload(view, namespace, name).record)
     lines = (
         *_describe_state(view, summary, now_ms),
         *describe_unplaced(inventory, plan.unplaced),
@@ -258,6 +264,7 @@ def explain_workload(
         rollback_in_s=find_rollback_in_s(view, _get_workload(view, namespace, name).record, now_ms),
         blocked_by=failed.workload if failed is not None else "",
         second_server=find_second_server(view, _get_workload(view, namespace, name), inventory),
+        reason_codes=awaited | dict.fromkeys(map(escape_controls, notices), ReasonCode.STOPS_FIRST.value),
         prefetch_error=escape_controls(next(iter(list_prefetch_failures(view, inventory)), "")),
     )
 

@@ -18,13 +18,14 @@ from cloudless.core.model import TaskState
 from cloudless.core.orchestration.condition_evictions import describe_condition, has_unmanaged_data
 from cloudless.core.orchestration.task_transactions import DecisionStamp, stop_task
 from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import Node, Task, View, feature_level_of, find_runtime_failure
 from cloudless.core.versions import has_reached, level_of
 from cloudless.errors import Conflict
 
 LEVEL = "0.2"
 """The feature level from which coordinators and agents can restart a task in place."""
-STOPPED_BY_USER = "stopped by a user"
+STOPPED_BY_USER = ReasonCode.STOPPED_BY_USER.marker
 """This reason is stored in task records and compared later, so it must not be reworded."""
 _STARTING_STATES = (None, TaskState.ACCEPTED, TaskState.STARTING)
 
@@ -79,10 +80,10 @@ def restart(view: View, task: Task, now_ms: int) -> Restart:
     return Restart(change, attempt)
 
 
-def stop(task: Task, now_ms: int, reason: str = STOPPED_BY_USER) -> Change:
+def stop(task: Task, now_ms: int, reason: str = STOPPED_BY_USER, *, reason_code: str = "") -> Change:
     """Return the change that stops a task. Raises Conflict if the task is already stopping or has terminated."""
     _require_active(task)
-    return stop_task(task, DecisionStamp(task.desired.term, now_ms), reason)
+    return stop_task(task, DecisionStamp(task.desired.term, now_ms), reason, reason_code=reason_code)
 
 
 def _require_active(task: Task) -> None:

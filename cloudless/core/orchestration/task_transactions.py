@@ -111,13 +111,22 @@ def create_task(
     )
 
 
-def stop_task(task: Task, stamp: DecisionStamp, reason: str, *, replaced_by: Task | None = None) -> Change:
+def stop_task(
+    task: Task, stamp: DecisionStamp, reason: str, *, replaced_by: Task | None = None, reason_code: str = ""
+) -> Change:
     """Return the store update that marks a task to be stopped.
 
     If `replaced_by` is given, the change applies only while the records of that task are unchanged.
     """
     key = keys.task_desired(task.id)
-    stopped = replace(task.desired, desired=Desired.STOPPED, term=stamp.term, reason=reason, stopped_at_ms=stamp.now_ms)
+    stopped = replace(
+        task.desired,
+        desired=Desired.STOPPED,
+        term=stamp.term,
+        reason=reason,
+        reason_code=reason_code,
+        stopped_at_ms=stamp.now_ms,
+    )
     preconditions = [Precondition(key, task.desired_revision)]
     if replaced_by is not None:
         preconditions.append(Precondition(keys.task_desired(replaced_by.id), replaced_by.desired_revision))

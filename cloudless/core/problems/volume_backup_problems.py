@@ -10,6 +10,7 @@ from cloudless.core.model import BackupOperation, BackupPolicy, BackupRepository
 from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.backup_method_problems import find_method_problems
 from cloudless.core.problems.catalog import build_problem
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.durations import format_age
@@ -239,7 +240,8 @@ class _RepositoryAnalysis:
     def _advise_backup_retry(self, command: ProblemAction) -> str:
         repository = self.repository
         # The advice for a limit is part of the error, and a second command would compete with it.
-        has_command = "`cloudless backup " in repository.backup.error
+        codes = (ReasonCode.BACKUP_LIMIT, ReasonCode.TARGET_DATA_MISSING)
+        has_command = any(code.matches(repository.backup.error, repository.backup.reason_code) for code in codes)
         advice = "Follow the advice in the error." if has_command else f"Fix the reported error, and run {command}."
         if self.policy is None:
             return advice
@@ -289,4 +291,4 @@ class _RepositoryAnalysis:
 
 
 def _get_failure_start_ms(status: BackupOperation) -> int:
-    return status.finished_at_ms if status.failures == 1 else 0
+    return status.finished_at_ms if status.failures == 1 else status.failing_since_ms

@@ -134,7 +134,7 @@ def describe_outdated(view: View, namespace: str, name: str) -> tuple[str, ...]:
             )
     hint = (
         f"to use the latest secrets and configs, run `cloudless workload restart {name} -n {namespace} "
-        f"{ReasonCode.OUTDATED_VALUES}`"
+        f"{ReasonCode.OUTDATED_VALUES.marker}`"
     )
     return (f"{'; '.join(dict.fromkeys(older))}; {hint}",) if older else ()
 

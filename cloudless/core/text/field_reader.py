@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
 from typing import TypeVar
 
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.text.quantities import parse_duration_s
 from cloudless.core.text.yaml_diagnostics import find_invisible_character
 from cloudless.errors import Problem
@@ -39,11 +40,15 @@ class Problems:
         self._omitted_count = 0
         self._suggestions = 0
 
-    def add(self, path: str, message: str) -> None:
+    def add(self, path: str, message: str, reason_code: str = "") -> None:
         if len(self._problems) < PROBLEMS_MAX:
-            self._problems.append(Problem(path, message))
+            self._problems.append(Problem(path, message, reason_code=reason_code))
         else:
             self._omitted_count += 1
+
+    def add_invalid_key(self, path: str, key: object, message: str) -> None:
+        """Report a key of the mapping at `path`."""
+        self.add(path, message, ReasonCode.INVALID_KEY.with_subject(key if isinstance(key, str) else quote(key)))
 
     def add_unknown(self, path: str, name: object, known: Iterable[str], kind: str = "field") -> None:
         """Report an unknown name as a validation error, and suggest the most similar valid name.
@@ -58,7 +63,7 @@ class Problems:
             # The suggestion comes last because it ends with a question mark.
             suggestions = difflib.get_close_matches(to_camel(name[:_QUOTED_MAX]), list(known), n=1, cutoff=0.6)
             message += f"; did you mean {suggestions[0]}?" if suggestions else ""
-        self.add(path, message)
+        self.add_invalid_key(path, name, message)
 
     def has(self, path: str) -> bool:
         """Return whether the field at `path` already has a validation error, so that follow-up errors are skipped."""
@@ -145,7 +150,7 @@ class Fields:
         for name in list(self._unread)[: PROBLEMS_MAX + 1]:
             equivalent = (equivalents or {}).get(to_snake(name[:_QUOTED_MAX]), "") if isinstance(name, str) else ""
             if equivalent:
-                self.problems.add(self.path, f"unknown field {quote(name)}; use {equivalent} instead")
+                self.problems.add_invalid_key(self.path, name, f"unknown field {quote(name)}; use {equivalent} instead")
             else:
                 self.problems.add_unknown(self.path, name, self._known)
 
@@ -256,7 +261,7 @@ class Fields:
         entries: dict[str, str] = {}
         for key, item in list(value.items())[:count_max]:
             if not isinstance(key, str) or not key_pattern.fullmatch(key):
-                self.problems.add(path, f"name {quote(key)} must be {key_description}")
+                self.problems.add_invalid_key(path, key, f"name {quote(key)} must be {key_description}")
                 continue
             entries[key] = read_text(item, f"{path}.{key}", self.problems, length_max=length_max, convert=convert)
         return entries

@@ -62,13 +62,18 @@ def diagnose_yaml_error(text: str, line: int = _LINES_MAX) -> str:
 
     `line` is the 1-based number of the line at which the parser failed.
     """
+    return locate_yaml_error(text, line)[1]
+
+
+def locate_yaml_error(text: str, line: int = _LINES_MAX) -> tuple[int, str]:
+    """Return the line of the likely cause, or 0, and the result of `diagnose_yaml_error`."""
     if _NOMAD.search(text):
-        return NOMAD_JOB_MESSAGE
+        return 0, NOMAD_JOB_MESSAGE
     for number, raw_line in enumerate(text.split("\n", line)[:line], 1):
         unquoted = _QUOTED.sub("", raw_line[:_INSPECTED_LENGTH_MAX])
         for pattern, message in _PATTERNS:
             if pattern.match(unquoted):
-                return message % number
+                return number, message % number
         if invisible := find_invisible_character(unquoted.partition("#")[0].lstrip("\ufeff")):
-            return f"line {number} contains {invisible}"
-    return ""
+            return number, f"line {number} contains {invisible}"
+    return 0, ""

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from cloudless.core.model import BackupOperation, BackupRepository
+from cloudless.core.reason_codes import Reason
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.node_features import field_feature_of
 from cloudless.core.versions import has_reached
@@ -42,9 +43,13 @@ def drop_attempt(repository: BackupRepository, operation: Operation) -> BackupRe
 
 
 def record_result(
-    repository: BackupRepository, operation: Operation, before: BackupOperation, error: str, now_ms: int
+    repository: BackupRepository, view: View, operation: Operation, before: BackupOperation, error: Reason, now_ms: int
 ) -> BackupRepository:
-    finished = finish_attempt(repository, operation, before, error, now_ms)
+    """`error` is empty if the attempt has succeeded."""
+    finished = finish_attempt(repository, operation, before, error.message, now_ms)
+    if stores_attempts(view):
+        since_ms = (before.failing_since_ms or before.finished_at_ms) if before.failures else now_ms
+        finished = update_status(finished, operation, reason_code=error.code, failing_since_ms=since_ms if error else 0)
     return update_status(finished, operation, attempt=None, restarts=0)
 
 
@@ -61,4 +66,4 @@ def record_interruption(
         f"the {operation.value} was interrupted {INTERRUPTIONS_MAX} times in a row by a leader change or a restart "
         "(run `cloudless cluster doctor` to look for overloaded hosts and outdated agents)"
     )
-    return record_result(dropped, operation, status, error, now_ms)
+    return record_result(dropped, view, operation, status, Reason(error), now_ms)

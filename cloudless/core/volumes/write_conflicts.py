@@ -9,9 +9,11 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from cloudless.core.model import Volume
+from cloudless.core.legacy_messages import NOT_STARTED_MARKER
+from cloudless.core.model import TaskObserved, Volume
+from cloudless.core.reason_codes import Reason, ReasonCode
 
-_BLOCKED = re.compile(r"not started: volume (\S+) contains .+? data that slot (\d+) of workload (\S+) uses")
+_HOLDER = re.compile(r"([^/]+)/([0-9]{1,9})/([^/]+)")
 
 
 class Overlap(NamedTuple):
@@ -51,23 +53,25 @@ def find_overlaps(volumes: Iterable[Volume], others: Iterable[Volume]) -> Iterat
                 yield Overlap(mount, inner)
 
 
-def describe_block(holder: Holder, kind: str) -> str:
+def describe_block(holder: Holder, kind: str) -> Reason:
     """Return the status message for a task that cannot start because another database server uses its data.
 
-    Coordinators parse the message with `parse_block`, so the start of the message must not change.
+    Older coordinators parse the first clause of the message, so it must not change.
     """
-    return (
-        f"not started: volume {holder.claim} contains {kind} data that slot {holder.slot} of workload "
+    return Reason(
+        f"{NOT_STARTED_MARKER}volume {holder.claim} contains {kind} data that slot {holder.slot} of workload "
         f"{holder.workload} uses, and a second server would corrupt it. This task will start when the first server "
-        "exits. Scale down or delete the extra server. If concurrent access is safe, set `shared: true` on the mount"
+        "exits. Scale down or delete the extra server. If concurrent access is safe, set `shared: true` on the mount",
+        ReasonCode.DATABASE_IN_USE.with_subject(holder.claim, holder.slot, holder.workload),
     )
 
 
-def parse_block(message: str) -> Holder | None:
-    """Parse the status message of a task that is blocked by another database server, and return the replica that runs
-    that server.
-
-    Return None for any other message.
-    """
-    match = _BLOCKED.match(message)
+def find_holder(report: TaskObserved | None) -> Holder | None:
+    """Return the replica whose database server prevents a task from starting, or None."""
+    subject = ReasonCode.DATABASE_IN_USE.find_subject(report.message, report.reason_code) if report else None
+    match = _HOLDER.fullmatch(subject) if subject else None
     return Holder(match[1], match[3], int(match[2])) if match else None
+
+
+def parse_block(message: str) -> str | None:
+    return ReasonCode.DATABASE_IN_USE.find_subject(message, "")

@@ -156,20 +156,28 @@ class Problem(_message.Message):
     FIELD_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     WORKLOAD_FIELD_NUMBER: _builtins.int
+    REASON_CODE_FIELD_NUMBER: _builtins.int
+    LINE_FIELD_NUMBER: _builtins.int
     field: _builtins.str
     message: _builtins.str
     workload: _builtins.str
     """The workload that has the problem, as `namespace/name`. Empty if the problem does not belong to one workload."""
+    reason_code: _builtins.str
+    """Identifies the cause for programs, as `CODE` or `CODE/SUBJECT`. Empty for most errors. Since 0.12."""
+    line: _builtins.int
+    """The line of a syntax error, or 0. Since 0.12."""
     def __init__(
         self,
         *,
         field: _builtins.str = ...,
         message: _builtins.str = ...,
         workload: _builtins.str = ...,
+        reason_code: _builtins.str = ...,
+        line: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["field", b"field", "message", b"message", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["field", b"field", "line", b"line", "message", b"message", "reason_code", b"reason_code", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -188,6 +196,7 @@ class ErrorDetail(_message.Message):
     PROBLEMS_FIELD_NUMBER: _builtins.int
     COORDINATOR_ID_FIELD_NUMBER: _builtins.int
     MANIFEST_PROBLEMS_FIELD_NUMBER: _builtins.int
+    REASON_CODE_FIELD_NUMBER: _builtins.int
     code: _builtins.str
     """A stable error code, such as "invalid-spec". See cloudless/errors.py."""
     message: _builtins.str
@@ -195,6 +204,8 @@ class ErrorDetail(_message.Message):
     """A suggestion for how to fix the error."""
     retryable: _builtins.bool
     coordinator_id: _builtins.str
+    reason_code: _builtins.str
+    """Identifies the cause for programs, as `CODE` or `CODE/SUBJECT`. Empty for most errors. Since 0.12."""
     @_builtins.property
     def problems(self) -> _containers.RepeatedCompositeFieldContainer[Global___Problem]:
         """The problems of an invalid request or invalid settings."""
@@ -215,10 +226,11 @@ class ErrorDetail(_message.Message):
         problems: _abc.Iterable[Global___Problem] | None = ...,
         coordinator_id: _builtins.str = ...,
         manifest_problems: _abc.Iterable[Global___Problem] | None = ...,
+        reason_code: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "coordinator_id", b"coordinator_id", "hint", b"hint", "manifest_problems", b"manifest_problems", "message", b"message", "problems", b"problems", "retryable", b"retryable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "coordinator_id", b"coordinator_id", "hint", b"hint", "manifest_problems", b"manifest_problems", "message", b"message", "problems", b"problems", "reason_code", b"reason_code", "retryable", b"retryable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -481,6 +481,26 @@ Global___ServiceRestart: _TypeAlias = ServiceRestart  # noqa: Y015
 class ApplyResult(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class ReasonCodesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NAMESPACE_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     ACTION_FIELD_NUMBER: _builtins.int
@@ -490,6 +510,7 @@ class ApplyResult(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     EXPOSURE_FIELD_NUMBER: _builtins.int
     STARTS_ROLLOUT_FIELD_NUMBER: _builtins.int
+    REASON_CODES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     action: _builtins.str
@@ -510,6 +531,10 @@ class ApplyResult(_message.Message):
     def exposure(self) -> _network_pb2.Exposure:
         """Set only if the workload has ports or routes."""
 
+    @_builtins.property
+    def reason_codes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The codes of some entries of `warnings`, by text, as `CODE` or `CODE/SUBJECT`. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -522,10 +547,11 @@ class ApplyResult(_message.Message):
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         exposure: _network_pb2.Exposure | None = ...,
         starts_rollout: _builtins.bool | None = ...,
+        reason_codes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_starts_rollout", b"_starts_rollout", "exposure", b"exposure", "starts_rollout", b"starts_rollout"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_starts_rollout", b"_starts_rollout", "action", b"action", "changed_fields", b"changed_fields", "exposure", b"exposure", "generation", b"generation", "name", b"name", "namespace", b"namespace", "revision", b"revision", "starts_rollout", b"starts_rollout", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_starts_rollout", b"_starts_rollout", "action", b"action", "changed_fields", b"changed_fields", "exposure", b"exposure", "generation", b"generation", "name", b"name", "namespace", b"namespace", "reason_codes", b"reason_codes", "revision", b"revision", "starts_rollout", b"starts_rollout", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__starts_rollout: _TypeAlias = _typing.Literal["starts_rollout"]  # noqa: Y015
     _WhichOneofArgType__starts_rollout: _TypeAlias = _typing.Literal["_starts_rollout", b"_starts_rollout"]  # noqa: Y015
@@ -1319,6 +1345,26 @@ Global___RolloutOutcome: _TypeAlias = RolloutOutcome  # noqa: Y015
 class GetRolloutResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class ReasonCodesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     HEADER_FIELD_NUMBER: _builtins.int
     WORKLOAD_FIELD_NUMBER: _builtins.int
     ROLLOUT_FIELD_NUMBER: _builtins.int
@@ -1337,6 +1383,7 @@ class GetRolloutResponse(_message.Message):
     WAITED_S_FIELD_NUMBER: _builtins.int
     AVAILABLE_IN_S_FIELD_NUMBER: _builtins.int
     READINESS_FAILURE_FIELD_NUMBER: _builtins.int
+    REASON_CODES_FIELD_NUMBER: _builtins.int
     available: _builtins.int
     """The number of replicas whose task uses the latest template and has either been ready for minReady or succeeded."""
     crashing: _builtins.str
@@ -1391,6 +1438,10 @@ class GetRolloutResponse(_message.Message):
     def outcome(self) -> Global___RolloutOutcome:
         """Absent if the coordinator is older than 0.6."""
 
+    @_builtins.property
+    def reason_codes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The codes of some entries of `waiting` and `hindrances`, by text, as `CODE` or `CODE/SUBJECT`. Since 0.12."""
+
     def __init__(
         self,
         *,
@@ -1412,10 +1463,11 @@ class GetRolloutResponse(_message.Message):
         waited_s: _builtins.float | None = ...,
         available_in_s: _builtins.float | None = ...,
         readiness_failure: _builtins.str | None = ...,
+        reason_codes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "crashes", b"crashes", "header", b"header", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "surplus", b"surplus", "waited_s", b"waited_s", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "blocked_by", b"blocked_by", "crashes", b"crashes", "crashing", b"crashing", "header", b"header", "hindrances", b"hindrances", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "second_server", b"second_server", "surplus", b"surplus", "waited_s", b"waited_s", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "blocked_by", b"blocked_by", "crashes", b"crashes", "crashing", b"crashing", "header", b"header", "hindrances", b"hindrances", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "reason_codes", b"reason_codes", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "second_server", b"second_server", "surplus", b"surplus", "waited_s", b"waited_s", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__available: _TypeAlias = _typing.Literal["available"]  # noqa: Y015
     _WhichOneofArgType__available: _TypeAlias = _typing.Literal["_available", b"_available"]  # noqa: Y015
@@ -1505,9 +1557,30 @@ Global___UpdateRolloutRequest: _TypeAlias = UpdateRolloutRequest  # noqa: Y015
 class UpdateRolloutResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class ReasonCodesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     HEADER_FIELD_NUMBER: _builtins.int
     WORKLOAD_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    REASON_CODES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -1516,16 +1589,21 @@ class UpdateRolloutResponse(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """With UNDO and RESTART, warnings about data that the new tasks will not have."""
 
+    @_builtins.property
+    def reason_codes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The codes of some entries of `warnings`, by text, as `CODE` or `CODE/SUBJECT`. Since 0.12."""
+
     def __init__(
         self,
         *,
         header: _common_pb2.ResponseHeader | None = ...,
         workload: Global___Workload | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        reason_codes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "warnings", b"warnings", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "reason_codes", b"reason_codes", "warnings", b"warnings", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

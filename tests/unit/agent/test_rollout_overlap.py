@@ -9,7 +9,6 @@ from cloudless.agent.state.volumes import data_path
 from cloudless.agent.tasks.rollout_overlap import OverlapGuard
 from cloudless.agent.tasks.volumes.locks import VolumeLocks
 from cloudless.core.model import TaskState, Volume
-from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.core.volumes.database_detection import SQLITE_HEADER
 from tests.harness.virtual_time import eventually, virtually
@@ -44,8 +43,8 @@ def test_only_the_data_of_a_database_server_blocks_the_new_task(tmp_path, mount,
     (directory / file).write_bytes(SQLITE_HEADER if file == "app.db" else b"16")
     tasks = build_overlap(mount or Volume(name="data", mount_path="/data", host_path=str(directory)))
     message = "waiting for task {} to stop because it is using the PostgreSQL data in /data" if is_blocked else ""
-    assert find_blocker(tasks, tmp_path) == message.format("old")
-    assert find_blocker(tasks, tmp_path, "old") == message.format("new")
+    assert find_blocker(tasks, tmp_path).message == message.format("old")
+    assert find_blocker(tasks, tmp_path, "old").message == message.format("new")
 
 
 @pytest.mark.parametrize(
@@ -59,7 +58,7 @@ def test_only_the_data_of_a_database_server_blocks_the_new_task(tmp_path, mount,
 )
 def test_a_database_server_is_blocked_before_it_has_written_a_file(tmp_path, mount, is_blocked):
     blocker = find_blocker(build_overlap(mount, command=("redis-server",)), tmp_path)
-    assert ReasonCode.WAITING_FOR_WRITER.matches(blocker) == is_blocked
+    assert blocker.code == ("waiting-for-writer/old" if is_blocked else "")
 
 
 def test_the_lock_admits_only_the_replacement_and_then_blocks_a_third_task():

@@ -13,7 +13,7 @@ from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.agent.tasks.volumes.write_reservations import RESERVATION_S
 from cloudless.core.model import Desired, RestartCondition, RestartPolicy, TaskState, Volume
-from cloudless.core.volumes.write_conflicts import Holder, parse_block
+from cloudless.core.volumes.write_conflicts import Holder, find_holder
 from cloudless.errors import TemporaryError
 from cloudless.settings import AgentSettings
 from tests.harness.fake_executor import FakeExecutor, FakeMachine
@@ -87,7 +87,7 @@ class Node:
 
     async def block(self, task_id, **options):
         self.assign(task_id, **options)
-        await eventually(lambda: parse_block(self.message(task_id)) is not None)
+        await eventually(lambda: "not started" in self.message(task_id))
 
     async def stop(self, task_id):
         self.runner.assign(replace(self.runner.tasks[task_id].desired, desired=Desired.STOPPED))
@@ -124,7 +124,7 @@ async def test_a_second_server_is_blocked_until_the_first_has_ended(second):
         await node.block("second", **second)
         await asyncio.sleep(LONG_S)
         assert node.started == {"first"}
-        assert parse_block(node.message("second")) == Holder("pgdata", "pg", 0)
+        assert find_holder(node.runner.tasks["second"]) == Holder("pgdata", "pg", 0)
         assert "PostgreSQL" in node.message("second")
         assert (node.runner.tasks["second"].restarts, node.message("first")) == (0, "")
         await node.stop("first")
@@ -182,7 +182,7 @@ async def test_only_one_of_several_replicas_starts_on_a_new_volume(spec, startup
         node.databases = ("PostgreSQL",)
         await asyncio.sleep(LONG_S)
         assert len(node.started) == 1
-        assert sum(parse_block(task.message) is not None for task in node.runner.tasks.values()) == 2
+        assert sum(find_holder(task) is not None for task in node.runner.tasks.values()) == 2
 
 
 @virtually

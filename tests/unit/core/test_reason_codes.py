@@ -2,7 +2,9 @@
 
 import pytest
 
-from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.legacy_messages import parse_folder_warning
+from cloudless.core.reason_codes import ReasonCode, to_stored_code
+from cloudless.core.volumes.write_conflicts import Holder, describe_block
 
 RELEASED_MESSAGES = {
     ReasonCode.OUT_OF_MEMORY: ("ran out of memory", "the task was killed because it ran out of memory (limit 24 MB)"),
@@ -10,8 +12,7 @@ RELEASED_MESSAGES = {
     ReasonCode.STOPPED_EXTERNALLY: ("was stopped through Docker", "the container was stopped through Docker"),
     ReasonCode.PORT_RESERVED: ("is reserved by cloudless", "port 8080/tcp is reserved by cloudless (the API port)"),
     ReasonCode.MEMBER_REMOVAL_BLOCKED: ("is not removed", "is not removed: too few voters"),
-    ReasonCode.VOLUME_KEEPS_FILES: ("keeps its own", "volume site keeps its own a.txt, which folder www has otherwise"),
-    ReasonCode.SHARED_DATABASE: ("warning: volume ", "warning: volume db contains PostgreSQL data"),
+    ReasonCode.STOPPED_BY_USER: ("stopped by a user", "stopped by a user"),
     ReasonCode.WAITING_FOR_WRITER: (
         "to stop because it is",
         "waiting for task a to stop because it is using the same volume",
@@ -31,8 +32,32 @@ RELEASED_MESSAGES = {
 }
 
 
-@pytest.mark.parametrize("code", ReasonCode)
+@pytest.mark.parametrize("code", RELEASED_MESSAGES)
 def test_a_code_keeps_its_released_marker_and_matches_only_its_own_message(code):
     marker, message = RELEASED_MESSAGES[code]
-    assert f"{code}" == marker
-    assert [other for other in ReasonCode if other.matches(message)] == [code]
+    assert code.marker == marker
+    assert [other for other in ReasonCode if other.matches(message, "")] == [code]
+
+
+def test_a_code_takes_precedence_over_the_wording():
+    code = ReasonCode.AWAITING_WORKLOAD
+    released = RELEASED_MESSAGES[code][1]
+    assert code.select([released, "reworded", "other"], {"reworded": code.with_subject("web")}) == {
+        released: "db",
+        "reworded": "web",
+    }
+    assert not code.matches(released, "a-later-code")
+
+
+def test_the_message_of_a_blocked_database_names_the_same_holder_as_its_code():
+    reason = describe_block(Holder("data", "db", 2), "PostgreSQL")
+    assert ReasonCode.DATABASE_IN_USE.find_subject(reason.message, "") == "data/2/db"
+    assert ReasonCode.DATABASE_IN_USE.find_subject("", reason.code) == "data/2/db"
+
+
+def test_the_folder_warning_of_an_older_agent_is_found_in_its_message():
+    assert parse_folder_warning("not ready; volume a keeps its own x") == "volume a keeps its own x"
+
+
+def test_a_code_is_stored_only_after_the_upgrade():
+    assert [to_stored_code("exited", level) for level in ("0.11", "0.12")] == ["", "exited"]

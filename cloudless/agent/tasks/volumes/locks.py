@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
 from cloudless.core.model import TaskDesired, TaskState
+from cloudless.core.reason_codes import Reason, ReasonCode
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.core.tasks.state_transitions import is_final
 from cloudless.core.volumes.names import build_lock_name
@@ -115,3 +116,9 @@ def list_lock_keys(desired: TaskDesired) -> tuple[str, ...]:
             }
         )
     )
+
+
+def describe_wait(task_id: str, data: str = "the same volume") -> Reason:
+    """Return the status of a task that cannot start until the given task has stopped using `data`."""
+    code = ReasonCode.WAITING_FOR_WRITER
+    return Reason(f"waiting for task {task_id} {code.marker} using {data}", code.with_subject(task_id))

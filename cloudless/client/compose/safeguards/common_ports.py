@@ -95,8 +95,8 @@ def _list_blocked_ports(deployment: Deployment, error: Conflict) -> list[int]:
 
 def _find_port(problem: Problem) -> int:
     """Return the common port that a problem reports as reserved, or 0."""
-    markers = ((port, f"port {port}/tcp {ReasonCode.PORT_RESERVED}") for port in UNCOMMON_PORTS)
-    return next((port for port, marker in markers if marker in problem.message), 0)
+    subject = ReasonCode.PORT_RESERVED.find_subject(problem.message, problem.reason_code)
+    return next((port for port in UNCOMMON_PORTS if subject == f"{port}/tcp"), 0)
 
 
 def _unpublish(manifest: Manifest, numbers: Collection[int]) -> Manifest:

@@ -28,8 +28,9 @@ def review_deployment(
     """
     require_no_hidden_volume(deployment)
     for service, result in dry_run.items():
+        value_warnings = ReasonCode.OUTDATED_VALUES.select(result.warnings, result.reason_codes)
         for message in result.warnings:
-            if not ReasonCode.OUTDATED_VALUES.matches(message):  # `up` resolves this warning itself.
+            if message not in value_warnings:  # `up` resolves this warning itself.
                 warn(f"{service}: {message}")
     report_effects(deployment)
     changed = [service for service, result in dry_run.items() if result.action == "changed"]

@@ -11,14 +11,14 @@ import yaml
 
 from cloudless.core.manifest.declarations import SPEC
 from cloudless.core.manifest.fields.declaration import locate_fields
-from cloudless.core.text.field_reader import quote, to_camel
+from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.text.field_reader import to_camel
 from cloudless.errors import Problem
 
 _Loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _ALIASES = {alias: located.field.name for located in locate_fields(SPEC) for alias in located.field.aliases}
 _INDEX = re.compile(r"\[(\d+)\]\.?")
 _BETWEEN_JSON_DOCUMENTS = re.compile(r"\s*(?:---\s*)?")
-_NAMES_A_KEY = re.compile(r"(?:unknown [a-z ]+?|name) (\".*?\"|\S+?)(?:;| must be|$)")
 
 
 class SourceLines:
@@ -38,8 +38,9 @@ class SourceLines:
         line: int = node.start_mark.line
         while path and (step := _find_child(node, path)):
             line, node, path = step
-        if not path and isinstance(node, yaml.MappingNode) and (named := _NAMES_A_KEY.match(problem.message)):
-            lines = (key.start_mark.line for key, _ in node.value if named[1] in (key.value, quote(key.value)))
+        name = ReasonCode.INVALID_KEY.find_subject(problem.message, problem.reason_code)
+        if not path and isinstance(node, yaml.MappingNode):
+            lines = (key.start_mark.line for key, _ in node.value if key.value == name)
             line = next(lines, line)
         return line + 1
 

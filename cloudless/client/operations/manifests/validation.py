@@ -5,7 +5,6 @@ The manifests go through the same parser as on a coordinator. `CLUSTER_CHECKS` l
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
@@ -26,7 +25,6 @@ CLUSTER_CHECKS = (
     "whether a node can run the tasks",
 )
 """The checks that only a cluster can make."""
-_LINE_IN_MESSAGE = re.compile(r"\bline (\d+)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,8 +88,7 @@ class _Validator:
 
     def add_file_problems(self, file: str, error: InvalidSpec) -> None:
         for problem in error.problems:
-            line = _LINE_IN_MESSAGE.search(problem.message)
-            self.report.problems.append(SourceProblem(file, int(line[1]) if line else 0, "", problem.message))
+            self.report.problems.append(SourceProblem(file, problem.line, "", problem.message))
 
     def validate_file(self, name: str) -> None:
         file = "standard input" if name == STDIN else name

@@ -31,6 +31,7 @@ from cloudless.core.orchestration.revisions import renew_template
 from cloudless.core.orchestration.rollout_operations import pause, promote, restart, resume, undo
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.registry_images.selection import renew_images
 from cloudless.core.secrets import list_versions, renew_secrets, require_versions_exist, with_secret_preconditions
 from cloudless.core.state import View, Workload
@@ -147,6 +148,7 @@ class RolloutHandlers:
             header=self._access.header(written.revision),
             workload=to_workload(self._access.view, workload),
             warnings=[*warnings, *image_warnings],
+            reason_codes=dict.fromkeys(image_warnings, ReasonCode.IMAGE_NOT_UPDATED),
         )
 
     async def _resolve_images(self, request: pb.UpdateRolloutRequest, context: Any) -> tuple[Digests, list[str]]:
@@ -212,6 +214,7 @@ def _describe_rollout(view: View, workload: Workload, now_ms: int) -> pb.GetRoll
         workload=to_workload(view, workload),
         waiting=explanation.lines[1:],
         hindrances=explanation.hindrances,
+        reason_codes=explanation.reason_codes,
         available=explanation.available,
         surplus=explanation.surplus,
         crashing=explanation.crashing,

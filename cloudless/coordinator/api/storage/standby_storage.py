@@ -86,7 +86,7 @@ class AgentStandbyStorage:
         try:
             await self._copy(source, target, snapshot, existing_ids, on_copied)
         except CloudlessError as error:
-            if not ReasonCode.INCREMENT_FAILED.matches(error.message):
+            if not ReasonCode.INCREMENT_FAILED.matches(error.message, error.reason_code):
                 raise
             logger.warning(
                 "sending volume {} to node {node} in full: {}", snapshot.volume_id, error, node=target.node_id
@@ -111,7 +111,7 @@ class AgentStandbyStorage:
         try:
             await attempt(self._find_direct_address(source, target))
         except AgentUnreachable as error:
-            if not ReasonCode.SOURCE_UNREACHABLE.matches(error.message):
+            if not ReasonCode.SOURCE_UNREACHABLE.matches(error.message, error.reason_code):
                 raise
             await attempt("")
             logger.info("relaying the snapshots for node {node}: {}", error, node=target.node_id)

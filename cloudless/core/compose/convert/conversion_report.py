@@ -14,6 +14,7 @@ from enum import Enum
 from typing import Any
 
 from cloudless.core.compose.project import KeyPath, Project, SourceLocation, format_path
+from cloudless.core.reason_codes import ReasonCode
 
 
 class ConversionOutcome(Enum):
@@ -103,7 +104,7 @@ class ConversionReport:
         rejected = (path for path, result in self._results.items() if result.outcome is ConversionOutcome.REFUSED)
         return any(path[:2] == ("services", service) for path in rejected)
 
-    def reject_field(self, service: str, field: str, message: str) -> None:
+    def reject_field(self, service: str, field: str, message: str, reason_code: str) -> None:
         """Reject the Compose setting from which an invalid manifest field was generated. An example of a field is
         `spec.ports[0].publish`.
         """
@@ -114,8 +115,9 @@ class ConversionReport:
         candidates = [result for result in service_results if _is_within(field, result.field)] or [
             result for result in service_results if _is_within(result.field, field)
         ]
-        # An invalid mapping key is reported against the whole mapping, with the key quoted in the message.
-        cause = max(candidates, key=lambda result: (f'"{result.path[-1]}"' in message, len(result.field)), default=None)
+        # An invalid mapping key is reported against the whole mapping.
+        key = ReasonCode.INVALID_KEY.find_subject(message, reason_code)
+        cause = max(candidates, key=lambda result: (result.path[-1] == key, len(result.field)), default=None)
         self.record_result(
             cause.path if cause else ("services", service),
             ConversionOutcome.REFUSED,

@@ -141,16 +141,18 @@ class BoundPath:
 
 @dataclass(frozen=True, slots=True)
 class ServiceGroup:
-    """Services that must run on the same node. `name` is their placement group, and each reason is a clause."""
+    """Services that must run on the same node. `name` is their placement group.
+
+    Each entry of `reasons` is a clause and the services to which it applies.
+    """
 
     name: str
     services: tuple[str, ...]
-    reasons: tuple[str, ...]
+    reasons: tuple[tuple[str, tuple[str, ...]], ...]
 
     def describe(self, service: str = "") -> str:
-        """Return the first reason that mentions `service`, or else the first reason."""
-        mentions = (reason for reason in self.reasons if service in reason.replace(",", "").split())
-        return next(mentions, self.reasons[0])
+        """Return the first reason that applies to `service`, or else the first reason."""
+        return next((reason for reason, services in self.reasons if service in services), self.reasons[0][0])
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

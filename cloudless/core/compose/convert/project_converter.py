@@ -168,7 +168,7 @@ def _build_manifest(
         spec = parse_manifest(manifest).spec
     except InvalidSpec as error:
         for problem in error.problems:
-            draft.service.report.reject_field(draft.service.key, problem.field, problem.message)
+            draft.service.report.reject_field(draft.service.key, problem.field, problem.message, problem.reason_code)
     else:
         if facts.safe_releases:
             add_routed_defaults(draft, spec, drafts.values())

@@ -149,7 +149,8 @@ class BackupOperation(Evolving):
     Each request increments `requested`. When an attempt ends, `completed` becomes the value that `requested` had at the
     start of the attempt, and `error` is empty if the attempt succeeded. `failures` counts consecutive failed attempts.
     `phase` is empty unless an attempt is running. `node_id` is the node of the current or last attempt.
-    `restarts` counts the interruptions since the last result.
+    `restarts` counts the interruptions since the last result. `reason_code` identifies `error`, and `failing_since_ms`
+    is the end of the first failed attempt.
     """
 
     requested: int = 0
@@ -163,6 +164,8 @@ class BackupOperation(Evolving):
     total_bytes: int = 0
     attempt: BackupAttempt | None = None
     restarts: int = 0
+    reason_code: str = ""
+    failing_since_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

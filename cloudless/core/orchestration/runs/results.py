@@ -17,9 +17,9 @@ from cloudless.core.orchestration.node_downtime import REMOVED_S
 from cloudless.core.orchestration.restart_backoff import describe_exit
 from cloudless.core.orchestration.sidecars.owner_binding import find_lost_owner
 from cloudless.core.orchestration.task_inventory import Occupant
-from cloudless.core.orchestration.task_restart_and_stop import STOPPED_BY_USER
 from cloudless.core.orchestration.task_transactions import DecisionStamp
 from cloudless.core.orchestration.volumes.image_volumes import find_lost_image_volume
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.text.durations import format_duration
 from cloudless.core.volumes.task_binding import find_stop_reason
@@ -72,7 +72,8 @@ def _record_exit(run: Run, task: Task, observed: TaskObserved) -> Run:
 
 def _record_stop(run: Run, task: Task) -> Run:
     reason = task.desired.reason
-    return replace(run, state=RunState.STOPPED if reason == STOPPED_BY_USER else RunState.FAILED, message=reason)
+    is_requested = ReasonCode.STOPPED_BY_USER.matches(reason, task.desired.reason_code)
+    return replace(run, state=RunState.STOPPED if is_requested else RunState.FAILED, message=reason)
 
 
 def _find_cancel_reason(record: WorkloadRecord, run: Run) -> str:

@@ -64,8 +64,8 @@ def list_stop_first_notices(view: View, record: WorkloadRecord) -> list[str]:
     if stored is None or stored.record.phase is RolloutPhase.COMPLETED:
         return []
     tasks = (task.desired for task in tasks_of(view, record.namespace, record.name))
-    reasons = {task.reason for task in tasks if task.stopped_at_ms >= stored.record.started_at_ms}
-    return [reason for reason in sorted(reasons) if ReasonCode.STOPS_FIRST.matches(reason)]
+    stopped = (task for task in tasks if task.stopped_at_ms >= stored.record.started_at_ms)
+    return sorted({task.reason for task in stopped if ReasonCode.STOPS_FIRST.matches(task.reason, task.reason_code)})
 
 
 def _list_conflicts(record: WorkloadRecord, old: Task, template: Template) -> Iterator[str]:

@@ -81,7 +81,7 @@ def check_dependencies(
     return tuple(
         replace(
             unmet,
-            text=f"new tasks {ReasonCode.AWAITING_WORKLOAD} {dependency.workload} "
+            text=f"new tasks {ReasonCode.AWAITING_WORKLOAD.marker} {dependency.workload} "
             f"{_CONDITION_PHRASES[dependency.condition]}: {unmet.text}",
             workload=dependency.workload,
         )

@@ -6,7 +6,7 @@ from cloudless.core.model import TaskState
 from cloudless.core.orchestration.slot_selection import choose_slots
 from cloudless.core.orchestration.task_inventory import TaskInventory, tasks_of
 from cloudless.core.state.cluster_view import View, Workload
-from cloudless.core.volumes.write_conflicts import Holder, list_writable_claims, parse_block
+from cloudless.core.volumes.write_conflicts import Holder, find_holder, list_writable_claims
 
 
 def find_second_server(view: View, workload: Workload, inventory: TaskInventory) -> str:
@@ -21,7 +21,7 @@ def find_second_server(view: View, workload: Workload, inventory: TaskInventory)
     for occupant in (occupant for slot in kept for occupant in slot.occupants if not occupant.outdated):
         observed = occupant.task.observed
         if observed is not None and observed.state is TaskState.BACKOFF:
-            holder = parse_block(observed.message)
+            holder = find_holder(observed)
             if holder is not None and _holder_keeps_running(view, record.namespace, holder):
                 return observed.message
     return ""

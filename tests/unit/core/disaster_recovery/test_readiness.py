@@ -14,7 +14,7 @@ from tests.unit.core.orchestration.test_volumes import DataStage
 GOOD = (build_snapshot(100), build_snapshot(200))
 VERIFIED = (build_snapshot(200, verified_at_ms=400),)
 UNREPAIRED = {"needs_repair": True, "damaged_at_ms": 300}
-UNMOUNTED = {"backup": model.BackupOperation(finished_at_ms=300, error=ReasonCode.TARGET_DATA_MISSING.value)}
+UNMOUNTED = {"backup": model.BackupOperation(finished_at_ms=300, error=ReasonCode.TARGET_DATA_MISSING.marker)}
 
 
 def build_status(**fields):

@@ -14,7 +14,7 @@ def block(project, workload, slot, holder):
     project.plan()
     project.obey()
     (task,) = [task for task in project.active() if (task.desired.workload, task.desired.slot) == (workload, slot)]
-    message = describe_block(holder, "PostgreSQL")
+    message = describe_block(holder, "PostgreSQL").message  # Like an older agent, which sends no code.
     project.cluster.report(task.id, TaskState.BACKOFF, message=message)
     return message
 
@@ -70,7 +70,9 @@ class GuardedStage(DataStage):
             if not task.wanted:
                 self.cluster.report(task.id, TaskState.STOPPED, finished_at_ms=self.now_ms)
             elif holder and task.state is not TaskState.BACKOFF:
-                self.cluster.report(task.id, TaskState.BACKOFF, message=describe_block(holder, "PostgreSQL"))
+                self.cluster.report(
+                    task.id, TaskState.BACKOFF, message="blocked", reason_code=describe_block(holder, "PostgreSQL").code
+                )
             elif not holder and task.state is not TaskState.RUNNING:
                 stamps = {"started_at_ms": self.now_ms, "ready_since_ms": self.now_ms}
                 self.cluster.report(task.id, TaskState.RUNNING, ready=version not in self.broken, **stamps)

@@ -40,7 +40,7 @@ def find_groups(drafts: Drafts, facts: DeploymentFacts, *, stack: bool) -> tuple
     claims = find_shared_claims({service: draft for service, draft in replicated.items() if service not in spread})
     groups: list[ServiceGroup] = []
     for members in _merge([*links, *claims]):
-        if reasons := tuple(link.reason for link in links if members.issuperset(link.services)):
+        if reasons := tuple((link.reason, link.services) for link in links if members.issuperset(link.services)):
             services = tuple(service for service in drafts if service in members)
             groups.append(ServiceGroup(_choose_name(services, drafts, facts, groups), services, reasons))
     return groups, warnings
