@@ -82,13 +82,12 @@ class ProblemMonitor:
         """Return the problems of the given nodes as the current caller may see them. No workload is analyzed."""
         view = self._replica.machine
         contents, restricted = ContentsIndex(view, may_see), bool(allowed_namespaces())
-        return {
-            node_id: [
-                self._add_start_time(problem)
-                for problem in find_node_problems(view.nodes[node_id], contents.get, restricted=restricted)
-            ]
-            for node_id in node_ids
-        }
+        problems = {}
+        for node_id in node_ids:
+            found = find_node_problems(view.nodes[node_id], contents.get, restricted=restricted)
+            dated = [self._add_start_time(problem) for problem in found]
+            problems[node_id] = arrange_problems(view, dated, self._clock.wall_ms()) if dated else []
+        return problems
 
     def _list(self, *, restricted: bool) -> list[ClusterProblem]:
         view, now_ms = self._replica.machine, self._clock.wall_ms()
