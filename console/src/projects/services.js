@@ -32,7 +32,7 @@ export function servicesTab(context, { namespace }, values) {
       ({ ...service, routes: project.routes.filter((route) => route.workload === service.name) })));
   });
   const services = panel({ title: "Services", actions: [list.filter] }, list.element);
-  const images = imageSection(namespace);
+  const images = imageSection(namespace, context);
   const page = new Page("Services", source.element, problems.element, summary, services, images.element);
   page.take = (next) => list.take(next);
   return page.also(source.end, images.end, context.store.on("workloads", () => list.update()));
