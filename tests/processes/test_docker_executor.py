@@ -438,6 +438,20 @@ async def test_a_task_out_of_memory_says_so_with_its_limit(agent: Agent) -> None
     )
 
 
+@pytest.mark.parametrize(("command", "status"), [("stop", "signal 15"), ("kill", "signal 9")])
+async def test_a_pause_and_a_stop_by_another_client_are_named(agent: Agent, command: str, status: str) -> None:
+    await agent.start(limits=Limits(memory_mb=16))
+    waiting = asyncio.create_task(agent.wait())
+    with closing(agent.daemon.client()) as client:
+        client.pause("cloudless-t1-1")
+        await agent.until(lambda: any(status[-1] == "container-paused" for status in agent.told))
+        client.unpause("cloudless-t1-1")
+        await agent.until(lambda: not agent.told[-1][2])
+        await asyncio.to_thread(getattr(client, command), "cloudless-t1-1")
+    message = (await waiting).message
+    assert message == f"the container was stopped through Docker, as with `docker stop` or `docker kill` ({status})"
+
+
 async def test_a_command_that_is_abandoned_before_it_starts_does_not_keep_running(agent: Agent) -> None:
     await agent.start()
     attempt = StartRequest(task_id="t1", attempt=1, spec=TaskSpec())

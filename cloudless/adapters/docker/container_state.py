@@ -19,6 +19,7 @@ from cloudless.adapters.docker.container_config import (
     container_name,
 )
 from cloudless.core.model import Instance
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.tasks.resource_usage import UNKNOWN, Usage
 
 SIGNAL_BASE = 128
@@ -47,6 +48,7 @@ class Container:
     suspected_oom: str
     stop_signal: str
     instance: Instance
+    paused: bool = False
 
 
 def read_container(document: Mapping[str, Any], now_ms: int) -> Container | None:
@@ -84,11 +86,13 @@ def read_container(document: Mapping[str, Any], now_ms: int) -> Container | None
         else "",
         stop_signal=config.get("StopSignal") or "SIGTERM",
         instance=instance,
+        paused=bool(state.get("Paused")),
     )
 
 
 def explain_engine_stop(instance: Instance) -> Instance:
     """Add the cause to the exit of a container that ended while Docker was stopping or down."""
+    instance = replace(instance, interrupted=not instance.message)
     if instance.message or instance.exit_code == 0:
         return instance
     if _was_terminated(instance):
@@ -99,12 +103,32 @@ def explain_engine_stop(instance: Instance) -> Instance:
 
 def explain_host_stop(instance: Instance) -> Instance:
     """Add the cause to the exit of a container that was started before the host booted and was terminated."""
-    if instance.message or not _was_terminated(instance):
-        return instance
     booted_ms = (time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)) * 1000
-    if instance.started_at_ms >= booted_ms:
+    if instance.running or instance.message or instance.started_at_ms >= booted_ms:
         return instance
-    return _mark_interrupted(instance, "a shutdown or reset of the host")
+    instance = replace(instance, interrupted=True)
+    return _mark_interrupted(instance, "a shutdown or reset of the host") if _was_terminated(instance) else instance
+
+
+def explain_external_stop(instance: Instance) -> Instance:
+    """Add the cause to the exit of a container that another client of Docker has stopped."""
+    status = f"signal {instance.signal}" if instance.signal else f"exit code {instance.exit_code}"
+    message = f"the container was stopped through Docker, as with `docker stop` or `docker kill` ({status})"
+    return (
+        instance if instance.message else replace(instance, message=message, reason_code=ReasonCode.STOPPED_EXTERNALLY)
+    )
+
+
+def explain_suspected_oom(instance: Instance, suspected_oom: str) -> Instance:
+    if instance.message or not suspected_oom:
+        return instance
+    return replace(instance, message=suspected_oom, reason_code=ReasonCode.OUT_OF_MEMORY)
+
+
+def is_stop_event(event: Mapping[str, Any]) -> bool:
+    """Return whether Docker has sent a signal that stops a container, unlike SIGHUP. An OOM kill has no such event."""
+    number = (event.get("Actor") or {}).get("Attributes", {}).get("signal")
+    return event.get("Action") == "kill" and number in [str(int(stop)) for stop in (*_STOP_SIGNALS, signal.SIGWINCH)]
 
 
 def _was_terminated(instance: Instance) -> bool:
@@ -150,6 +174,7 @@ def _read_exit_status(document: Mapping[str, Any], state: Mapping[str, Any], fin
         "signal": signal_number,
         "finished_at_ms": finished_ms,
         "message": _describe_exit(document, state, signal_number),
+        "reason_code": ReasonCode.OUT_OF_MEMORY if state.get("OOMKilled") else "",
     }
 
 

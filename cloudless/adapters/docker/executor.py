@@ -16,11 +16,12 @@ from __future__ import annotations
 import asyncio
 import functools
 import json
+import signal
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterator, Mapping
 from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 from weakref import WeakValueDictionary
 
 from loguru import logger
@@ -40,7 +41,10 @@ from cloudless.adapters.docker.container_config import (
 from cloudless.adapters.docker.container_state import (
     Container,
     explain_engine_stop,
+    explain_external_stop,
     explain_host_stop,
+    explain_suspected_oom,
+    is_stop_event,
     read_container,
     read_row,
     row_name,
@@ -71,6 +75,7 @@ from cloudless.adapters.docker.storage.writable_layer import inherit_files
 from cloudless.adapters.docker.task_logs import read_batches, request_logs
 from cloudless.adapters.docker.volume_drivers import check_named_volumes
 from cloudless.core.model import ImagePullPolicy, Instance, Probe, TaskSpec
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.tasks.registry_digests import build_reference, get_pull_policy
 from cloudless.core.tasks.resource_usage import Usage
 from cloudless.errors import ImageMissing, NotFound, TemporaryError
@@ -85,12 +90,16 @@ ACTIVE_STATES = ("running", "paused", "restarting")
 ABANDONED_MAX = 1000
 OOM_POLL_DELAYS_S = (0.05, 0.1, 0.2, 0.4, 0.8, 1.6)
 """The delays between inspections of a killed container, while waiting for the engine to report the cause."""
+UNLIMITED_OOM_POLLS = 3
+"""A container without a memory limit is rarely killed for its memory, so its restart is delayed only briefly."""
+EXTERNAL_STOP_S = 120.0
+"""An exit within this time after another client's stop signal is attributed to that signal."""
 
-StatusCallback = Callable[[str, int, str], None]
-"""A callback that receives the task ID, attempt number and status message of a running attempt.
 
-An empty message clears the status.
-"""
+class StatusCallback(Protocol):
+    """Receives the status message of a running attempt. An empty message clears the status."""
+
+    def __call__(self, task_id: str, attempt: int, message: str, reason_code: str = "", /) -> None: ...
 
 
 class DockerExecutor:
@@ -106,7 +115,7 @@ class DockerExecutor:
         engine: Engine,
         agent_id: str,
         *,
-        report_status: StatusCallback = lambda task_id, attempt, message: None,
+        report_status: StatusCallback = lambda *_: None,
         artifacts: ArtifactProvider | None = None,
         pulled_images: PulledImageLedger | None = None,
         add_warning: Callable[[str, str], None] = lambda task_id, text: None,
@@ -126,6 +135,7 @@ class DockerExecutor:
         self._starting: dict[str, asyncio.Event] = {}
         self._changes = ChangeNotifier()
         self._abandoned: dict[str, None] = {}
+        self._external_stops_s: dict[str, float] = {}
         self._stopper = ContainerStopper(engine, self._find, self._changes.subscribe)
         self._resync_needed = asyncio.Event()
         self._event_streams_ended = 0  # every stop of the engine ends the stream, even between two probes
@@ -199,7 +209,12 @@ class DockerExecutor:
                         async with asyncio.timeout(self._engine.limits.retry_s):
                             await changed.wait()
                     continue
-                report("")
+                if container is not None and container.paused:
+                    report(
+                        f"the container is paused; run `docker unpause {name}` on its node", ReasonCode.CONTAINER_PAUSED
+                    )
+                else:
+                    report("")
                 if container is None or not container.started:
                     raise NotFound(f"attempt {attempt} of task {task_id} does not exist on this node")
                 if container.instance.running:
@@ -220,13 +235,19 @@ class DockerExecutor:
         """Determine why a container exited, and return its final status. If an OOM kill is suspected, wait briefly for
         Docker to confirm it.
         """
-        for delay_s in OOM_POLL_DELAYS_S:
-            if not container.suspected_oom:
+        for delay_s in OOM_POLL_DELAYS_S[: None if container.suspected_oom else UNLIMITED_OOM_POLLS]:
+            instance = container.instance
+            if instance.message or instance.signal != signal.SIGKILL or self._was_stopped_externally(name):
                 break
             await asyncio.sleep(delay_s)
             with suppress(TemporaryError):
                 container = await self._find(name) or container
-        return replace(container.instance, message=container.suspected_oom or container.instance.message)
+        if not container.instance.running and self._was_stopped_externally(name):
+            return explain_external_stop(container.instance)
+        return explain_suspected_oom(container.instance, container.suspected_oom)
+
+    def _was_stopped_externally(self, name: str) -> bool:
+        return name in self._external_stops_s and time.monotonic() - self._external_stops_s[name] < EXTERNAL_STOP_S
 
     async def adopt(self) -> tuple[Instance, ...]:
         """Discover the existing task containers on this node so that the agent can manage them. The list is sorted by
@@ -258,7 +279,8 @@ class DockerExecutor:
         with suppress(TemporaryError):
             container = await self._find(name)
             if container is not None and container.started:
-                instances[name] = explain_host_stop(container.instance)
+                instance = explain_host_stop(container.instance)
+                instances[name] = explain_suspected_oom(instance, container.suspected_oom)
                 return
             del instances[name]
             if container is not None and name not in self._starting:
@@ -393,7 +415,7 @@ class DockerExecutor:
     async def _start(self, request: StartRequest, name: str) -> Instance:
         existing = await self._find_owned(name)
         if existing is not None and existing.started:
-            return existing.instance
+            return await self._resolve_exit_reason(name, existing)
         volumes, sources = [await self._host_paths.find_all(paths) for paths in (request.volumes, request.sources)]
         on_host = replace(request, volumes=volumes, sources=sources)
         document = build_container_config(on_host, self._agent_id)
@@ -423,7 +445,7 @@ class DockerExecutor:
             raise
         if started is None or not started.started:
             raise TemporaryError(f"the container of task {request.task_id} disappeared right after it was started")
-        return started.instance
+        return await self._resolve_exit_reason(name, started)
 
     async def _record_container_id(self, task_id: str, name: str) -> None:
         """Record every container for the watchdog, because a task can get a volume fence while it is running."""
@@ -625,7 +647,8 @@ class DockerExecutor:
         """
         limits = self._engine.limits
         label = f"{LABEL_AGENT}={self._agent_id}"
-        filters = json.dumps({"type": ["container"], "event": ["die", "destroy", "start"], "label": [label]})
+        actions = ["die", "destroy", "start", "kill", "pause", "unpause"]
+        filters = json.dumps({"type": ["container"], "event": actions, "label": [label]})
         while True:
             since_s = int(time.time() - limits.follow_margin_s)
             with suppress(TemporaryError):
@@ -635,13 +658,21 @@ class DockerExecutor:
                     self._resync_needed.set()
                     try:
                         async for event in events:
-                            self._changes.wake(str((event.get("Actor") or {}).get("Attributes", {}).get("name", "")))
+                            self._handle_event(event)
                     finally:
                         self._event_streams_ended += 1
                         for name in self._changes:
                             self._changes.wake(name)
                 self._engine.request_probe()
             await asyncio.sleep(limits.retry_s)
+
+    def _handle_event(self, event: Mapping[str, Any]) -> None:
+        name = str((event.get("Actor") or {}).get("Attributes", {}).get("name", ""))
+        if event.get("Action") != "kill":
+            self._changes.wake(name)
+        elif is_stop_event(event) and name not in self._stopper:
+            recent = {key: at_s for key, at_s in self._external_stops_s.items() if self._was_stopped_externally(key)}
+            self._external_stops_s = {**recent, name: time.monotonic()}
 
     async def _resync_periodically(self) -> None:
         """Periodically refresh the container states from the Docker engine. The states are also refreshed after each

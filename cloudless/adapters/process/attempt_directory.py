@@ -147,6 +147,8 @@ class Attempt:
             finished_at_ms=int(exit_status.get("finished_at_ms", 0)),
             ran_s=float(exit_status.get("ran_s", 0.0)),
             message=str(exit_status.get("message", "")),
+            interrupted=bool(exit_status.get("interrupted")),
+            reason_code=str(exit_status.get("reason_code", "")),
         )
 
     def _record_lost(self, state: State) -> Instance:
@@ -160,6 +162,7 @@ class Attempt:
             "signal": int(signal.SIGKILL),
             "finished_at_ms": time.time_ns() // 1_000_000,
             "ran_s": 0.0 if rebooted else time.clock_gettime(time.CLOCK_BOOTTIME) - state.started_boottime_s,
+            "interrupted": rebooted,
             "message": "the task was terminated by a reboot of the node"
             if rebooted
             else "the task's supervisor process was killed",

@@ -424,8 +424,10 @@ class Shim:
         code = -1 if signaled else os.WEXITSTATUS(status)
         number = os.WTERMSIG(status) if signaled else 0
         ran_s = time.clock_gettime(time.CLOCK_BOOTTIME) - self.started_at_s
+        message = self.describe_exit(number)
+        reason_code = "out-of-memory" if message else ""
         text = (
-            f'{{"exit_code": {code}, "signal": {number}, "message": "{self.describe_exit(number)}", '
+            f'{{"exit_code": {code}, "signal": {number}, "message": "{message}", "reason_code": "{reason_code}", '
             f'"finished_at_ms": {time.time_ns() // 1_000_000}, "ran_s": {ran_s:.3f}}}'
         )
         for _ in range(EXIT_WRITE_TRIES_MAX):

@@ -9,7 +9,7 @@ from contextlib import suppress
 from loguru import logger
 
 from cloudless.agent.config import AgentLimits
-from cloudless.core.model import Instance, TaskDesired
+from cloudless.core.model import ExecutorKind, Instance, TaskDesired
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import ExecutorError, ExecutorUnavailable, NotFound, PermanentError
 from cloudless.ports import Executor
@@ -102,11 +102,14 @@ class Executors:
             try:
                 return await self.get(task).wait(task.id, attempt)
             except NotFound:
+                cause = "the executor no longer has a record of the task"
+                if task.desired.spec.executor is ExecutorKind.DOCKER:
+                    cause = "its container was removed, as with `docker rm`"
                 return Instance(
                     task_id=task.id,
                     attempt=attempt,
                     running=False,
-                    message="the task's exit status is unknown because the executor no longer has a record of the task",
+                    message=f"the task's exit status is unknown because {cause}",
                 )
             except (ExecutorError, OSError) as error:
                 logger.warning("cannot wait for task {task} to exit: {}", error, task=task.id)

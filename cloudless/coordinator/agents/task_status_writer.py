@@ -181,9 +181,11 @@ class ReportWriter:
             report = replace(report, gpus=())
         if (report.ephemeral_paths or report.declared_paths) and not has_reached(level, image_volumes.LEVEL):
             report = replace(report, ephemeral_paths=(), declared_paths=())
-        if (report.readiness_failure or report.prefetch) and not has_reached(level, "0.12"):
+        if not has_reached(level, "0.12"):
             prefetch = report.prefetch and replace(report.prefetch, declared_paths=())
-            report = replace(report, readiness_failure="", prefetch=prefetch)
+            report = replace(report, readiness_failure="", prefetch=prefetch, crash_history=None, down_since_ms=0)
+        if (report.reason_code or report.folder_warning) and not has_reached(level, "0.12"):
+            report = replace(report, reason_code="", folder_warning="")
         return Change(
             puts=(PutRecord(key, report),),
             preconditions=(

@@ -109,6 +109,8 @@ def describe_exit(task: Task) -> str:
         return "no report"
     if observed.message:
         return _shorten(observed.message)
+    if observed.crash_history and task.crashes and observed.exit_code:  # the next attempt has cleared the message
+        return _shorten(observed.crash_history.message)
     if observed.signal:
         return f"signal {observed.signal}"
     return f"exit code {observed.exit_code}" if observed.exit_code >= 0 else observed.state.value

@@ -62,6 +62,8 @@ BLOCKERS_LENGTH_MAX = 400
 """The maximum number of characters of the blocker description that are stored in the rollout status."""
 _NO_DEADLINE_IN = (RolloutPhase.PAUSED, RolloutPhase.AWAITING_PROMOTION, RolloutPhase.FAILED)
 _Phase = RolloutPhase
+UNDONE_BY_USER = "undone by a user"
+"""The stored cause of a manual rollback. It is compared later, so it must not be reworded."""
 _REPLACING = "tasks are being replaced"
 _AWAITING_DEPENDENCIES = "waits for other workloads"
 _AWAITING_PRE_DEPLOY = "waits for the pre-deploy steps"
@@ -226,7 +228,7 @@ def _build_initial_status(
     stamp: DecisionStamp,
 ) -> RolloutRecord:
     trial = trial_size(record, counts.replicas)
-    cause = "undone by a user" if record.rollback_of else ""
+    cause = UNDONE_BY_USER if record.rollback_of else ""
     return RolloutRecord(
         namespace=record.namespace,
         workload=record.name,

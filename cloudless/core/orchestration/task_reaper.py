@@ -7,6 +7,7 @@ anyway:
 - The newest few tasks of each workload, so that users can see what happened.
 - The tasks of the runs in the run history, so that users can read their logs.
 - Failed tasks that still count toward the backoff of their slot.
+- A few tasks of the current template that have crashed within the last hour, so that their crashes still count.
 - The newest task of each slot that may be filled again. The next task ID is derived from it, and must not repeat the ID
   of a deleted task.
 - Tasks that may still write to a network drive, because the next task waits for them.
@@ -35,6 +36,7 @@ from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.orchestration.task_transactions import delete_task
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.tasks.crash_history import INCIDENTS_MAX, WINDOW_MS
 from cloudless.core.volumes.drive_fencing import may_write
 
 Ref = tuple[str, str]
@@ -111,6 +113,7 @@ def _reap_workload(view: View, namespace: str, name: str, now_ms: int, keep: int
     unneeded = [task for task in _find_unneeded(own, _needed_generations(view, record)) if _is_finished(view, task)]
     kept = {task.id for task in [task for task in unneeded if not _is_node_removed(view, task)][:keep]}
     kept |= _find_backoff_history(own, _needed_generations(view, record), now_ms)
+    kept.update([task.id for task in unneeded if _has_recent_incident(view, record, task, now_ms)][:INCIDENTS_MAX])
     if runs := [task for task in tasks if task.desired.run and task.desired.workload_uid == record.uid]:
         unneeded += [task for task in runs if _is_finished(view, task)]
         kept |= {run.task_id for run in read_history(view, record).runs if run.active or run.node_id in view.nodes}
@@ -169,6 +172,13 @@ def _find_backoff_history(newest_first: list[Task], needed: frozenset[int], now_
         if current and now_ms - max(finished_ms, task.desired.created_at_ms) < RECENT_MS:
             by_slot.setdefault(task.desired.slot, []).append(task.id)
     return {task_id for ids in by_slot.values() for task_id in ids[:TRACKED_EXITS_MAX]}
+
+
+def _has_recent_incident(view: View, record: WorkloadRecord, task: Task, now_ms: int) -> bool:
+    history = task.observed.crash_history if task.observed else None
+    if history is None or task.desired.task_generation != record.task_generation or _is_node_removed(view, task):
+        return False
+    return bool(history.incidents_ms) and abs(now_ms - history.last_at_ms) < WINDOW_MS
 
 
 def _is_finished(view: View, task: Task) -> bool:

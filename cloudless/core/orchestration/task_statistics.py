@@ -16,6 +16,8 @@ RESTARTS_MIN = 3
 """The number of restarts after which a task counts as crash-looping."""
 STABLE_MS = 60_000
 """A task counts as recovered once it has been running for this long since its last restart."""
+RECOVERY_MIN_MS = 15_000
+"""A ready task recovers earlier: this long after it has run for twice as long as the attempt that crashed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,10 +80,12 @@ def _count_desired(view: View, tasks: Iterable[Task]) -> int:
 
 
 def is_crash_looping(task: Task, now_ms: int) -> bool:
-    """Return whether a task has been restarted several times in a row and has not run for `STABLE_MS` since then."""
+    """Return whether a task has been restarted several times in a row and has not recovered since then."""
     observed = task.observed
     if observed is None or not task.active or task.crashes < RESTARTS_MIN:
         return False
     if observed.state is TaskState.RUNNING:
-        return now_ms - observed.started_at_ms < STABLE_MS
+        history = observed.crash_history
+        recovery_ms = RECOVERY_MIN_MS + 2_000 * history.ran_s if history and observed.ready else STABLE_MS
+        return now_ms - observed.started_at_ms < min(recovery_ms, STABLE_MS)
     return observed.state in (TaskState.BACKOFF, TaskState.STARTING)

@@ -12,14 +12,21 @@ from cloudless.core.model.run import Run, RunState
 from cloudless.core.orchestration.runs import status
 from cloudless.core.orchestration.runs.due_times import CLOCK_ERROR_MS
 from cloudless.core.orchestration.runs.run_tasks import RUN_SLOT
+from cloudless.core.orchestration.start_order.conditions import check_dependencies
 from cloudless.core.orchestration.unhealthy_replicas import STARTUP_GRACE_MS
+from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import build_problem
+from cloudless.core.problems.release_problems import build_rollback_action
 from cloudless.core.problems.workload_problems import Blockers
+from cloudless.core.problems.workloads.crashes import describe_final_exit
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import is_compose_service
+from cloudless.core.tasks.crash_history import FailureReason
 from cloudless.core.text.durations import format_duration
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.task_binding import find_binding
+
+STALL_MIN_MS = 300_000
 
 
 def find_run_problems(view: View, blockers: Blockers, now_ms: int) -> Iterator[ClusterProblem]:
@@ -44,30 +51,34 @@ class _RunAnalysis:
             return [self._find_failed_step() or self._find_rolled_back_step()]
         if status.is_automation_paused(self._view):
             return [self._find_failed_run()]
-        return [self._find_failed_run(), self._find_schedule_error() or self._find_delay()]
+        findings = [self._find_failed_run(), self._find_schedule_error() or self._find_delay()]
+        return findings if any(findings) else [self._find_missed_run() or self._find_stall()]
 
     def _find_failed_step(self) -> ClusterProblem | None:
         if (run := status.find_failed_step(self._view, self._record)) is None:
             return None
         error = status.describe_failed_step(run)
-        fix = f"Deploy a corrected version, or run `cloudless workload restart {self._argument}` to try again."
-        return self._report_failure("pre-deploy-failed", run, f"{self._name} cannot be deployed, because {error}", fix)
+        restart = self._build_action("workload restart")
+        fix = f"Deploy a corrected version, or run {restart} to try again."
+        return self._report_failure(
+            "pre-deploy-failed", run, f"{self._name} cannot be deployed, because {error}", fix, [restart]
+        )
 
     def _find_rolled_back_step(self) -> ClusterProblem | None:
         if (run := status.find_rolled_back_step(self._history, self._record)) is None:
             return None
         message = f"{self._name} was rolled back, because {status.describe_failed_step(run)}"
         revert = "apply the previous manifests of the workload and of the workloads that depend on it"
-        if is_compose_service(self._record):
-            revert = f"run `cloudless compose rollback -p {self._record.namespace}`"
-        return self._report_failure("pre-deploy-failed", run, message, f"Deploy a corrected version, or {revert}.")
+        actions = [build_rollback_action(self._record)] if is_compose_service(self._record) else []
+        fix = f"Deploy a corrected version, or {f'run {actions[0]}' if actions else revert}."
+        return self._report_failure("pre-deploy-failed", run, message, fix, actions)
 
     def _find_failed_run(self) -> ClusterProblem | None:
         run = status.find_last_result(self._history)
         if run is None or not run.failed:
             return None
-        fix = f"Run `cloudless workload run {self._argument}` to try again."
-        return self._report_failure("run-failed", run, f"run {run.number} of {self._name} failed: {run.message}", fix)
+        retry, message = self._build_action("workload run"), f"run {run.number} of {self._name} failed: {run.message}"
+        return self._report_failure("run-failed", run, message, f"Run {retry} to try again.", [retry])
 
     def _find_schedule_error(self) -> ClusterProblem | None:
         ahead_ms = self._history.handled_until_ms - self._now_ms
@@ -92,15 +103,49 @@ class _RunAnalysis:
                 f"run {stuck.run} may still be running on node {stuck.node_id}",
                 f"Fix the problem on {stuck.node_id}. If the node is permanently lost, run `cloudless node remove`.",
                 [stuck.node_id],
+                since_ms=newest.skipped_from_ms or newest.due_ms,
             )
         pending = next((run for run in self._history.runs if run.state is RunState.PENDING), None)
         if live or pending is None or self._now_ms - pending.created_at_ms < STARTUP_GRACE_MS:
             return None
+        explain, owner = self._build_action("workload explain"), self._record.spec.container.sidecar_of.workload
+        awaits_others = owner or check_dependencies(self._view, self._record, self._now_ms, {})
         return self._report_block(
             f"run {pending.number} has not started: {pending.message}",
-            f"Run `cloudless workload explain {self._argument}` for details. The run starts as soon as it can.",
+            f"Run {explain} for details. The run starts as soon as it can.",
             self._list_required_nodes(),
+            since_ms=pending.created_at_ms,
+            reason=FailureReason.DEPENDENCY.value if awaits_others else "",
+            actions=[explain],
         )
+
+    def _find_missed_run(self) -> ClusterProblem | None:
+        due_ms = self._history.next_due_ms
+        if not 0 < due_ms <= self._now_ms - STALL_MIN_MS:
+            return None
+        fix = "Run `cloudless doctor` to check the coordinators."
+        return self._report_stall("missed", "the leader has not created the run that is due", fix, due_ms)
+
+    def _find_stall(self) -> ClusterProblem | None:
+        """Report runs that never finish. A job that regularly outlasts its period, but succeeds, is not stalled."""
+        runs = self._history.runs
+        if (first := status.find_first_unsuccessful(self._history)) is None:
+            return None
+        successes = [run for run in runs if run.state is RunState.SUCCEEDED and run.started_at_ms and not run.args]
+        allowed_ms = max([STALL_MIN_MS, *(2 * (run.finished_at_ms - run.started_at_ms) for run in successes)])
+        task = self._view.tasks.get(first.task_id)
+        start_ms = task.desired.created_at_ms if task else first.created_at_ms
+        if all(run.due_ms <= start_ms for run in runs) or self._now_ms - start_ms < allowed_ms:
+            return None
+        if first.state is RunState.STOPPED:
+            cause = f"every run since run {first.number} was replaced by the next one before it finished"
+            return self._report_stall("replaced", cause, "Run the job less often, or change `overlap`.", start_ms)
+        detail = task.observed.message if task and task.observed else first.message
+        cause = f"run {first.number} has not finished, although the next run is due" + (
+            f" ({detail})" if detail else ""
+        )
+        stop = f"If the run hangs, run `cloudless task stop {task.id}`. " if task else ""
+        return self._report_stall("unfinished", cause, f"{stop}A `timeout` ends such runs automatically.", start_ms)
 
     def _list_required_nodes(self) -> list[str]:
         """Return the nodes to which volumes or placement rules restrict the workload or its dependencies."""
@@ -117,23 +162,66 @@ class _RunAnalysis:
         allowed = [node.id for node in self._view.nodes.values() if matches_placement(placement, node)]
         return allowed if all(node_id in self._blockers for node_id in allowed) else []
 
-    def _report_failure(self, kind: str, run: Run, message: str, fix: str) -> ClusterProblem:
+    def _build_action(self, subcommand: str, options: str = "") -> ProblemAction:
+        return build_action(
+            subcommand, self._record.namespace, self._record.name, arguments=f"{self._argument} {options}"
+        )
+
+    def _report_failure(
+        self, kind: str, run: Run, message: str, fix: str, actions: Sequence[ProblemAction]
+    ) -> ClusterProblem:
         if run.started_at_ms:
-            fix = f"Run `cloudless workload runs {self._argument} --logs {run.number}` to see the output. {fix}"
+            logs = self._build_action("workload runs", f"--logs {run.number}")
+            fix, actions = f"Run {logs} to see the output. {fix}", [logs, *actions]
+        task = self._view.tasks.get(run.task_id)
+        first = None if run.step else status.find_first_unsuccessful(self._history)
         return build_problem(
             kind,
             self._name,
             message,
             fix,
-            since_ms=run.finished_at_ms,
+            since_ms=(first if first and first.number < run.number else run).finished_at_ms,
+            reason="timeout" if run.state is RunState.TIMED_OUT else str(describe_final_exit(task)[0] if task else ""),
+            actions=actions,
             causes=self._list_causes([run.node_id] if run.exit_code is None else []),
             workloads=[self._name],
             tasks=filter(None, [run.task_id]),
         )
 
-    def _report_block(self, reason: str, fix: str, node_ids: Sequence[str] = ()) -> ClusterProblem:
-        message, causes = f"the schedule of {self._name} is blocked: {reason}", self._list_causes(node_ids)
-        return build_problem("schedule-blocked", self._name, message, fix, causes=causes, workloads=[self._name])
+    def _report_block(
+        self,
+        cause: str,
+        fix: str,
+        node_ids: Sequence[str] = (),
+        *,
+        since_ms: int = 0,
+        reason: str = "",
+        actions: Sequence[ProblemAction] = (),
+    ) -> ClusterProblem:
+        return build_problem(
+            "schedule-blocked",
+            self._name,
+            f"the schedule of {self._name} is blocked: {cause}",
+            fix,
+            since_ms=since_ms,
+            causes=self._list_causes(node_ids),
+            reason=reason,
+            actions=actions,
+            workloads=[self._name],
+        )
+
+    def _report_stall(self, reason: str, cause: str, fix: str, since_ms: int) -> ClusterProblem:
+        runs = self._build_action("workload runs")
+        return build_problem(
+            "schedule-stalled",
+            self._name,
+            f"the schedule of {self._name} produces no successful runs: {cause}",
+            f"Run {runs} to see the recent runs. {fix}",
+            since_ms=since_ms,
+            reason=reason,
+            actions=[runs],
+            workloads=[self._name],
+        )
 
     def _list_causes(self, node_ids: Sequence[str]) -> list[str]:
         return [problem.id for node_id in node_ids for problem in self._blockers.get(node_id, ())]

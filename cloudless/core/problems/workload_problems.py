@@ -1,33 +1,54 @@
 """Derive the problem of one workload. A workload has at most one problem, which names the most specific cause.
 
-Normal delays are not problems. A replica that is starting, or waiting for a dependency, is reported only after
-`STARTUP_GRACE_MS`.
+Normal delays are not problems. `workloads.downtime` defines how long a replica may take to become ready.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from functools import cached_property
 
 from cloudless.core.cluster_problem import CRITICAL, ERROR, ClusterProblem
+from cloudless.core.legacy_messages import strip_start_marker
 from cloudless.core.model import ExecutorKind, TaskState, VolumeRecord, WorkloadMode
 from cloudless.core.model.node_condition import RUNTIME_FAILURES
 from cloudless.core.orchestration.per_node_planner import count_desired_tasks
 from cloudless.core.orchestration.prefetch.prefetch_status import describe_prefetch_failure, list_blocking_occupants
-from cloudless.core.orchestration.restart_backoff import describe_exit
 from cloudless.core.orchestration.runs.status import find_current_step, needs_pre_deploy, read_history
 from cloudless.core.orchestration.slot_selection import choose_slots, vacant_slots
-from cloudless.core.orchestration.task_inventory import Slot, build_task_inventory, tasks_of
+from cloudless.core.orchestration.task_inventory import Occupant, Slot, build_task_inventory, tasks_of
 from cloudless.core.orchestration.task_statistics import RESTARTS_MIN, is_crash_looping
-from cloudless.core.orchestration.unhealthy_replicas import STARTUP_GRACE_MS
 from cloudless.core.orchestration.volumes.database_conflicts import find_second_server
 from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.orchestration.workload_planner import WorkloadPlan
+from cloudless.core.problem_actions import ProblemAction, build_action
 from cloudless.core.problems.catalog import OBJECTS_MAX, build_problem, join_names
 from cloudless.core.problems.image_problems import suggest_image_update
+from cloudless.core.problems.release_problems import build_rollback_action
+from cloudless.core.problems.workloads.crashes import (
+    CrashSeries,
+    describe_crash,
+    describe_final_exit,
+    find_history,
+    find_repeated_crashes,
+    suggest_remedy,
+)
+from cloudless.core.problems.workloads.downtime import (
+    OUTAGE_GRACE_MS,
+    Downtime,
+    evaluate_downtime,
+    get_last_change_ms,
+    has_lost_readiness,
+    is_dependency_stuck,
+    is_exited_server,
+    is_paused,
+)
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import Task, View, Workload
-from cloudless.core.state.releases import is_compose_service
+from cloudless.core.tasks.crash_history import FailureReason
 from cloudless.core.tasks.registry_digests import build_reference
+from cloudless.core.text.durations import format_duration
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volume_backups.restore_advice import suggest_restore
 from cloudless.core.volumes.image_volumes import IMAGE_MOUNT, build_image_volume_name
@@ -54,7 +75,9 @@ class WorkloadAnalysis:
         self._plan = plan
         self._now_ms = now_ms
         self._name = f"{record.namespace}/{record.name}"
-        self._argument = qualified(record.namespace, record.name)
+        self._explain = build_action("workload explain", record.namespace, record.name)
+        self._logs = build_action("workload logs", record.namespace, record.name)
+        self._restart = build_action("workload restart", record.namespace, record.name)
         self._inventory = inventory = build_task_inventory(view, workload, now_ms, {})
         self._desired = count_desired_tasks(view, record)
         if record.spec.mode is WorkloadMode.PER_NODE:
@@ -62,7 +85,7 @@ class WorkloadAnalysis:
         else:
             kept = choose_slots(inventory, self._desired)[0]
             self._slots = [*kept, *vacant_slots(inventory, kept, self._desired)]
-        unready = [slot for slot in self._slots if not _is_ready(slot)]
+        unready = [slot for slot in self._slots if not self._is_ready(slot)]
         self._ready = min(self._desired, len(self._slots) - len(unready))
         self._unready = unready[:OBJECTS_MAX] if self._ready < self._desired else []
 
@@ -78,6 +101,7 @@ class WorkloadAnalysis:
             or self._find_permanent_failure()
             or self._find_unready()
             or self._find_unavailable_image()
+            or self._find_repeated_crashes()
         )
 
     def _find_restore_wait(self) -> ClusterProblem | None:
@@ -86,9 +110,12 @@ class WorkloadAnalysis:
         names = (build_volume_name(name, mount, slot.number) for slot in self._unready for mount in mounts)
         if not (reason := describe_restore_wait(self._view, namespace, names)):
             return None
-        fix = "Run `cloudless volume list` to see the state of the restore."
+        action = build_action("volume list", namespace)
+        fix = f"Run {action} to see the state of the restore."
         tasks = [task for slot in self._unready for task in _tasks_in(slot)]
-        return self._report("workload-waiting", f"{self._name} cannot start a task: {reason}", fix, 0, tasks=tasks)
+        return self._report(
+            "workload-waiting", f"{self._name} cannot start a task: {reason}", fix, 0, tasks=tasks, actions=[action]
+        )
 
     def _find_volume_wait(self) -> ClusterProblem | None:
         stopped = [slot for slot in self._unready if slot.outcome.done is None and not _is_started(slot)]
@@ -104,7 +131,9 @@ class WorkloadAnalysis:
         release = f"run `cloudless volume release {argument}` to start with an empty volume"
         failover = suggest_failover(self._view, self._record.namespace, names[0])
         restore = failover or suggest_restore(self._view, self._record.namespace, names[0])
+        commands = ["volume failover" if failover else "backup restore"] if restore else []
         if is_lost:
+            commands.insert(0, "volume adopt")
             message = f"{self._name} is waiting for its {noun}, whose disk on {node_id} is no longer in the cluster"
             without_backup = (
                 f"To restore an archive, scale the workload to 0, and run `cloudless volume delete {argument}` and "
@@ -120,12 +149,16 @@ class WorkloadAnalysis:
             restore = restore or f"{release}, and restore the data from a backup"
             condition = "you cannot wait and can lose the latest writes" if failover else "its disk is permanently lost"
             fix = f"Bring node {node_id} back. If {condition}, {restore}." if is_offline else ""
+        pending = describe_pending_failover(self._view, self._record.namespace, names[0])
         return self._report(
             "workload-waiting",
             message,
-            describe_pending_failover(self._view, self._record.namespace, names[0]) or fix or _refer_to(causes),
+            pending or fix or _refer_to(causes),
             min((cause.since_ms for cause in causes), default=0),
             causes=causes,
+            actions=[
+                build_action(command, self._record.namespace, names[0]) for command in commands if fix and not pending
+            ],
             nodes=[volume.node_id for volume in unavailable],
             volumes=[f"{volume.namespace}/{volume.name}" for volume in unavailable],
             tasks=[occupant.task for slot in stopped for occupant in slot.occupants],
@@ -138,25 +171,32 @@ class WorkloadAnalysis:
         kind, plan = "workload-waiting", self._plan
         if plan is not None and plan.volume_conflict:
             reason = plan.volume_conflict
+            action = build_action("volume list", self._record.namespace, arguments="-o wide")
             fix = (
-                "Run `cloudless volume list -o wide` to see where the data is stored. The workload starts as soon as "
+                f"Run {action} to see where the data is stored. The workload starts as soon as "
                 "you resolve the conflict, so scale it to 0 first if you want to import data."
             )
         elif plan is not None and plan.unplaced_claims:
             kind, reason = "workload-unplaced", plan.unplaced_claims
-            fix = "Run `cloudless node list` to see the state and the free resources of the suitable nodes."
+            action = build_action("node list")
+            fix = f"Run {action} to see the state and the free resources of the suitable nodes."
         elif reason := find_second_server(self._view, self._workload, self._inventory):
-            reason, fix = reason.removeprefix("not started: "), "Scale down or delete the extra database server."
+            reason, fix = strip_start_marker(reason), "Scale down or delete the extra database server."
+            action = self._explain
         else:
             return None
         tasks = [task for slot in self._unready for task in _tasks_in(slot)]
-        return self._report(kind, f"{self._name} cannot start a task: {reason}", fix, 0, tasks=tasks)
+        return self._report(kind, f"{self._name} cannot start a task: {reason}", fix, 0, tasks=tasks, actions=[action])
 
     def _find_deleted_image(self) -> ClusterProblem | None:
         tasks = [
             task for slot in self._unready if not _is_started(slot) for task in (*_tasks_in(slot), *slot.ended[-1:])
         ]
-        tasks = [task for task in tasks if task.observed and ReasonCode.DIGEST_MISSING.matches(task.observed.message)]
+        tasks = [
+            task
+            for task in tasks
+            if task.observed and ReasonCode.DIGEST_MISSING.matches(task.observed.message, task.observed.reason_code)
+        ]
         digest = self._record.spec.registry_digest
         if not (tasks := [task for task in tasks if digest and task.desired.spec.registry_digest == digest]):
             return None
@@ -164,7 +204,7 @@ class WorkloadAnalysis:
             "workload-image-deleted",
             f"{self._name} cannot start a task, because the registry has deleted {build_reference(self._record.spec)}",
             f"Push that version to the registry again, or replace it. {suggest_image_update(self._record)}",
-            min(map(_last_change_ms, tasks)),
+            self._find_down_since_ms(task.desired.slot for task in tasks),
             tasks=tasks,
         )
 
@@ -172,20 +212,46 @@ class WorkloadAnalysis:
         """Report a task that its agent keeps restarting, or a slot whose tasks the leader keeps replacing."""
         active = [o.task for slot in self._slots for o in slot.occupants if not o.unknown]
         crashing = [task for task in active if is_crash_looping(task, self._now_ms)]
-        # The start of the loop is recorded only for a task that has never been stable.
-        starts_ms = [t.desired.created_at_ms for t in crashing if t.observed and t.observed.restarts == t.crashes]
+        starts_ms = [history.loop_since_ms for task in crashing if (history := find_history(task))]
+        count = sum(task.crashes for task in crashing if find_history(task))
         for slot in self._unready:
-            if slot.outcome.last is not None and slot.outcome.consecutive_exits >= RESTARTS_MIN:
+            if slot.outcome.last is not None and (exits := slot.outcome.consecutive_exits) >= RESTARTS_MIN:
                 crashing.append(slot.outcome.last)
-                starts_ms.append(slot.ended[-slot.outcome.consecutive_exits].desired.created_at_ms)
+                starts_ms.append(get_last_change_ms(slot.ended[-exits]))
         if not crashing:
             return None
+        if series := self._crash_series:
+            count, starts_ms = series.count, [series.first_at_ms]
+        reason, cause = describe_crash(crashing[0])
+        serving = (o.task for slot in self._slots for o in slot.occupants if o.available_in_s is not None)
+        crashing_ids = {task.id for task in crashing}
         return self._report(
             "workload-crash-looping",
-            f"{self._name} keeps failing: {describe_exit(crashing[0])}",
-            f"Run `cloudless workload explain {self._argument}` to see the last output of the failing task.",
+            f"{self._name} keeps failing: {cause}" + (f" ({count} failures)" if count else ""),
+            f"{suggest_remedy(crashing[0], reason)}Run {self._explain} to see the last output of the failing task.",
             min(starts_ms, default=0),
             tasks=crashing,
+            reason=reason,
+            actions=[self._logs, self._explain],
+            severity=CRITICAL if all(task.id in crashing_ids for task in serving) else ERROR,
+        )
+
+    def _find_repeated_crashes(self) -> ClusterProblem | None:
+        """The severity does not change during a restart. `_find_unready` reports a restart that takes too long."""
+        if all(slot.outcome.done is not None for slot in self._slots) or (series := self._crash_series) is None:
+            return None
+        reason, cause = describe_crash(series.tasks[0])
+        period = format_duration((series.last_at_ms - series.first_at_ms) / 1000)
+        return self._report(
+            "workload-restarting",
+            f"{self._name} has crashed {series.count} times in {period}: {cause}",
+            f"{suggest_remedy(series.tasks[0], reason)}Run {self._explain} for details. If you have fixed the cause "
+            f"without a deployment, run {self._restart} to reset the count.",
+            series.first_at_ms,
+            tasks=series.tasks,
+            reason=reason,
+            actions=[self._logs, self._explain, self._restart],
+            severity=ERROR,
         )
 
     def _find_unplaced(self) -> ClusterProblem | None:
@@ -196,12 +262,13 @@ class WorkloadAnalysis:
         all_nodes_fail = _NODE_FAILURE_CODES.issuperset(diagnosis.codes)
         causes = self._list_causes(self._blockers if all_nodes_fail else (task.desired.node_id for task in tasks))
         count = "1 task has" if len(slots) == 1 else f"{len(slots)} tasks have"
-        fix = f"Run `cloudless workload explain {self._argument}` to see what each node lacks."
+        fix = f"Run {self._explain} to see what each node lacks."
         return self._report(
             "workload-unplaced",
             f"{self._name}: {count} not been scheduled, because {diagnosis.text}",
             f"{_refer_to(causes)} {fix}".strip(),
-            min((cause.since_ms for cause in causes), default=self._find_last_change_ms(slots)),
+            min((cause.since_ms for cause in causes), default=self._find_down_since_ms(slots)),
+            actions=[self._explain],
             causes=causes,
             tasks=tasks,
         )
@@ -209,7 +276,7 @@ class WorkloadAnalysis:
     def _find_node_failure(self) -> ClusterProblem | None:
         """Report replicas that are stuck on a failing node, or whose replacements are not ready yet."""
         tasks = [task for slot in self._unready if not _is_started(slot) for task in _tasks_in(slot)]
-        recovering = {slot.number for slot in self._unready if not any(map(_has_lost_readiness, _tasks_in(slot)))}
+        recovering = {slot.number for slot in self._unready if not any(map(has_lost_readiness, _tasks_in(slot)))}
         tasks += [o.task for o in self._inventory.stopping if o.task.desired.slot in recovering and not o.outdated]
         tasks = [task for task in tasks if self._list_causes([task.desired.node_id])]
         causes = self._list_causes(task.desired.node_id for task in tasks)
@@ -219,9 +286,9 @@ class WorkloadAnalysis:
         return self._report(
             "workload-degraded",
             f"{self._describe_readiness()} because of the problem on {join_names(nodes)}",
-            f"{_refer_to(causes)} To see whether the tasks are being replaced, run `cloudless workload explain "
-            f"{self._argument}`.",
+            f"{_refer_to(causes)} To see whether the tasks are being replaced, run {self._explain}.",
             min(cause.since_ms for cause in causes),
+            actions=[self._logs, self._explain],
             causes=causes,
             tasks=tasks,
         )
@@ -230,13 +297,17 @@ class WorkloadAnalysis:
         failed = [slot.outcome.done for slot in self._unready if slot.outcome.done is not None]
         if not failed:
             return None
+        reason, cause = describe_final_exit(failed[0])
+        verb = "exited" if failed[0].state is TaskState.COMPLETED else "failed"
         return self._report(
             "workload-failed",
-            f"{self._name} has failed and will not be restarted: {describe_exit(failed[0])}",
-            f"Run `cloudless workload explain {self._argument}` to see the last output. Then deploy a corrected "
-            "version, or delete the workload.",
-            min(map(_last_change_ms, failed)),
+            f"{self._name} has {verb} and will not be restarted: {cause}",
+            f"{suggest_remedy(failed[0], reason)}Run {self._explain} to see the last output. Then deploy a corrected "
+            f"version, run {self._restart} to start it again, or delete the workload.",
+            min(map(get_last_change_ms, failed)),
             tasks=failed,
+            reason=reason,
+            actions=[self._logs, self._explain, self._restart],
         )
 
     def _find_unready(self) -> ClusterProblem | None:
@@ -244,22 +315,21 @@ class WorkloadAnalysis:
         step = find_current_step(read_history(view, record), record) if needs_pre_deploy(view, record) else None
         if step is not None and not any(slot.occupants for slot in self._unready):
             return None  # The steps have their own timeouts and their own kind of problem.
-        tasks = [task for slot in self._unready for task in _tasks_in(slot)]
-        changes_ms = [task.observed.ready_since_ms for task in tasks if task.observed and _has_lost_readiness(task)]
-        starts_ms = [max(map(_last_change_ms, _tasks_in(slot))) for slot in self._unready if slot.occupants]
-        if vacant := [slot.number for slot in self._unready if not slot.occupants]:
-            starts_ms.append(self._find_last_change_ms(vacant))
-        changes_ms += [start_ms for start_ms in starts_ms if self._now_ms - start_ms > STARTUP_GRACE_MS]
-        if not changes_ms:
+        downtimes = (self._evaluate_downtime(slot.number) for slot in self._unready)
+        if not (due := [downtime for downtime in downtimes if downtime.due_ms <= self._now_ms]):
             return None
-        reasons = [task.observed.message for task in tasks if task.observed and task.observed.message]
-        reasons += self._plan.waiting if self._plan is not None else ()
+        shown = next((downtime for downtime in due if downtime.message), due[0])
+        is_brief = all(self._now_ms - downtime.since_ms < OUTAGE_GRACE_MS for downtime in due)
+        if is_brief and self._crash_series is not None:
+            return None  # A failed liveness probe is part of the next restart.
         return self._report(
             "workload-degraded",
-            ": ".join((self._describe_readiness(), *reasons[:1])),
-            f"Run `cloudless workload explain {self._argument}` to see why.",
-            min(changes_ms),
-            tasks=tasks,
+            ": ".join(filter(None, (self._describe_readiness(), shown.message))),
+            f"Run {self._explain} to see why.",
+            min(downtime.since_ms for downtime in due),
+            tasks=[task for slot in self._unready for task in _tasks_in(slot)],
+            reason=shown.reason,
+            actions=[self._logs, self._explain],
         )
 
     def _find_unavailable_image(self) -> ClusterProblem | None:
@@ -267,17 +337,15 @@ class WorkloadAnalysis:
             return None
         is_running = any(occupant.running and not occupant.unknown for occupant in blocking)
         state = "still runs its old version" if is_running else "cannot be updated"
-        undo = f"workload rollout undo {self._argument}"
-        if is_compose_service(self._record):
-            undo = f"compose rollback -p {self._record.namespace}"
+        undo = build_rollback_action(self._record)
         return self._report(
             "workload-image-unavailable",
             f"{self._name} {state}, because the new image cannot be fetched {describe_prefetch_failure(blocking[0])}",
             "Check the image name and the registry. For a private registry, run `cloudless registry login -n "
             f"{self._record.namespace}`. For a local image, run `cloudless image push -n {self._record.namespace} "
-            "IMAGE` and then deploy again. To cancel the update, run "
-            f"`cloudless {undo}`.",
+            f"IMAGE` and then deploy again. To cancel the update, run {undo}.",
             self._record.updated_at_ms,
+            actions=[undo],
             tasks=[occupant.task for occupant in blocking],
         )
 
@@ -292,13 +360,18 @@ class WorkloadAnalysis:
         causes: Sequence[ClusterProblem] = (),
         nodes: Sequence[str] = (),
         volumes: Sequence[str] = (),
+        reason: str = "",
+        actions: Sequence[ProblemAction] = (),
+        severity: str = "",
     ) -> ClusterProblem:
         return build_problem(
             kind,
             self._name,
             message,
             fix,
-            severity=CRITICAL if self._desired and not self._ready and not self._still_serves() else ERROR,
+            severity=severity or (CRITICAL if self._is_outage else ERROR),
+            reason=str(reason),
+            actions=actions,
             since_ms=since_ms and max(since_ms, self._record.created_at_ms),
             causes=[cause.id for cause in causes],
             workloads=[self._name],
@@ -307,9 +380,45 @@ class WorkloadAnalysis:
             volumes=volumes,
         )
 
-    def _still_serves(self) -> bool:
-        """Return whether a task accepts connections. A container can do so even while Docker is down."""
-        return any(occupant.available_in_s is not None for slot in self._slots for occupant in slot.occupants)
+    @cached_property
+    def _is_outage(self) -> bool:
+        """Whether no task accepts connections. A container can do so even while Docker is down."""
+        serves = any(_is_serving(occupant) for slot in self._slots for occupant in slot.occupants)
+        return bool(self._desired) and not self._ready and not serves
+
+    @cached_property
+    def _tasks_by_slot(self) -> dict[int, list[Task]]:
+        """The stored tasks of each replica, oldest first."""
+        tasks = tasks_of(self._view, self._record.namespace, self._record.name)
+        by_slot: dict[int, list[Task]] = {}
+        for task in sorted(tasks, key=lambda task: task.desired_create_revision):
+            if task.desired.workload_uid == self._record.uid and not task.desired.run:
+                by_slot.setdefault(task.desired.slot, []).append(task)
+        return by_slot
+
+    @cached_property
+    def _crash_series(self) -> CrashSeries | None:
+        tasks = (task for tasks in self._tasks_by_slot.values() for task in tasks)
+        generation = self._record.task_generation
+        return find_repeated_crashes(
+            [t for t in tasks if t.active or t.desired.task_generation == generation], self._now_ms
+        )
+
+    def _is_ready(self, slot: Slot) -> bool:
+        if (done := slot.outcome.done) is not None and not slot.has_failed_update:
+            return done.state is TaskState.COMPLETED and not is_exited_server(self._view, self._record, done)
+        return any(_is_serving(occupant) and not occupant.unknown for occupant in slot.occupants)
+
+    def _evaluate_downtime(self, slot: int) -> Downtime:
+        downtime = evaluate_downtime(self._record, self._tasks_by_slot.get(slot, []), is_outage=self._is_outage)
+        plan = self._plan
+        if plan is None or not plan.waiting:
+            return downtime
+        if self._inventory.slot(slot).occupants or not (plan.awaited or plan.is_sidecar):
+            return replace(downtime, message=downtime.message or plan.waiting[0])
+        is_stuck = self._is_outage and is_dependency_stuck(self._view, self._record, plan.awaited, self._now_ms)
+        due_ms = downtime.since_ms + OUTAGE_GRACE_MS if is_stuck else downtime.due_ms
+        return Downtime(downtime.since_ms, due_ms, FailureReason.DEPENDENCY, plan.waiting[0])
 
     def _describe_readiness(self) -> str:
         return f"{self._name} has {self._ready} of {self._desired} replicas ready"
@@ -339,10 +448,10 @@ class WorkloadAnalysis:
         node = self._view.nodes.get(volume.node_id)
         return node is None or node.info is None or node.info.agent_id != volume.agent_id
 
-    def _find_last_change_ms(self, slots: Sequence[int]) -> int:
-        """Return the time at which the workload, or a task in one of the given slots, last changed."""
-        tasks, numbers = tasks_of(self._view, self._record.namespace, self._record.name), set(slots)
-        return max([self._record.updated_at_ms, *(_last_change_ms(t) for t in tasks if t.desired.slot in numbers)])
+    def _find_down_since_ms(self, slots: Iterable[int]) -> int:
+        """Return since when the replicas are down, or 0 if they still serve."""
+        down = (slot for slot in slots if not self._is_ready(self._inventory.slot(slot)))
+        return min((self._evaluate_downtime(slot).since_ms for slot in down), default=0)
 
 
 def _refer_to(causes: Sequence[ClusterProblem]) -> str:
@@ -353,23 +462,9 @@ def _is_started(slot: Slot) -> bool:
     return any(occupant.running and not occupant.unknown for occupant in slot.occupants)
 
 
-def _is_ready(slot: Slot) -> bool:
-    if slot.outcome.done is not None and not slot.has_failed_update:
-        return slot.outcome.done.state is TaskState.COMPLETED
-    return any(occupant.available_in_s is not None and not occupant.unknown for occupant in slot.occupants)
+def _is_serving(occupant: Occupant) -> bool:
+    return occupant.available_in_s is not None and not is_paused(occupant.task)
 
 
 def _tasks_in(slot: Slot) -> list[Task]:
     return [occupant.task for occupant in slot.occupants]
-
-
-def _has_lost_readiness(task: Task) -> bool:
-    observed = task.observed
-    return (
-        observed is not None and task.state is TaskState.RUNNING and not observed.ready and observed.ready_since_ms > 0
-    )
-
-
-def _last_change_ms(task: Task) -> int:
-    reported_ms = (task.observed.started_at_ms, task.observed.finished_at_ms) if task.observed else ()
-    return max(task.desired.created_at_ms, task.desired.stopped_at_ms, *reported_ms)

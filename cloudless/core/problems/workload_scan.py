@@ -12,9 +12,10 @@ from collections.abc import Collection
 from cloudless.core.model import RestartCondition, TaintEffect, TaskState
 from cloudless.core.orchestration.per_node_planner import count_desired_tasks
 from cloudless.core.orchestration.task_statistics import RESTARTS_MIN
-from cloudless.core.orchestration.unhealthy_replicas import STARTUP_GRACE_MS
+from cloudless.core.problems.workloads.crashes import INCIDENTS_MIN
+from cloudless.core.problems.workloads.downtime import OUTAGE_GRACE_MS, is_exited_server, is_paused
 from cloudless.core.state.cluster_view import Node, Task, View
-from cloudless.core.volumes.write_conflicts import parse_block
+from cloudless.core.volumes.write_conflicts import find_holder
 
 Ref = tuple[str, str]
 
@@ -30,20 +31,27 @@ def scan_workloads(view: View, blocked_nodes: Collection[str]) -> dict[Ref, int]
     filled: defaultdict[Ref, set[int]] = defaultdict(set)
     displaced: set[Ref] = set()
     exits: Counter[Ref] = Counter()
+    incidents: Counter[Ref] = Counter()
+    down_since_ms: dict[Ref, int] = {}
     for task in view.tasks.values():
         desired = task.desired
         ref = (desired.namespace, desired.workload)
         record = records.get(ref)
         if record is None or desired.workload_uid != record.uid or desired.run:
             continue
+        is_current = desired.task_generation == record.task_generation
+        if (observed := task.observed) is not None:
+            if is_current and observed.crash_history:
+                incidents[ref] += len(observed.crash_history.incidents_ms)
+            if observed.down_since_ms and task.wanted:
+                down_since_ms[ref] = min(observed.down_since_ms, down_since_ms.get(ref, observed.down_since_ms))
         if not task.wanted:
             if desired.node_id in blocked_nodes and not task.ended:
                 displaced.add(ref)
             continue
-        is_current = desired.task_generation == record.task_generation
         if task.ended:
             is_job = record.spec.restart_policy.condition is not RestartCondition.ALWAYS
-            if is_current and is_job and task.state is TaskState.COMPLETED:
+            if is_current and is_job and task.state is TaskState.COMPLETED and not is_exited_server(view, record, task):
                 filled[ref].add(desired.slot)
             else:
                 exits[ref] += 1
@@ -54,8 +62,10 @@ def scan_workloads(view: View, blocked_nodes: Collection[str]) -> dict[Ref, int]
             due_ms[ref] = min(task_due_ms, due_ms.get(ref, task_due_ms))
     for ref, record in records.items():
         is_recovering = ref in due_ms and (ref in displaced or exits[ref] >= RESTARTS_MIN)
-        if is_recovering or len(filled[ref]) < count_desired_tasks(view, record):
+        if is_recovering or incidents[ref] >= INCIDENTS_MIN or len(filled[ref]) < count_desired_tasks(view, record):
             due_ms[ref] = 0
+        elif ref in due_ms and ref in down_since_ms:
+            due_ms[ref] = min(due_ms[ref], down_since_ms[ref] + OUTAGE_GRACE_MS)
     return due_ms
 
 
@@ -66,13 +76,13 @@ def _evicts(node: Node) -> bool:
 def _find_due_ms(task: Task) -> int | None:
     """Return the time from which an active task may indicate a problem, or None if the task is healthy."""
     observed = task.observed
-    if task.crashes >= RESTARTS_MIN:
+    if task.crashes >= RESTARTS_MIN or is_paused(task):
         return 0
     if observed is not None and observed.state is TaskState.RUNNING:
         if observed.ready:
             return None
         if observed.ready_since_ms:
             return 0
-    if observed is not None and parse_block(observed.message) is not None:
+    if observed is not None and find_holder(observed) is not None:
         return 0
-    return task.desired.created_at_ms + STARTUP_GRACE_MS
+    return task.desired.created_at_ms + OUTAGE_GRACE_MS

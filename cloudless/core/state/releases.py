@@ -63,6 +63,20 @@ def find_rolled_back(project: ComposeProjectRecord | None) -> ReleaseSummary | N
     return project.releases[-2]
 
 
+def find_reverted(project: ComposeProjectRecord | None) -> ReleaseSummary | None:
+    """Return the release that the newest release has rolled back, automatically or not, unless it had succeeded."""
+    if project is None or len(project.releases) < 2:
+        return None
+    previous, newest = project.releases[-2:]
+    is_reverted = 0 < newest.restored_number < previous.number and not previous.has_succeeded
+    return previous if is_reverted else None
+
+
+def get_failed_workload(release: ReleaseSummary) -> str:
+    """Return the workload that has failed a release, or "" if it is unknown."""
+    return (release.auto_rollback.failed_workload if release.auto_rollback else "") or release.failed_workload or ""
+
+
 def is_rolled_back_with_release(view: View, record: WorkloadRecord) -> bool:
     """Return whether a workload's rollout belongs to a release, and must therefore not be rolled back separately."""
     project = find_project(view, record.namespace) if record.spec.rollout.rollback_release else None

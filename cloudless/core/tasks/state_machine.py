@@ -25,6 +25,8 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.core.model import Desired, Instance, RestartCondition, TaskDesired, TaskObserved, TaskState
+from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.tasks.crash_history import FailureReason, classify_exit, record_crash
 from cloudless.core.tasks.discovered_ports import keep_declared
 from cloudless.core.tasks.state_machine_types import (
     Action,
@@ -105,8 +107,12 @@ def step(task: LocalTask, event: Event, now: Moment) -> Outcome:
     after, actions = handler(task, event, now) if handler else _record_only(task, event, now)
     if after.state is not task.state and not can_transition(task.state, after.state):
         raise InvariantBroken(f"task {task.id} cannot transition from state {task.state.value} to {after.state.value}")
+    if after.message != task.message:
+        after = replace(after, reason_code=_select_reason_code(task, after, event))
     if after.readiness_failure and (after.state is not _S.RUNNING or after.unhealthy or after.attempt != task.attempt):
         after = replace(after, readiness_failure="")
+    if _is_serving(after) != _is_serving(task):
+        after = replace(after, down_since_ms=0 if _is_serving(after) else now.wall_ms)
     if after.state is not task.state:
         actions = (*actions, Report())
     if not after.listed and is_final(after.state) and after != task:
@@ -114,6 +120,22 @@ def step(task: LocalTask, event: Event, now: Moment) -> Outcome:
     if any(isinstance(action, Report) for action in actions):
         after = replace(after, sequence=after.sequence + 1)
     return after, actions
+
+
+def _is_serving(task: LocalTask) -> bool:
+    return task.state is _S.RUNNING and task.ready
+
+
+def _select_reason_code(before: LocalTask, after: LocalTask, event: Event) -> str:
+    """Return the code of the message that an event has just set."""
+    match event:
+        case StartFailed() | StatusMessageChanged() if event.message and after.state is not _S.STOPPED:
+            return event.reason_code
+        case Started(instance) | Exited(instance) | Adopted(instance) if instance and not instance.running:
+            if before.unhealthy or instance.attempt != after.attempt:
+                return ""
+            return instance.reason_code if instance.message else ReasonCode.EXITED
+    return before.reason_code if after.note else ""
 
 
 def observe(task: LocalTask, *, node_id: str, host: str) -> TaskObserved:
@@ -129,6 +151,7 @@ def observe(task: LocalTask, *, node_id: str, host: str) -> TaskObserved:
         exit_code=task.exit_code,
         signal=task.signal,
         message=task.message,
+        reason_code=task.reason_code,
         host=host,
         ports=task.ports,
         started_at_ms=task.started_at_ms,
@@ -138,6 +161,8 @@ def observe(task: LocalTask, *, node_id: str, host: str) -> TaskObserved:
         probe_failures=task.probe_failures,
         retries=task.retries,
         readiness_failure=task.readiness_failure,
+        crash_history=task.crash_history,
+        down_since_ms=task.down_since_ms,
     )
 
 
@@ -316,6 +341,11 @@ def _start_failed(task: LocalTask, event: StartFailed, now: Moment) -> Outcome:
     task = replace(task, finished_at_ms=now.wall_ms)
     if task.fence_expired:
         return _wait(replace(task, unhealthy=""), 0.0, event.message, now)
+    if event.fault is not StartFault.AGENT:
+        history = record_crash(
+            task.crash_history, FailureReason.START_FAILED, event.message, now.wall_ms, is_consecutive=task.retries > 0
+        )
+        task = replace(task, crash_history=history)
     if event.fault is StartFault.PERMANENT:
         return replace(task, state=_S.FAILED, message=event.message), ()
     if event.fault is StartFault.AGENT:
@@ -369,9 +399,33 @@ def _ended(task: LocalTask, instance: Instance, now: Moment) -> Outcome:
         return _wait(replace(task, retries=0), 0.0, message, now)
     succeeded = not unhealthy and instance.exit_code == 0 and instance.signal == 0
     condition = task.desired.spec.restart_policy.condition
+    if not instance.interrupted and (not succeeded or condition is RestartCondition.ALWAYS):
+        task = _record_exit(
+            task,
+            instance,
+            FailureReason.HEALTH_CHECK if unhealthy else classify_exit(message, instance.reason_code),
+            message,
+        )
     if condition is RestartCondition.NEVER or (condition is RestartCondition.ON_FAILURE and succeeded):
         return replace(task, state=_S.COMPLETED if succeeded else _S.FAILED, message=message), ()
     return _retry(task, 0 if instance.ran_s >= STABLE_S else task.retries, message, now)
+
+
+def _record_exit(task: LocalTask, instance: Instance, reason: FailureReason, message: str) -> LocalTask:
+    """Add an exit to the crash history. A clean exit is no incident, because many workers exit to be restarted."""
+    is_stable, is_clean = instance.ran_s >= STABLE_S, reason is FailureReason.EXITED and instance.exit_code == 0
+    if is_stable and is_clean:
+        return task
+    history = record_crash(
+        task.crash_history,
+        reason,
+        message,
+        task.finished_at_ms,
+        is_consecutive=task.retries > 0 and not is_stable,
+        was_up=not is_clean and (is_stable or task.ready_since_ms > 0),
+        ran_s=instance.ran_s,
+    )
+    return replace(task, crash_history=history)
 
 
 def _retry(task: LocalTask, retries: int, reason: str, now: Moment) -> Outcome:
@@ -505,7 +559,11 @@ def _adopted_running(task: LocalTask, event: Adopted, now: Moment) -> Outcome:
     instance = event.instance
     if instance is None or instance.attempt < task.attempt:
         lost = Instance(
-            task_id=task.id, attempt=task.attempt, running=False, message="the task's process and files no longer exist"
+            task_id=task.id,
+            attempt=task.attempt,
+            running=False,
+            interrupted=True,
+            message="the task's process and files no longer exist",
         )
         return _ended(task, lost, now)
     if instance.attempt > task.attempt:

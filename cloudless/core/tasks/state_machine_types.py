@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from cloudless.core.model import Desired, Instance, TaskDesired, TaskState
+from cloudless.core.model.task import CrashHistory
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +35,7 @@ class LocalTask:
     - `attempt_started_s`: the start time of the attempt, in monotonic seconds.
     - `unhealthy`: the reason why this node is stopping the current attempt, or "" if it is not.
     - `unready`: the reason why the current attempt is not ready, if known.
-    - `readiness_failure`: see `TaskObserved`.
+    - `reason_code`, `readiness_failure`, `crash_history`, `down_since_ms`: see `TaskObserved`.
     - `note`: the executor's status message for the current attempt.
     - `held_up`: whether an agent problem blocked the last attempt, or the attempt was interrupted. The next attempt
       then does not count as a restart.
@@ -62,6 +63,9 @@ class LocalTask:
     unhealthy: str = ""
     unready: str = ""
     readiness_failure: str = ""
+    reason_code: str = ""
+    crash_history: CrashHistory | None = None
+    down_since_ms: int = 0
     note: str = ""
     attempt_started_s: float = 0.0
     held_up: bool = False
@@ -149,6 +153,7 @@ class StartFailed:
     attempt: int
     fault: StartFault
     message: str
+    reason_code: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,6 +180,7 @@ class StatusMessageChanged:
 
     attempt: int
     message: str
+    reason_code: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ from cloudless.agent.tasks.report_buffer import Outbox, ReportBuffer
 from cloudless.core.discovery.address_cache import KnownCoordinator
 from cloudless.core.identity.trusted_coordinators import EnrolledCoordinators
 from cloudless.core.model import IdentityRecord, Port, Role, TaskDesired, TaskObserved, TaskSpec, TaskState
+from cloudless.core.model.task import CrashHistory
 from cloudless.core.tasks.disconnect_timeout import LastContact
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import DataDirLocked, PortTaken
@@ -41,6 +42,8 @@ def build_local(task_id: str = "t1") -> LocalTask:
         backoff_until_s=12.5, pid=7, exit_code=3, signal=9, message="crashed", started_at_ms=11, finished_at_ms=12,
         ready=False, ready_since_ms=13, probe_failures=2, unhealthy="not live", unready="not ready",
         held_up=True, fence_expired=True, repeated=1, readiness_failure="no listener",
+        crash_history=CrashHistory(count=3, incidents_ms=(1, 2), reason="exited"), down_since_ms=2,
+        reason_code="exited",
     )  # fmt: skip
 
 

@@ -33,7 +33,8 @@ from cloudless.core.model import (
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.registry_images.rollbacks import reject_pulls
 from cloudless.core.state.cluster_view import View
-from cloudless.core.state.releases import defaults_to_safe_releases, find_project, find_rolled_back
+from cloudless.core.state.releases import defaults_to_safe_releases, find_project, find_reverted, get_failed_workload
+from cloudless.core.tasks.task_template import same_task_template
 from cloudless.errors import Conflict
 
 RELEASES_MAX = 10
@@ -112,12 +113,21 @@ def plan_deployment_release(
 
 
 def _ends_failure(view: View, namespace: str, applied: Collection[str]) -> bool:
-    """Return whether an unchanged `up` shows that the user has reverted the change that the cluster rolled back."""
-    failed = find_rolled_back(find_project(view, namespace))
-    if failed is None or failed.auto_rollback is None:
-        return False
-    name = failed.auto_rollback.failed_workload
+    """Return whether an unchanged `up` shows that the user has reverted the change that was rolled back."""
+    project = find_project(view, namespace)
+    if (failed := find_reverted(project)) is None:
+        has_failed = project is not None and project.releases[-1].status is ReleaseStatus.FAILED
+        return has_failed and any(_is_undone(view, namespace, name) for name in applied)
+    name = get_failed_workload(failed)
     return name in applied or name not in list_services(view, namespace)
+
+
+def _is_undone(view: View, namespace: str, name: str) -> bool:
+    """Return whether a service alone was rolled back since the newest release."""
+    workload, released = view.workloads.get((namespace, name)), _list_newest_services(view, namespace).get(name)
+    if workload is None or released is None or not workload.record.rollback_of:
+        return False
+    return not same_task_template(workload.record.spec, released.spec)
 
 
 def add_release(

@@ -14,9 +14,11 @@ from cloudless.core.model import (
     ReleaseStatus,
     ReleaseSummary,
 )
+from cloudless.core.model.release import SAFE_RELEASES_LEVEL
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import View
+from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.core.text.control_characters import escape_controls
+from cloudless.core.versions import has_reached
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.names import IMAGE_VOLUME, parse_name
 
@@ -47,6 +49,8 @@ def evaluate_release(view: View, namespace: str, summary: ReleaseSummary, now_ms
     for state in running:
         if failure := state.find_failure():
             reason = summary.reason if _has_stored_cause(summary) else describe_failure(state, failure)
+            if has_reached(feature_level_of(view), SAFE_RELEASES_LEVEL):
+                summary = replace(summary, failed_workload=state.record.name)
             return _with_status(view, namespace, summary, ReleaseStatus.FAILED, reason)
     # Stopping a broken service or scaling it to 0 must not make its release healthy.
     changed = {change.service for change in summary.changes}
@@ -55,7 +59,7 @@ def evaluate_release(view: View, namespace: str, summary: ReleaseSummary, now_ms
     if any(state.service in changed for state in stopped):
         return summary
     if all(state.is_ready() for state in running):
-        return _with_status(view, namespace, summary, ReleaseStatus.HEALTHY, "")
+        return _with_status(view, namespace, replace(summary, failed_workload=None), ReleaseStatus.HEALTHY, "")
     return summary
 
 

@@ -10,7 +10,12 @@ from dataclasses import replace
 
 from cloudless.core import keys
 from cloudless.core.model.run import Run, RunHistory
-from cloudless.core.orchestration.runs.status import find_current_step, find_last_result, find_rolled_back_step
+from cloudless.core.orchestration.runs.status import (
+    find_current_step,
+    find_first_unsuccessful,
+    find_last_result,
+    find_rolled_back_step,
+)
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import View, Workload
 
@@ -33,7 +38,7 @@ def store_history(view: View, workload: Workload, history: RunHistory, change: C
     ref = history.namespace, history.workload
     existing = view.entries_of(keys.Kind.RUNS).get(ref)
     steps = find_current_step(history, workload.record), find_rolled_back_step(history, workload.record)
-    kept = (*history.runs[-HISTORY_MAX:], find_last_result(history), *steps)
+    kept = (*history.runs[-HISTORY_MAX:], find_last_result(history), find_first_unsuccessful(history), *steps)
     runs = tuple(run for run in history.runs if run.active or run in kept)
     preconditions = (
         *change.preconditions,

@@ -187,7 +187,7 @@ class RunPlanner:
         if policy is OverlapPolicy.REPLACE:
             for earlier in self._history.runs:
                 if earlier.state is RunState.RUNNING:
-                    replaced = replace(earlier, state=RunState.STOPPED, message=f"replaced by run {run.number}")
+                    replaced = replace(earlier, state=RunState.STOPPED, message=f"{status.REPLACED} {run.number}")
                     self._history = update_run(self._history, replaced)
         if policy is OverlapPolicy.ALLOW and not self._is_exclusive and len(blocking) < CONCURRENT_RUNS_MAX:
             others = {other.task_id for other in self._history.runs if not other.step}

@@ -15,6 +15,8 @@ from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.task_template import same_task_template
 
 LEVEL = "0.9"
+REPLACED = "replaced by run"
+"""Starts the stored message of a run that the overlap policy has stopped, so it must not be reworded."""
 
 
 def uses_runs(view: View, record: WorkloadRecord) -> bool:
@@ -46,6 +48,18 @@ def find_last_result(history: RunHistory) -> Run | None:
     """Return the newest run of the workload's own command that has succeeded or failed."""
     own = (run for run in reversed(history.runs) if run.trigger is not RunTrigger.PRE_DEPLOY and not run.args)
     return next((run for run in own if run.failed or run.state is RunState.SUCCEEDED), None)
+
+
+def find_first_unsuccessful(history: RunHistory) -> Run | None:
+    """Return the oldest run since the last run that succeeded or that a user stopped."""
+    first = None
+    for run in reversed(history.runs):
+        if run.step or run.state is RunState.SKIPPED or (run.args and not run.active):
+            continue
+        if not (run.active or run.failed or run.message.startswith(REPLACED)):
+            break
+        first = run
+    return first
 
 
 def is_automation_paused(view: View) -> bool:

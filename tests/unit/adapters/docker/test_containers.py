@@ -16,7 +16,7 @@ import docker  # noqa: F401 - so that no call's time goes into loading it
 import pytest
 
 from cloudless.adapters.docker import DockerExecutor, Engine, EngineLimits
-from cloudless.adapters.docker.executor import OOM_POLL_DELAYS_S
+from cloudless.adapters.docker.executor import OOM_POLL_DELAYS_S, UNLIMITED_OOM_POLLS
 from cloudless.core.model import Limits, TaskSpec
 from cloudless.errors import PermanentError
 from cloudless.ports import StartRequest
@@ -193,13 +193,13 @@ async def test_out_of_memory_is_reported_even_if_the_engine_detects_it_after_the
     assert (await waiting).message == "the task was killed because it ran out of memory (limit 16 MB)"
 
 
-async def test_a_killed_container_is_looked_at_a_few_times_only_if_a_lack_of_memory_is_possible(
+async def test_a_killed_container_is_inspected_for_longer_if_it_has_a_memory_limit(
     agent: Agent, scripted: ScriptedEngine
 ) -> None:
     suspected = "the task was killed, possibly because it ran out of memory (limit 16 MB)"
     for task_id, limit, looks, message in (
         ("limited", 16 << 20, 1 + len(OOM_POLL_DELAYS_S), suspected),
-        ("unlimited", 0, 1, ""),
+        ("unlimited", 0, 1 + UNLIMITED_OOM_POLLS, ""),
     ):
         name = scripted.add(task_id, running=False)
         container = scripted.containers[name]

@@ -62,6 +62,38 @@ def test_overlap_policies(overlap, states):
     assert sum(not task.ended for task in stage.tasks()) == states.count("RUNNING")
 
 
+@pytest.mark.parametrize("overlap", OverlapPolicy)
+def test_runs_that_never_finish_stall_the_schedule_until_it_is_suspended(overlap):
+    stage = start_first_run(overlap=overlap)
+    stage.advance(HOUR_S - 1)
+    assert stage.problems == {}
+    for _ in range(HISTORY_MAX + 2):
+        stage.advance(HOUR_S)
+        assert stage.problems == {"schedule-stalled": ()}
+    assert stage.runs[0].number == 1
+    stage.update(replicas=0)
+    stage.update(replicas=1)
+    assert stage.problems == {}
+
+
+def test_a_job_that_usually_outlasts_its_period_is_not_stalled():
+    stage = start_first_run()
+    stage.cluster.report(stage.run_task.id, stage.run_task.state, started_at_ms=stage.now_ms)
+    stage.advance(HOUR_S)
+    stage.finish()
+    for expected in ({}, {}, {"schedule-stalled": ()}):
+        stage.advance(HOUR_S)
+        assert stage.problems == expected
+
+
+def test_a_due_time_that_the_leader_does_not_handle_stalls_the_schedule():
+    stage = RunStage(schedule=HOURLY)
+    stage.pass_s(HOUR_S + 300)
+    assert stage.problems == {"schedule-stalled": ()}
+    stage.advance()
+    assert stage.problems == {}
+
+
 def test_runs_take_turns_on_an_exclusive_volume():
     stage = start_first_run(overlap=OverlapPolicy.ALLOW, volumes=(DATA,))
     first = stage.run_task.desired

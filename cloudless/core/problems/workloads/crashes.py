@@ -1,0 +1,71 @@
+"""Summarize the crashes of a workload from the crash histories of its current and replaced tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from cloudless.core.model.task import CrashHistory
+from cloudless.core.orchestration.restart_backoff import describe_exit
+from cloudless.core.state.cluster_view import Task
+from cloudless.core.tasks.crash_history import WINDOW_MS, FailureReason, classify_exit, merge_incidents
+
+INCIDENTS_MIN = 3
+
+
+@dataclass(frozen=True, slots=True)
+class CrashSeries:
+    """Crashes without a gap of an hour between them. The task that crashed last is first in `tasks`."""
+
+    tasks: tuple[Task, ...]
+    count: int
+    first_at_ms: int
+    last_at_ms: int
+
+
+def find_history(task: Task) -> CrashHistory | None:
+    return task.observed.crash_history if task.observed else None
+
+
+def find_repeated_crashes(tasks: Sequence[Task], now_ms: int) -> CrashSeries | None:
+    """Return the ongoing series of crashes, provided that it has had `INCIDENTS_MIN` incidents within an hour."""
+    crashed = [(task, history) for task in tasks if (history := find_history(task))]
+    series, since_ms = [], now_ms
+    for task, history in sorted(crashed, key=lambda entry: -entry[1].last_at_ms):
+        if since_ms - WINDOW_MS < history.last_at_ms < now_ms + WINDOW_MS:  # a node's clock may have been wrong
+            series.append((task, history))
+            since_ms = min(since_ms, history.first_at_ms)
+    times_ms = merge_incidents([time_ms for _, history in series for time_ms in history.incidents_ms])
+    if all(last - first > WINDOW_MS for first, last in zip(times_ms, times_ms[INCIDENTS_MIN - 1 :], strict=False)):
+        return None
+    count = sum(history.count for _, history in series)
+    return CrashSeries(tuple(task for task, _ in series), count, since_ms, series[0][1].last_at_ms)
+
+
+def describe_crash(task: Task) -> tuple[str, str]:
+    """Return the reason code and the description of a task's last crash."""
+    if history := find_history(task):
+        return history.reason, history.message
+    return _describe_report(task)
+
+
+def describe_final_exit(task: Task) -> tuple[str, str]:
+    """Like `describe_crash`, but for a task that may have ended for another reason, such as a reboot."""
+    history = find_history(task)
+    if history and task.observed and history.last_at_ms == task.observed.finished_at_ms:
+        return history.reason, history.message
+    return _describe_report(task)
+
+
+def suggest_remedy(task: Task, reason: str) -> str:
+    """Return a sentence with a trailing space, or "" if only the task's output can show what to do."""
+    if reason != FailureReason.OUT_OF_MEMORY:
+        return ""
+    if task.desired.spec.limits.memory_mb:
+        return "Raise the memory limit, or reduce the program's memory usage. "
+    return f"Free up memory on node {task.desired.node_id}, or reduce the program's memory usage. "
+
+
+def _describe_report(task: Task) -> tuple[str, str]:
+    message = describe_exit(task)
+    return classify_exit(message, task.observed.reason_code if task.observed else ""), message
