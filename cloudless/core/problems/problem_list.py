@@ -29,6 +29,7 @@ from cloudless.core.problems.release_problems import find_release_problems
 from cloudless.core.problems.stuck_operations import find_stuck_drains, find_stuck_moves
 from cloudless.core.problems.workload_problems import Blockers, WorkloadAnalysis
 from cloudless.core.problems.workload_scan import Ref, scan_workloads
+from cloudless.core.problems.workloads.causes import link_workload_causes
 from cloudless.core.scheduling import FreeCapacity
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.volume_lookup import uses_standbys
@@ -146,6 +147,7 @@ def list_problems(
         *find_backup_problems(view, observed, now_ms),
         *_find_volume_backup_problems(view, now_ms, may_see),
     ]
+    problems = link_workload_causes(view, problems)
     if view.entries_of(Kind.PUBLISHED_CONSOLE) and not restricted:
         from cloudless.core.problems.console_problems import find_console_problems
 
