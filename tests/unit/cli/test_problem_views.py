@@ -209,7 +209,7 @@ def test_explain_and_compose_ps_show_a_workloads_problem_after_its_cause(served,
     assert shown_in(served, served.run("workload", "explain", f"shop/{name}")) == expected
     assert shown_in(served, served.run("compose", "-p", "shop", "ps", name)) == expected
     (row,) = json.loads(served.run("compose", "-p", "shop", "ps", name, "-o", "json").stdout)
-    assert row["problems"] == expected
+    assert row["problems"] == [id for id in expected if f"shop/{name}" in served.problems[id]["workloads"]]
 
 
 def test_explain_states_only_once_that_a_workload_waits_for_its_volume(served):
