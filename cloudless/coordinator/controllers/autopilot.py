@@ -42,6 +42,7 @@ from cloudless.core.membership.membership_queries import (
 )
 from cloudless.core.model import AutopilotRecord, AutopilotStatus, AutopilotWait
 from cloudless.core.plan import Change, Precondition, PutRecord
+from cloudless.core.reason_codes import to_stored_code
 from cloudless.core.state import Applied
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.versions import has_reached
@@ -305,14 +306,15 @@ class Autopilot:
         reasons for waiting.
         """
         stored = autopilot_status_of(self._replica.machine)
+        level = feature_level_of(self._replica.machine)
         status = AutopilotStatus(
             term=term,
             doing=self._last_action,
-            waits=decision.waits,
+            waits=tuple(replace(wait, reason_code=to_stored_code(wait.reason_code, level)) for wait in decision.waits),
             since_ms=stored.since_ms,
             dropped_member_ids=tuple(self._dropped),
         )
-        if has_reached(feature_level_of(self._replica.machine), "0.12"):
+        if has_reached(level, "0.12"):
             status = replace(status, voters_peak=count_peak_voters(self._replica.machine, len(self._members.voters())))
         if replace(status, term=stored.term) == stored:
             return
