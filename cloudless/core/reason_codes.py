@@ -53,6 +53,7 @@ class ReasonCode(StrEnum):
     INVALID_KEY = "invalid-key"
     """A mapping has an unknown or malformed key, which is the subject."""
     REVISION_MISMATCH = "revision-mismatch"
+    """An object has changed since the caller read it. The subject is its display name."""
     PORT_RESERVED = "port-reserved"
     """cloudless itself listens on the port. The subject is the port, as in `8080/tcp`."""
     NAMESPACE_FORBIDDEN = "namespace-forbidden"

@@ -9,6 +9,7 @@ export class ApiError extends Error {
     super(problem.detail || problem.title || `status ${status}`);
     this.status = status;
     this.code = problem.code || "";
+    this.reasonCode = problem.reasonCode || "";
     this.hint = problem.hint || "";
     this.problems = problem.problems || [];
     this.retryable = Boolean(problem.retryable);

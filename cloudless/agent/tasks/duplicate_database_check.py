@@ -16,7 +16,7 @@ from weakref import WeakValueDictionary
 from cloudless.agent.state.database_file_detection import Contents, InspectClaim
 from cloudless.agent.tasks.volumes.write_reservations import ClaimWriters, Peer, Writer, identify_peer
 from cloudless.core.model import TaskDesired, TaskState
-from cloudless.core.reason_codes import Reason
+from cloudless.core.reason_codes import Reason, ReasonCode
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.core.volumes.database_detection import SQLITE
 from cloudless.core.volumes.database_server_identity import Program, identify_program, is_same_server
@@ -43,7 +43,7 @@ class WriterGuard:
         clock: Clock,
         inspect: InspectClaim,
         find_image_command: Callable[[TaskDesired], Awaitable[tuple[str, ...]]],
-        set_note: Callable[[str, int, str], None],
+        set_note: Callable[[str, int, str, str], None],
     ) -> None:
         self._tasks = tasks
         self._clock = clock
@@ -81,7 +81,7 @@ class WriterGuard:
                     peers = await self._inherit_peers(desired)
                     self._writers.add(desired, peers, found_empty=await self._has_empty_claim(desired))
                     return
-            self._set_note(task.id, task.attempt, note)
+            self._set_note(task.id, task.attempt, note, "")
             await asyncio.sleep(STARTUP_POLL_S)
 
     async def find_blocker(self, task: LocalTask) -> Reason:
@@ -111,9 +111,9 @@ class WriterGuard:
             if (
                 task is not None
                 and task.note != warning
-                and (not task.note or task.note.startswith("warning: volume "))
+                and (not task.note or task.reason_code == ReasonCode.SHARED_DATABASE)
             ):
-                self._set_note(task.id, task.attempt, warning)
+                self._set_note(task.id, task.attempt, warning, ReasonCode.SHARED_DATABASE)
 
     async def _check(self, task: LocalTask, since_s: float) -> str:
         """Check whether the task must wait for another database server to initialize. Return a status message if it

@@ -298,10 +298,10 @@ class TaskRunner:
         if self._listed is not None:
             self._remove_orphans(self._listed)
 
-    def set_note(self, task_id: str, attempt: int, note: str) -> None:
+    def set_note(self, task_id: str, attempt: int, note: str, reason_code: str = "") -> None:
         """Set the status message of an active task attempt. An empty string clears the note."""
         self._prefetcher.set_progress(task_id, note)
-        self._post_event(task_id, StatusMessageChanged(attempt, note))
+        self._post_event(task_id, StatusMessageChanged(attempt, note, reason_code))
 
     def post_observation(self, task_id: str, event: Probed | Exited | FenceExpired | FenceAcknowledged) -> None:
         """Apply the result of a check that was made without the task's executor."""

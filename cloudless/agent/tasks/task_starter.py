@@ -154,7 +154,8 @@ class Starter:
                     await self._volumes.record_created()
                 return Started(started)
         except (ExecutorError, OSError) as error:
-            return StartFailed(attempt, classify_start_error(error), str(error))
+            reason_code = error.reason_code if isinstance(error, ExecutorError) else ""
+            return StartFailed(attempt, classify_start_error(error), str(error), reason_code)
 
     async def _check(self, task: LocalTask, attempt: int) -> None:
         """Raise ExecutorError if the task attempt must not start because it is canceled or blocked."""

@@ -469,7 +469,7 @@ def check_revision(actual: int, options: pb.WriteOptions, subject: str) -> None:
         raise Conflict(
             f"the revision does not match: {subject} is at revision {actual}, not {options.if_revision}",
             hint="read the object again and apply your change to the new revision",
-        ).with_reason(ReasonCode.REVISION_MISMATCH)
+        ).with_reason(ReasonCode.REVISION_MISMATCH.with_subject(subject.removeprefix("the ")))
 
 
 def not_found(kind: str, name: str) -> NotFound:

@@ -18,4 +18,7 @@ def find_console_problems(view: View, now_ms: int) -> Iterator[ClusterProblem]:
         message = f"the published console is {state}: {status.problem}"
         details = build_action("console status")
         fix = f"{status.hint[:1].upper()}{status.hint[1:]}. For details, run {details}."
-        yield build_problem(f"console-{state}", "", message, fix, actions=[details])
+        # A faulty certificate must be notified even while a node is offline.
+        servers = () if status.certificate and status.certificate.problem else status.servers
+        causes = [f"node-offline/{server.node_id}" for server in servers if not view.nodes[server.node_id].reachable]
+        yield build_problem(f"console-{state}", "", message, fix, causes=causes, actions=[details])

@@ -24,6 +24,12 @@ def find_encoding(raw: bytes) -> str:
     return "utf-8"
 
 
+class InvalidTextError(ValueError):
+    def __init__(self, line: int, offset: int) -> None:
+        super().__init__(f"is not UTF-8 text (line {line}, byte {offset}); save it as UTF-8")
+        self.line = line
+
+
 def decode_text(raw: bytes) -> str:
     """Decode `raw` and remove its byte order mark.
 
@@ -36,7 +42,7 @@ def decode_text(raw: bytes) -> str:
         if encoding != "utf-8":
             raise ValueError("contains truncated or invalid UTF-16; save it as UTF-8") from error
         line = raw.count(b"\n", 0, error.start) + 1
-        raise ValueError(f"is not UTF-8 text (line {line}, byte {error.start}); save it as UTF-8") from error
+        raise InvalidTextError(line, error.start) from error
 
 
 def decode_key_file(raw: bytes) -> str:

@@ -6,12 +6,12 @@
 import { ApiError, call, newKey } from "../api.js";
 import { describe, openDialog, submitButton } from "../dialog.js";
 import { fill, h } from "../dom.js";
+import { findChangedObject } from "../legacy_messages.js";
 import { button, notice } from "../ui/components.js";
 import { field } from "../ui/fields.js";
 import { formatMessage } from "./plan.js";
 
 // Store revisions appear nowhere else in the console, and users mistake them for release numbers.
-const REVISION_MISMATCH = /^the revision does not match: (?:the )?(.+) is at revision \d+, not \d+$/;
 
 // An error in the user's input.
 export class InputError extends Error {}
@@ -127,9 +127,10 @@ class ChangeDialog {
   _showApplyError(error) {
     if (!this._handle.isOpen()) this._open();
     if (error.code === "conflict") {
+      const changed = findChangedObject(error);
       this._showProblem(
         h("p", {}, "Your change was not applied, because it conflicts with another change or the current state."),
-        h("p", {}, formatMessage(error.message.replace(REVISION_MISMATCH, "The $1 has changed since this plan."))),
+        h("p", {}, changed ? `The ${changed} has changed since this plan.` : formatMessage(error.message)),
         button("Review again", () => this._run(() => this._showPlan())));
     } else if (error instanceof ApiError) {
       const advice = error.status >= 500 && h("p", {}, "The change may have been applied. You can safely try again.");

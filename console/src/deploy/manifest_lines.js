@@ -1,10 +1,12 @@
 // Find the fields in the text of a manifest. Only the indentation is read, so for flow syntax and for a missing field,
 // the result is the line of the nearest parent.
 
+import { getErrorLine } from "../legacy_messages.js";
+
 // Return the line number, or 0 if it is unknown.
-export function findLine(text, { field = "", message, workload = "" }) {
+export function findLine(text, { field = "", message, line, workload = "" }) {
   const [, number, path] = /^(?:document (\d+)(?:: )?)?(.*)$/s.exec(field);
-  if (!path && !number) return Number(/\bline (\d+)/.exec(message)?.[1] ?? 0);
+  if (!path && !number) return getErrorLine({ message, line });
   const documents = listDocuments(text);
   const candidates = number ? documents.slice(number - 1, number) : selectDocuments(documents, workload);
   if (candidates.length !== 1) return 0;

@@ -25,21 +25,17 @@ export function openUndo(context, { namespace, name, generation = 0 }) {
 
 async function planRollback(context, namespace, number, newest) {
   const path = `/v1/releases/${encodeURIComponent(namespace)}/restore`;
-  const [plan, deployed, { releases }] = await Promise.all([
+  const [plan, deployed] = await Promise.all([
     call("POST", path, { body: { number, ifNewestNumber: newest, dryRun: true } }),
     listWorkloads(namespace),
-    get(`/v1/releases/${encodeURIComponent(namespace)}`),
   ]);
   const { restoredNumber, replacedNumber, volumeChanges } = plan;
   if (!Number(plan.number) && !plan.workloads.length) {
     return { content: h("p", {}, `The project already matches release ${restoredNumber}.`) };
   }
   const body = { number: restoredNumber, ifNewestNumber: replacedNumber, acceptedVolumeChanges: volumeChanges };
-  const warnings = releases
-    .filter((release) => release.number === restoredNumber && release.status === "RELEASE_STATUS_FAILED")
-    .map(({ reason }) => `Release ${restoredNumber} failed when it was deployed, and may fail again: ${reason}`);
   return {
-    content: [noticeList(warnings, "warning"), describeRollback(plan)],
+    content: describeRollback(plan),
     verb: "Roll back", danger: volumeChanges.length > 0, typedName: volumeChanges.length ? namespace : null,
     request: { path, body },
     showResult: (result) => {

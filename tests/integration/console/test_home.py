@@ -10,6 +10,10 @@ BACKUP_FAILED = {
     "id": "volume-backup-failed/shop/data", "kind": "volume-backup-failed", "severity": "error",
     "message": "the backup of volume shop/data failed", "volumes": ["shop/data"],
     "fix": "Run `cloudless backup run shop/data`. Never run `cloudless volume failover other/data`.",
+    "actions": [
+        {"kind": "backup-run", "namespace": "shop", "name": "data", "command": "cloudless backup run shop/data"},
+        {"kind": "from-a-later-release"},
+    ],
 }  # fmt: skip
 
 
@@ -134,18 +138,6 @@ def test_a_live_update_loses_neither_a_click_nor_the_button_that_opened_a_dialog
         page.context.close()
 
 
-def test_a_failed_release_offers_a_rollback_even_if_the_problem_list_is_unavailable(browser):
-    release = {"number": "2", "status": "RELEASE_STATUS_FAILED", "reason": "db crashed", "createdBy": "person/ann"}
-    with crowd(tasks_count=1, projects=[build_project("shop") | {"lastRelease": release}]) as (_, address):
-        page = open_page(browser, address)
-        page.route("**/v1/cluster/status", lambda route: route.abort())
-        page.get_by_text("The list of problems could not be updated").wait_for()
-        page.get_by_text("Release 2 of shop has failed: db crashed.").wait_for()
-        with page.expect_request(lambda request: "/v1/releases/shop" in request.url):
-            page.get_by_role("button", name="Roll back").click()
-        page.context.close()
-
-
 def test_backups_are_not_reported_as_healthy_without_the_complete_list_of_problems(browser):
     with crowd(tasks_count=1, projects=[build_project("shop", build_volume())]) as (_, address):
         page = open_page(browser, address)
@@ -154,15 +146,8 @@ def test_backups_are_not_reported_as_healthy_without_the_complete_list_of_proble
             page.get_by_text("Backed up", exact=True).wait_for()
             page.route("**/v1/cluster/status", respond)
             page.get_by_text("Backup health unknown").wait_for()
+            page.locator(".project-title", has_text="health unknown").wait_for()
             page.unroute("**/v1/cluster/status")
-        page.context.close()
-
-
-def test_a_fix_does_not_apply_to_a_volume_that_is_named_like_a_word_of_the_command(browser):
-    problem = BACKUP_FAILED | {"volumes": ["default/backup", "shop/data"]}
-    with crowd(tasks_count=1, problems=[problem]) as (_, address):
-        page = open_page(browser, address)
-        assert page.locator(".problems button").get_attribute("aria-label") == "Back up now: shop/data"
         page.context.close()
 
 
@@ -170,17 +155,38 @@ def build_problem(problem_id, severity, **fields):
     return {"id": problem_id, "kind": problem_id.split("/")[0], "severity": severity, "message": problem_id, **fields}
 
 
-def test_outages_come_first_without_hiding_their_cause_or_a_failover(browser):
-    node, failover = build_problem("node-offline/h2", "error"), build_problem("volume-failed-over/a/db", "warning")
-    outages = [build_problem(f"workload-waiting/a/{name}", "critical", causes=[node["id"]]) for name in "vwxyz"]
-    coordinator = build_problem("coordinator-down/h2", "error", causes=[node["id"]])
-    with crowd(tasks_count=1, problems=[node, coordinator, *outages, failover]) as (_, address):
+def test_a_group_is_one_entry_that_hides_its_consequences_except_a_failover(browser):
+    member = {"group": "node-offline/h2", "causes": ["node-offline/h2"]}
+    problems = [
+        build_problem(
+            "node-offline/h2", "error", group="node-offline/h2", headline="shop is down", groupSeverity="critical"
+        ),
+        build_problem("workload-waiting/a/db", "critical", **member),
+        build_problem("coordinator-down/h2", "error", **member),
+        build_problem("volume-failed-over/a/db", "warning", **member),
+    ]
+    with crowd(tasks_count=1, problems=problems) as (_, address):
         page = open_page(browser, address)
-        (more := page.get_by_role("button", name="Show 2 more problems")).wait_for()
-        expected = [f"{problem['id']}." for problem in (*outages[:4], node, failover)]
-        assert page.locator(".problems strong").all_inner_texts() == expected
+        (more := page.get_by_role("button", name="Show 2 consequences")).wait_for()
+        assert page.locator(".problems strong").all_inner_texts() == ["Shop is down.", "volume-failed-over/a/db."]
+        assert page.locator(".problems .state").first.inner_text() == "critical"
         more.click()
         page.get_by_text("Follow the advice for the node").wait_for()
+        page.context.close()
+
+
+@pytest.mark.parametrize("namespaces", [(), ("shop",)])
+def test_a_silenced_outage_stays_visible_and_only_an_operator_can_unsilence_it(browser, namespaces):
+    outage = build_problem("route-failing/shop/db", "critical", workloads=["shop/db"], group="route-failing/shop/db")
+    outage |= {"silencedUntilMs": "4000000000000", "silencedBy": "ann", "silenceReason": "<b>planned</b>"}
+    with crowd(tasks_count=1, projects=[build_project("shop")], problems=[outage], namespaces=namespaces) as (
+        _,
+        address,
+    ):
+        page = open_page(browser, address)
+        page.wait_for_selector("[data-project=shop].bad .state.bad >> text=down")
+        assert page.locator(".silence").inner_text().endswith(": <b>planned</b>")
+        assert page.locator(".problems button").all_inner_texts() == ([] if namespaces else ["Unsilence"])
         page.context.close()
 
 

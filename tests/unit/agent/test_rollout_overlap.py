@@ -87,4 +87,4 @@ def test_a_second_update_waits_for_the_database_that_the_first_update_is_still_s
     tasks["old"] = replace(tasks["old"], state=TaskState.STOPPING)
     tasks["third"] = replace(tasks["new"], desired=replace(tasks["new"].desired, id="third", overlapped_task_id="new"))
     tasks["new"] = replace(tasks["new"], state=TaskState.BACKOFF)
-    assert find_blocker(tasks, tmp_path, "third").startswith("waiting for task old to stop")
+    assert find_blocker(tasks, tmp_path, "third").message.startswith("waiting for task old to stop")

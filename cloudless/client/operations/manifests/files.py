@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from cloudless.client.operations.manifests.examples import PREFIX, find_example, suggest_example
+from cloudless.core.text.encodings import InvalidTextError
 from cloudless.errors import InvalidSpec, Problem, TooLarge
 
 EXTENSIONS = (".json", ".yaml", ".yml")
@@ -104,7 +105,8 @@ def read_manifest_file(name: str, read_stdin: Callable[[], bytes] | None) -> str
     except OSError as error:
         raise InvalidSpec([Problem(name, (error.strerror or str(error)) + suggest_example(name))]) from error
     except ValueError as error:
-        raise InvalidSpec([Problem(name, str(error))]) from error
+        line = error.line if isinstance(error, InvalidTextError) else 0
+        raise InvalidSpec([Problem(name, str(error), line=line)]) from error
 
 
 def _join(texts: list[tuple[str, str]]) -> Manifests:

@@ -38,7 +38,14 @@ from cloudless.core.compose.releases.services import (
 from cloudless.core.compose.releases.startup import Updates, shares_claim, with_metadata
 from cloudless.core.compose.releases.volume_changes import describe_volume_changes
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
-from cloudless.core.model import ComposeProjectRecord, ReleaseKind, ReleaseSummary, ServiceChange, WorkloadRecord
+from cloudless.core.model import (
+    ComposeProjectRecord,
+    ReleaseKind,
+    ReleaseStatus,
+    ReleaseSummary,
+    ServiceChange,
+    WorkloadRecord,
+)
 from cloudless.core.orchestration.revisions import SpecChange, change_spec, renew_template
 from cloudless.core.orchestration.status_summary import WorkloadState, summarize_workload
 from cloudless.core.orchestration.task_inventory import tasks_of
@@ -130,10 +137,17 @@ def plan_rollback(
         volume_changes=tuple(describe_volume_changes(view, deployed, restored, target)),
         folder_changes=tuple(selector.folder_changes.values()),
         notes=(
+            *(() if is_current else _warn_about_failure(target)),
             *_list_notes(deployed, updates, skipped_jobs, selector),
             *describe_unrestored_images(deployed, restored),
         ),
     )
+
+
+def _warn_about_failure(target: ReleaseSummary) -> list[str]:
+    if target.status is not ReleaseStatus.FAILED:
+        return []
+    return [f"release {target.number} failed when it was deployed, and may fail again: {target.reason}"]
 
 
 def _avoid_reruns(
