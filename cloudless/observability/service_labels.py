@@ -18,6 +18,7 @@ COORDINATOR_SERVICES = (
     "EditService",
     "EventService",
     "IdentityService",
+    "ImageService",
     "MaintenanceService",
     "NameService",
     "NetworkService",

@@ -15,6 +15,7 @@ from cloudless.agent.state.registry_logins import to_login
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.errors import Conflict, ExecutorError, ExecutorUnavailable, ImageMissing
 from cloudless.observability.secret_filter import redact_registered, register_secret
+from cloudless.ports import ImageLogin
 from cloudless.rpc.v1.agent_pb2 import FindImageRequest, FindImageResponse
 
 
@@ -35,7 +36,10 @@ async def find_image(runner: TaskRunner, request: FindImageRequest) -> FindImage
 
 async def _find_in_registry(docker: DockerExecutor, request: FindImageRequest) -> FindImageResponse:
     try:
-        document = await _query_registry(docker, request, request.image)
+        if request.head_only:
+            tag = await docker.images.look_up_tag(request.image, _read_login(request))
+            return FindImageResponse(exists=True, digest=tag.digest, is_index=tag.is_index)
+        document = await docker.images.inspect_in_registry(request.image, _read_login(request))
     except ExecutorUnavailable:
         raise
     except ExecutorError as error:
@@ -46,11 +50,9 @@ async def _find_in_registry(docker: DockerExecutor, request: FindImageRequest) -
     return FindImageResponse(exists=True, digest=document["Descriptor"]["digest"], platforms=list(platforms))
 
 
-async def _query_registry(docker: DockerExecutor, request: FindImageRequest, image: str) -> dict[str, Any]:
+def _read_login(request: FindImageRequest) -> ImageLogin | None:
     register_secret(request.login.password)
-    return await docker.images.inspect_in_registry(
-        image, to_login(request.login) if request.HasField("login") else None
-    )
+    return to_login(request.login) if request.HasField("login") else None
 
 
 async def _describe_local(
@@ -86,8 +88,10 @@ def _was_pulled(docker: DockerExecutor, document: dict[str, Any], reference: str
 
 async def _verify(docker: DockerExecutor, request: FindImageRequest, reference: str) -> bool | None:
     """Return whether the registry has the image, or None if that is unknown."""
+    if not request.verify:
+        return None
     try:
-        return bool(await _query_registry(docker, request, reference)) if request.verify else None
+        return bool(await docker.images.inspect_in_registry(reference, _read_login(request)))
     except ImageMissing:
         return False
     except ExecutorError:

@@ -1,6 +1,4 @@
-"""The `image` and `folder` commands, which manage images and folders stored in the cluster. These artifacts need no
-registry.
-"""
+"""The `image` and `folder` commands, which manage the artifacts in the cluster and the updates of registry images."""
 
 from __future__ import annotations
 
@@ -14,7 +12,8 @@ from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
-from cloudless.cli.options.name_completion import FOLDER, IMAGE
+from cloudless.cli.options.name_completion import DESTINATION, FOLDER, IMAGE
+from cloudless.cli.options.unsupported_options import cluster_wide
 
 if TYPE_CHECKING:
     from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
@@ -24,7 +23,52 @@ if TYPE_CHECKING:
 
 @click.group(cls=LazyGroup)
 def image() -> None:
-    """Manage images stored in the cluster. Workloads in the same namespace can use these images without a registry."""
+    """Store images in the cluster, so that workloads need no registry, and update the images from registries."""
+
+
+@image.command("outdated", cls=Command)
+@click.option("--all", "shows_all", is_flag=True, help="Also list the images that are current or cannot change.")
+def list_outdated(shows_all: bool) -> None:
+    """List the deployed tags that point to a new digest in their registry, and those that cannot be checked.
+
+    Nothing is pulled or changed. All namespaces are included unless --namespace, CLOUDLESS_NAMESPACE or the context
+    selects a namespace.
+    """
+    from cloudless.cli.interaction.image_updates import show_outdated
+
+    show_outdated(current(), shows_all=shows_all)
+
+
+@image.command("update", cls=Command)
+@click.argument("tag")
+@click.option("--dry-run", is_flag=True, help="Only show which workloads would change.")
+@click.option("--yes", "-y", is_flag=True, help="Do not prompt for confirmation.")
+@click.option(
+    "--wait-timeout", default=600.0, show_default=True, metavar="SECONDS", help="Maximum time to wait for each rollout."
+)
+def update_image(tag: str, dry_run: bool, yes: bool, wait_timeout: float) -> None:
+    """Deploy the registry's current digest of TAG, such as postgres:17, to the namespace's workloads that use it.
+
+    In a Compose project, this creates a release that you can roll back. The exit code is 10 if a rollout fails.
+    """
+    from cloudless.cli.interaction import image_updates
+
+    image_updates.update_image(current(), tag, wait_timeout, dry_run=dry_run, assume_yes=yes)
+
+
+@image.command("notify", cls=Command)
+@click.argument("destination", type=DESTINATION)
+@click.option("--off", is_flag=True, help="Stop the daily check for this destination.")
+@cluster_wide
+def set_notices(destination: str, off: bool) -> None:
+    """Check for image updates daily, and send a summary of new ones to DESTINATION. Requires the admin role."""
+    from cloudless.cli.output.formats import show_done
+    from cloudless.client.operations.workloads.image_updates import set_image_notices
+
+    options = current()
+    with options.client() as client:
+        set_image_notices(client, destination, enabled=not off)
+    show_done(options, "destination", destination, f"{'no longer ' if off else ''}receives image updates")
 
 
 @image.command("push", cls=Command)

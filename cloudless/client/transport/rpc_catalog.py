@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1 import event_pb2
     from cloudless.rpc.v1 import exec_pb2
     from cloudless.rpc.v1 import identity_pb2
+    from cloudless.rpc.v1 import image_pb2
     from cloudless.rpc.v1 import maintenance_pb2
     from cloudless.rpc.v1 import names_pb2
     from cloudless.rpc.v1 import network_pb2
@@ -105,6 +106,9 @@ REVOKE_IDENTITY: Method[identity_pb2.RevokeIdentityRequest, identity_pb2.RevokeI
 ROTATE_CA: Method[identity_pb2.RotateCaRequest, identity_pb2.RotateCaResponse] = Method("IdentityService/RotateCa", "identity")
 ROTATE_CLUSTER_KEY: Method[identity_pb2.RotateClusterKeyRequest, identity_pb2.RotateClusterKeyResponse] = Method("IdentityService/RotateClusterKey", "identity")
 GET_CLUSTER_KEY: Method[identity_pb2.GetClusterKeyRequest, identity_pb2.GetClusterKeyResponse] = Method("IdentityService/GetClusterKey", "identity")
+LIST_DEPLOYED_IMAGES: Method[image_pb2.ListDeployedImagesRequest, image_pb2.ListDeployedImagesResponse] = Method("ImageService/ListDeployedImages", "image", attempt_s=40.0)
+UPDATE_IMAGE: Method[image_pb2.UpdateImageRequest, image_pb2.UpdateImageResponse] = Method("ImageService/UpdateImage", "image", attempt_s=40.0)
+SET_IMAGE_NOTICES: Method[image_pb2.SetImageNoticesRequest, image_pb2.SetImageNoticesResponse] = Method("ImageService/SetImageNotices", "image")
 INSPECT_COORDINATOR: Method[maintenance_pb2.InspectCoordinatorRequest, maintenance_pb2.InspectCoordinatorResponse] = Method("MaintenanceService/InspectCoordinator", "maintenance", attempt_s=4.0)
 MAKE_ROOM: Method[maintenance_pb2.MakeRoomRequest, maintenance_pb2.MakeRoomResponse] = Method("MaintenanceService/MakeRoom", "maintenance", attempt_s=300.0)
 LIST_ENDPOINTS: Method[names_pb2.ListEndpointsRequest, names_pb2.ListEndpointsResponse] = Method("NameService/ListEndpoints", "names")

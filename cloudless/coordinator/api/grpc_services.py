@@ -18,6 +18,7 @@ from cloudless.rpc.v1 import console_address_pb2
 from cloudless.rpc.v1 import edit_pb2
 from cloudless.rpc.v1 import event_pb2
 from cloudless.rpc.v1 import identity_pb2
+from cloudless.rpc.v1 import image_pb2
 from cloudless.rpc.v1 import maintenance_pb2
 from cloudless.rpc.v1 import names_pb2
 from cloudless.rpc.v1 import network_pb2
@@ -52,6 +53,7 @@ SERVICES: dict[str, ServiceDescriptor] = {
     "edits": edit_pb2.DESCRIPTOR.services_by_name["EditService"],
     "events": event_pb2.DESCRIPTOR.services_by_name["EventService"],
     "identity": identity_pb2.DESCRIPTOR.services_by_name["IdentityService"],
+    "images": image_pb2.DESCRIPTOR.services_by_name["ImageService"],
     "maintenance": maintenance_pb2.DESCRIPTOR.services_by_name["MaintenanceService"],
     "names": names_pb2.DESCRIPTOR.services_by_name["NameService"],
     "network": network_pb2.DESCRIPTOR.services_by_name["NetworkService"],
@@ -91,6 +93,9 @@ LAZY_HANDLERS: dict[tuple[str, str], str] = {
     ("edits", "EditWorkload"): "rollouts.edits.EditHandlers",
     ("edits", "PlanRollout"): "rollouts.edits.EditHandlers",
     ("identity", "CreateCiCredential"): "ci_credentials.CiCredentialHandlers",
+    ("images", "ListDeployedImages"): "registry_images.handlers.ImageUpdateHandlers",
+    ("images", "UpdateImage"): "registry_images.handlers.ImageUpdateHandlers",
+    ("images", "SetImageNotices"): "registry_images.handlers.ImageUpdateHandlers",
     ("node_storage", "RelayRepositoryOperation"): "storage.node_storage.NodeStorage",
     ("notifications", "SetDestination"): "automation.notifications.NotificationHandlers",
     ("notifications", "ListDestinations"): "automation.notifications.NotificationHandlers",

@@ -66,6 +66,8 @@ TABLE: tuple[Path, ...] = (
     Path("POST", "/ca/rotate", "IdentityService/RotateCa"),
     Path("POST", "/ca/cluster-key/rotate", "IdentityService/RotateClusterKey"),
     Path("GET", "/ca/cluster-key", "IdentityService/GetClusterKey"),
+    Path("GET", "/deployed-images", "ImageService/ListDeployedImages"),
+    Path("POST", "/deployed-images/{namespace}/update", "ImageService/UpdateImage"),
     Path("GET", "/coordinator", "MaintenanceService/InspectCoordinator"),
     Path("POST", "/store/make-room", "MaintenanceService/MakeRoom"),
     Path("GET", "/workloads/{namespace}/{workload}/endpoints", "NameService/ListEndpoints"),

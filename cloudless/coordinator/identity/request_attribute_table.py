@@ -30,6 +30,8 @@ ATTRIBUTE_SOURCES: dict[str, str] = {
     "cloudless.rpc.v1.ComposeService/RemoveCompose": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.EditService/EditWorkload": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.EditService/PlanRollout": "FIELD_OR_DEFAULT",
+    "cloudless.rpc.v1.ImageService/ListDeployedImages": "FIELD_OR_ALL",
+    "cloudless.rpc.v1.ImageService/UpdateImage": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.NameService/ListEndpoints": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.NameService/WatchEndpoints": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.NetworkService/ListRoutes": "FIELD_OR_ALL",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 
@@ -10,6 +11,7 @@ from cloudless.core.model.run import PreDeployStep
 from cloudless.core.tasks.image_name import normalize_image
 
 LEVEL = "0.12"
+DIGEST = re.compile(r"sha(256|384|512):[0-9a-f]{64,128}")
 
 Digests = Mapping[str, str]
 """Maps normalized image names to digests. An empty digest means that each node uses its own image with that name."""

@@ -15,6 +15,7 @@ export function notificationsTab() {
   const buildButtons = (destination) => [
     button("Send test", () => sendTest(destination.name)),
     button("Replace URL", () => openDestination(destination, list.refresh)),
+    !destination.heartbeat && imageNoticesButton(destination, list.refresh),
     button("Delete", () => openDelete(destination, list.refresh), { kind: "danger" }),
   ];
   const columns = [
@@ -57,6 +58,19 @@ function openDestination(existing, refresh) {
     ],
     verb: "Save",
     run: (values) => write({ name: existing?.name, ...values, url: values.url.trim() }).then(refresh),
+  });
+}
+
+function imageNoticesButton({ name, imageUpdates }, refresh) {
+  const verb = imageUpdates ? "Disable" : "Enable";
+  return button(`${verb} image notices`, () => {
+    const write = createWriter("ImageService/SetImageNotices");
+    ask({
+      title: `${verb} image notices for ${name}`,
+      text: "A daily check sends one summary of the deployed tags that point to a new digest. It deploys nothing.",
+      verb,
+      run: () => write({ name, enabled: !imageUpdates }).then(refresh),
+    });
   });
 }
 

@@ -1,8 +1,9 @@
-// The images that were pushed to the cluster for a project. Images from registries are not stored in the cluster.
+// The images of a project: its registry tags, and the images that were pushed to the cluster.
 
 import { get } from "../api.js";
 import { h } from "../dom.js";
 import { bytes } from "../format.js";
+import { registryImageSection } from "../images/registry_images.js";
 import { badge, dataTable, panel, timeAgo } from "../ui/components.js";
 import { live } from "../ui/live.js";
 
@@ -15,7 +16,15 @@ const COLUMNS = [
   { title: "Used by", cell: (image) => image.usedBy.join(", ") || "No service" },
 ];
 
-export function imageSection(namespace) {
+export function imageSection(namespace, context) {
+  const sections = [registryImageSection(context, namespace), pushedImageSection(namespace)];
+  return {
+    element: h("div", { class: "page" }, sections.map((section) => section.element)),
+    end: () => sections.forEach((section) => section.end()),
+  };
+}
+
+function pushedImageSection(namespace) {
   const query = { namespace, kind: "ARTIFACT_KIND_IMAGE", consistency: "CONSISTENCY_STALE" };
   const render = ({ artifacts: rows = [] }) =>
     rows.length > 0 && panel({ title: "Pushed images" }, dataTable({ name: "Pushed images", columns: COLUMNS, rows }));

@@ -10,17 +10,20 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextlib import nullcontext
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError, classify_pull_error
 from cloudless.adapters.docker.images.pulled_image_ledger import PulledImageLedger
-from cloudless.adapters.docker.images.registry_auth import RegistryAuth, build_header
+from cloudless.adapters.docker.images.registry_auth import RegistryAuth, build_header, read_node_credentials
 from cloudless.adapters.docker.response_stream import json_lines, request_stream
 from cloudless.core.model import ImagePullPolicy
-from cloudless.core.tasks.image_name import find_image_name_error
+from cloudless.core.tasks.image_name import find_image_name_error, registry_of
 from cloudless.errors import ExecutorError, ImageMissing, PermanentError, TemporaryError
 from cloudless.ports import ImageLogin
+
+if TYPE_CHECKING:
+    from cloudless.adapters.docker.images.tag_lookup import TagDigest
 
 ProgressCallback = Callable[[str], None]
 REGISTRY_TIMEOUT_S = 17.0
@@ -88,6 +91,21 @@ class Images:
             raise classify_pull_error(image, "the registry does not respond") from error
         except EngineApiError as refused:
             raise classify_pull_error(image, refused.message, login, refused.status) from refused
+
+    async def look_up_tag(self, image: str, login: ImageLogin | None) -> TagDigest:
+        """Return the digest of a tag without downloading its manifest. Raises ExecutorError."""
+        from cloudless.adapters.docker.images.tag_lookup import look_up_tag
+
+        if login is not None:
+            credentials = (await self._logins.build_config(login)).fields
+        else:
+            credentials = await self._engine.call(lambda _: read_node_credentials(image), about=image)
+        info = await self._engine.get("/info")
+        try:
+            async with asyncio.timeout(REGISTRY_TIMEOUT_S):
+                return await look_up_tag(info, image, credentials)
+        except TimeoutError as error:
+            raise TemporaryError(f"registry {registry_of(image)} does not respond") from error
 
     async def require_non_root(self, image: str, tag: str = "") -> None:
         """Check that an image does not run as root. Raises PermanentError if it does. `tag` is the local name of the

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from loguru import logger
 
 from cloudless.adapters.docker.images.credential_helper import run_credential_helper
-from cloudless.core.tasks.image_name import DOCKER_HUB
+from cloudless.core.tasks.image_name import DOCKER_HUB, registry_of
 from cloudless.errors import TemporaryError
 from cloudless.ports import ImageLogin
 
@@ -76,3 +76,11 @@ def build_header(client: Any, repository: str, config: dict[str, str] | None) ->
     registry, _ = auth.resolve_repository_name(repository)
     client.reload_config()  # the password may have been renewed; some registries issue short-lived passwords
     return auth.get_config_header(client, registry)
+
+
+def read_node_credentials(image: str) -> dict[str, str]:
+    """Return the node's `docker login` for an image, in the format of `AuthConfig.fields`. This may run a helper."""
+    from docker import auth
+
+    config = auth.load_config().resolve_authconfig(registry_of(image)) or {}
+    return {name.lower(): value for name, value in config.items() if value}

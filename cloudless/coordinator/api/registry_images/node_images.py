@@ -1,6 +1,6 @@
 """Query the Docker engine of a node for the digest of an image.
 
-Coordinators never contact a registry, because only the engines have its mirrors, proxies and certificates.
+Coordinators never contact a registry, because only the nodes have its mirrors, proxies and certificates.
 """
 
 from __future__ import annotations
@@ -47,6 +47,10 @@ class NodeImages:
 
     async def find_in_registry(self, view: View, node: Node, namespace: str, image: str) -> FindImageResponse | None:
         return await self._send(view, node, namespace, FindImageRequest(image=image, in_registry=True))
+
+    async def find_tag(self, view: View, node: Node, namespace: str, image: str) -> FindImageResponse | None:
+        """Return only the digest. Unlike `find_in_registry`, this does not count as a pull."""
+        return await self._send(view, node, namespace, FindImageRequest(image=image, in_registry=True, head_only=True))
 
     async def _send(
         self, view: View, node: Node, namespace: str, request: FindImageRequest

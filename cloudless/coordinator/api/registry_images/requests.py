@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
@@ -16,7 +15,7 @@ from cloudless.core.registry_images.rollbacks import describe_rejected_pulls
 from cloudless.core.registry_images.selection import follows_tag, is_in_project
 from cloudless.core.state import View
 from cloudless.core.state.releases import is_compose_service
-from cloudless.core.tasks.registry_digests import Digests, read_digests, with_digests
+from cloudless.core.tasks.registry_digests import DIGEST, Digests, read_digests, with_digests
 from cloudless.errors import InvalidSpec, Problem
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
 
@@ -28,7 +27,6 @@ _LOADED_IMAGE_WARNING = (
     f"{ReasonCode.IMAGE_NOT_UPDATED.value}: a node has built or loaded another image with this tag, but the service is "
     "pinned to a registry digest; set `pull_policy: never` to use the node's image"
 )
-_DIGEST = re.compile(r"sha(256|384|512):[0-9a-f]{64,128}")
 
 
 async def resolve_for_apply(
@@ -41,7 +39,7 @@ async def resolve_for_apply(
     """
     if request.HasField("images"):
         digests = dict(request.images.digests)
-        if not all(map(_DIGEST.fullmatch, digests.values())):
+        if not all(map(DIGEST.fullmatch, digests.values())):
             raise InvalidSpec([Problem("images.digests", "must contain only digests such as sha256:…")])
         return tuple(replace(manifest, spec=with_digests(manifest.spec, digests)) for manifest in manifests), []
     if request.dry_run or get_resolver is None or not any(read_digests(manifest.spec) for manifest in manifests):

@@ -63,7 +63,7 @@ class Resolution:
 class ImageResolver:
     def __init__(self, access: StateAccess, nodes: NodeImages) -> None:
         self._access = access
-        self._nodes = nodes
+        self.nodes = nodes
 
     async def resolve(
         self,
@@ -114,7 +114,7 @@ class ImageResolver:
             if item.digest and item.lookup.pulls and any(map(is_in_project, item.lookup.workloads))
         ]
         for namespace in sorted({item.lookup.namespace for item in pulled}):
-            await PullRecorder(self._access, self._nodes).record(
+            await PullRecorder(self._access, self.nodes).record(
                 namespace, _map_digests(pulled, namespace), context, retries
             )
 
@@ -123,9 +123,9 @@ class ImageResolver:
         view, spec, newer = self._access.view, record.spec, list[FindImageResponse]()
 
         async def compare(node: Node) -> None:
-            tagged = await self._nodes.find_local(view, node, record.namespace, spec.image)
+            tagged = await self.nodes.find_local(view, node, record.namespace, spec.image)
             if tagged is not None and tagged.exists and tagged.digest != spec.registry_digest:
-                pinned = await self._nodes.find_local(view, node, record.namespace, build_reference(spec))
+                pinned = await self.nodes.find_local(view, node, record.namespace, build_reference(spec))
                 if pinned is not None and pinned.exists and _is_newer(tagged, pinned):
                     newer.append(tagged)
 
@@ -171,7 +171,7 @@ class ImageResolver:
             return _check_platforms(view, lookup, _select_newest(existing), is_local=True)
         error = "" if may_pull else f"no node has image {lookup.image}, and `--pull never` forbids a pull"
         for node in nodes[:NODES_MAX] if may_pull else ():  # Nodes can have different logins and network access.
-            if (found := await self._nodes.find_in_registry(view, node, lookup.namespace, lookup.image)) is not None:
+            if (found := await self.nodes.find_in_registry(view, node, lookup.namespace, lookup.image)) is not None:
                 if found.exists:
                     return _check_platforms(view, lookup, found, is_local=False)
                 error = error or found.error
@@ -182,7 +182,7 @@ class ImageResolver:
     async def _search_nodes(
         self, view: View, lookup: Lookup, nodes: Sequence[Node], may_verify: bool
     ) -> list[FindImageResponse | None]:
-        find = self._nodes.find_local
+        find = self.nodes.find_local
         return await asyncio.gather(
             *(find(view, node, lookup.namespace, lookup.image, may_verify=may_verify) for node in nodes)
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 from typing import Any
 
 from cloudless.coordinator.api.state_access import StateAccess
@@ -15,8 +16,10 @@ from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.model import ReleaseKind
 from cloudless.core.orchestration import SpecChange
 from cloudless.core.plan import Change
+from cloudless.core.registry_images.lookups import record_pulls
 from cloudless.core.state import View
 from cloudless.core.state.releases import LEVEL, is_compose_service, stores_releases
+from cloudless.core.tasks.registry_digests import Digests
 from cloudless.errors import Conflict, InvalidSpec, Problem
 from cloudless.rpc.v1 import workload_pb2 as pb
 
@@ -66,11 +69,13 @@ def add_releases(
     is_restart: bool = False,
     applied: Collection[str] = (),
     removed_orphans: Collection[str] = (),
+    pulled: Digests | None = None,
 ) -> tuple[Change, dict[str, Any]]:
     """Add a release for each project that an apply changes. Also return the response fields that describe it.
 
     An apply that has no space for the history is committed without a release. For `compose up`, the transaction fails
-    instead, and the client repeats it as an ordinary apply.
+    instead, and the client repeats it as an ordinary apply. It also fails with `pulled`, which is recorded as the
+    project's last pull, because the next deployment would otherwise revert these digests.
     """
     response: dict[str, Any] = {}
     for namespace in namespaces:
@@ -91,8 +96,10 @@ def add_releases(
             continue
         if is_restart:
             update = join_restarts(view, update)
+        if pulled:
+            update = replace(update, project=record_pulls(update.project, pulled, access.clock.wall_ms(), retries=True))
         extended, is_stored = add_history(access.event, view, change, update)
-        if is_up or fits(extended):
+        if is_up or pulled or fits(extended):
             change = extended
             if update.newest.kind is ReleaseKind.DEPLOYMENT and len(namespaces) == 1:
                 response = {"release": update.newest.number, "release_too_large": not is_stored}

@@ -1,0 +1,110 @@
+"""Read the digest of a tag with a HEAD request. ORAS performs the authentication.
+
+The Docker engine has no such call: it always downloads the manifest, which registries count as a pull.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from http import HTTPStatus
+from typing import NamedTuple
+
+import requests
+from docker.auth import resolve_repository_name
+from oras.auth import get_auth_backend
+
+from cloudless.adapters.docker.images.registry_endpoints import Endpoint, EngineInfo, list_endpoints, open_session
+from cloudless.core.tasks.image_name import DOCKER_HUB, normalize_image, registry_of
+from cloudless.core.tasks.registry_digests import DIGEST
+from cloudless.errors import TemporaryError
+
+THREADS_MAX = 8
+_INDEX_TYPES = ("application/vnd.oci.image.index.v1+json", "application/vnd.docker.distribution.manifest.list.v2+json")
+_IMAGE_TYPES = ("application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json")
+_ACCEPT = ", ".join(_INDEX_TYPES + _IMAGE_TYPES)
+"""Without the index types, a registry returns the digest of one platform."""
+_threads = ThreadPoolExecutor(THREADS_MAX, "tag-lookup")  # A slow registry must not block the agent's other threads.
+
+Credentials = Mapping[str, str]
+
+
+class TagDigest(NamedTuple):
+    digest: str
+    is_index: bool
+
+
+async def look_up_tag(info: EngineInfo, image: str, credentials: Credentials) -> TagDigest:
+    """Raises TemporaryError. Viewers see its message, so it quotes no credentials, URLs or responses."""
+    return await asyncio.get_running_loop().run_in_executor(_threads, _try_endpoints, info, image, credentials)
+
+
+def _try_endpoints(info: EngineInfo, image: str, credentials: Credentials) -> TagDigest:
+    registry, reason = registry_of(image), ""
+    for endpoint in list_endpoints(info, registry):
+        try:
+            response = _send_head(info, endpoint, _build_path(image), {} if endpoint.is_mirror else credentials)
+        except (OSError, ValueError, AttributeError) as error:  # ORAS does not validate challenges and tokens.
+            reason = _describe_error(error)
+            continue
+        digest = response.headers.get("Docker-Content-Digest", "")
+        if response.status_code == HTTPStatus.OK and DIGEST.fullmatch(digest):
+            return TagDigest(digest, response.headers.get("Content-Type", "").startswith(_INDEX_TYPES))
+        reason = _describe_status(response.status_code, registry, credentials)
+        if not endpoint.is_mirror:
+            break
+    raise TemporaryError(f"registry {registry} {reason}")
+
+
+def _build_path(image: str) -> str:
+    name, _, tag = normalize_image(image).rpartition(":")
+    _, repository = resolve_repository_name(name)
+    is_official = registry_of(image) == DOCKER_HUB and "/" not in repository
+    return f"/v2/{'library/' if is_official else ''}{repository}/manifests/{tag}"
+
+
+def _send_head(info: EngineInfo, endpoint: Endpoint, path: str, credentials: Credentials) -> requests.Response:
+    url, headers = endpoint.url + path, {"Accept": _ACCEPT}
+    with open_session(info, endpoint) as session:
+        response = session.head(url, headers=headers, allow_redirects=True)
+        uses_token = response.headers.get("WWW-Authenticate", "").lower().startswith("bearer")
+        password = credentials.get("password")
+        if response.status_code != HTTPStatus.UNAUTHORIZED or not (uses_token or password):
+            return response
+        backend = get_auth_backend("token" if uses_token else "basic", session)
+        if password:
+            backend.set_basic_auth(credentials.get("username", ""), password)
+        headers, is_authenticated = backend.authenticate_request(response, headers)
+        return session.head(url, headers=headers, allow_redirects=True) if is_authenticated else response
+
+
+def _describe_status(status: int, registry: str, credentials: Credentials) -> str:
+    match status:
+        case HTTPStatus.OK:
+            return "does not return a digest for HEAD requests"
+        case HTTPStatus.UNAUTHORIZED | HTTPStatus.FORBIDDEN:
+            cause = (
+                "needs a password instead of an identity token" if "identitytoken" in credentials else "denies access"
+            )
+            return f"{cause}; run `cloudless registry login {registry}`"
+        case HTTPStatus.NOT_FOUND:
+            return "no longer has this tag"
+        case HTTPStatus.TOO_MANY_REQUESTS:
+            return "has applied its rate limit; try again later"
+    return f"returns HTTP status {status}"
+
+
+def _describe_error(error: Exception) -> str:
+    match error:
+        case requests.exceptions.SSLError():
+            return "fails the TLS handshake; check its certificate and the files in /etc/docker/certs.d"
+        case requests.exceptions.ProxyError():
+            return "is unreachable through Docker's proxy"
+        case requests.Timeout():
+            return "does not respond"
+        case requests.ConnectionError():
+            return "is unreachable"
+        case requests.RequestException() | ValueError() | AttributeError():
+            return "returns an invalid response"
+    return "has unreadable or invalid files in /etc/docker/certs.d"
