@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 GetResolver = Callable[[], "ImageResolver"]
 _LOADED_IMAGE_WARNING = (
-    f"{ReasonCode.IMAGE_NOT_UPDATED.value}: a node has built or loaded another image with this tag, but the service is "
+    f"{ReasonCode.IMAGE_NOT_UPDATED.marker}: a node has built or loaded another image with this tag, but the service is "
     "pinned to a registry digest; set `pull_policy: never` to use the node's image"
 )
 

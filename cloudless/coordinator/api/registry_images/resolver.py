@@ -195,7 +195,7 @@ def with_resolved(workload: W, resolutions: Iterable[Resolution]) -> W:
 
 def list_failed_pulls(workload: AnyWorkload, resolutions: Iterable[Resolution]) -> list[str]:
     failed = (item for item in resolutions if item.error and item.lookup.pulls and workload in item.lookup.workloads)
-    return [f"{ReasonCode.IMAGE_NOT_UPDATED.value}: {item.error}" for item in failed]
+    return [f"{ReasonCode.IMAGE_NOT_UPDATED.marker}: {item.error}" for item in failed]
 
 
 def _map_digests(resolutions: Iterable[Resolution], namespace: str) -> dict[str, str]:
