@@ -73,14 +73,21 @@ def include_keys(incident: NotifiedProblem, keys: Iterable[str]) -> NotifiedProb
 
 def needs_all_clear(incident: NotifiedProblem, others: Iterable[NotifiedProblem], now_ms: int) -> bool:
     """A rollback is never announced as resolved, and its message is the all-clear of the workloads that it restores."""
-    if incident.residual or _is_rollback(incident):
+    if incident.residual or is_rollback_incident(incident):
         return False
-    return not any(
-        incident.key.startswith(f"{WORKLOAD}/{rollback.key.split('/')[1]}/")
-        and max(incident.notified_at_ms, now_ms - ROLLBACK_SETTLE_MS) <= rollback.notified_at_ms
-        for rollback in filter(_is_rollback, others)
+    rolled_back_at_ms = find_rollback_time_ms(incident, others)
+    return rolled_back_at_ms is None or now_ms - rolled_back_at_ms > ROLLBACK_SETTLE_MS
+
+
+def find_rollback_time_ms(incident: NotifiedProblem, others: Iterable[NotifiedProblem]) -> int | None:
+    """Return when a rollback in a workload's namespace was sent, if that was the last news about the workload."""
+    times_ms = (
+        rollback.notified_at_ms
+        for rollback in filter(is_rollback_incident, others)
+        if incident.key.startswith(f"{WORKLOAD}/{rollback.key.split('/')[1]}/")
     )
+    return max((time_ms for time_ms in times_ms if time_ms >= incident.notified_at_ms), default=None)
 
 
-def _is_rollback(incident: NotifiedProblem) -> bool:
+def is_rollback_incident(incident: NotifiedProblem) -> bool:
     return incident.key.partition("/")[0] in DEPLOYMENT_KINDS

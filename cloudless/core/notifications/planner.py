@@ -14,7 +14,9 @@ from cloudless.core.model import NotificationStatus, NotifiedProblem
 from cloudless.core.notifications.incidents import (
     DOWN,
     build_incident,
+    find_rollback_time_ms,
     include_keys,
+    is_rollback_incident,
     list_down_keys,
     match_incidents,
     needs_all_clear,
@@ -38,6 +40,8 @@ CLEAR_DELAY_MAX_S = 120.0
 """An all-clear waits up to this long for the all-clears of other problems that have just ended."""
 REMINDER_MS = 12 * 3_600_000
 WARNING_REMINDER_MS = 7 * 24 * 3_600_000
+ROLLBACK_REMINDER_MS = 180_000
+"""An outage that continues this long after a rollback is sent again, because the rollback suggests a recovery."""
 REMINDER_WINDOW_MS = 3_600_000
 EVENTS_PER_MESSAGE = 20
 NAMESPACED_PROBLEMS_MAX = 500
@@ -98,7 +102,7 @@ class NotificationPlanner:
 
         Only the leader sends all-clears and events, because the state of another coordinator may be outdated.
         """
-        new, reminders = self._select_new(now_ms), self._select_reminders(now_ms)
+        new, reminders = self._select_new(now_ms), self._select_reminders(now_ms) | self._select_unrestored(now_ms)
         resolved = self._select_resolved() if is_leader else {}
         residual = self._select_residual(new) if any(map(is_node_outage, resolved)) else {}
         # An outage can replace volumes. Their events wait for the message about the outage.
@@ -219,6 +223,14 @@ class NotificationPlanner:
         due = {key: self._unsent[key] for key, seconds in remaining_s.items() if seconds <= BATCH_WINDOW_S}
         waiting = [self._unsent[key] for key in remaining_s if key not in due]
         return {key: _include_in_outage(group, waiting) for key, group in due.items()}
+
+    def _select_unrestored(self, now_ms: int) -> dict[str, ProblemGroup]:
+        rollbacks, unrestored = list(filter(is_rollback_incident, self._notified.values())), {}
+        for key, incident_key in self._incident_keys.items():
+            at_ms = find_rollback_time_ms(self._notified[incident_key], rollbacks)
+            if at_ms is not None and now_ms - at_ms >= ROLLBACK_REMINDER_MS and list_down_keys(self._groups[key]):
+                unrestored[key] = self._groups[key]
+        return unrestored
 
     def _select_reminders(self, now_ms: int) -> dict[str, ProblemGroup]:
         remaining_ms = {

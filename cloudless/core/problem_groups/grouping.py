@@ -6,7 +6,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from cloudless.core.cluster_problem import CRITICAL, SEVERITIES, WARNING, ClusterProblem
-from cloudless.core.problem_groups.faults import SYMPTOM_KINDS, is_node_outage, is_rollback, key_of
+from cloudless.core.problem_groups.faults import (
+    DEPLOYMENT_KINDS,
+    SYMPTOM_KINDS,
+    WORKLOAD,
+    is_node_outage,
+    is_rollback,
+    key_of,
+)
 from cloudless.core.problems.catalog import WORKLOAD_KINDS, join_names
 
 DETECTION_MS = 60_000
@@ -75,6 +82,8 @@ def _find_parents(problems: Sequence[ClusterProblem]) -> dict[str, ClusterProble
         if problem.severity == CRITICAL and not problem.subject:
             continue  # a failure of the whole cluster is an entry of its own
         key, causes = key_of(problem), [by_id[cause] for cause in problem.causes if cause in by_id]
+        if problem.kind in DEPLOYMENT_KINDS:  # it may list several suspected workloads
+            causes += filter(None, (explanations.get(f"{WORKLOAD}/{name}") for name in problem.workloads))
         cause = min(causes, key=lambda other: other.severity == WARNING, default=None)
         if cause is None or key_of(cause) != key:
             explanations.setdefault(key, problem)

@@ -267,6 +267,13 @@ def test_a_failure_that_outlasts_or_follows_a_rollback_gets_an_all_clear(ops):
     assert labels(ops) == ["Error", "Rolled back", "Resolved", "Error", "Resolved"]
 
 
+def test_an_outage_that_a_rollback_does_not_end_is_sent_again(ops):
+    release = replace(ROLLBACK, severity=ERROR, workloads=("shop/db", "shop/web"))
+    for stage in ([FAILING], [FAILING, release], [FAILING, ROLLBACK], [ROLLBACK]):
+        ops.run(400, *stage)
+    assert labels(ops) == ["Critical", "Rolled back", "Reminder", "Resolved"]
+
+
 def test_a_silenced_problem_is_not_sent_repeated_or_resolved(ops):
     silenced = replace(CRASH, silenced_until_ms=1)
     assert ops.run(200, silenced) + ops.run(200) + ops.run(200, silenced) == []
