@@ -12,6 +12,7 @@ import pytest
 from cloudless.coordinator.agents.task_status_writer import RETRY_DELAY_S, ReportWriter
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, TaskState
+from cloudless.core.model.task import CrashHistory
 from cloudless.ports import Delete, Txn
 from tests.harness.faulty_store import ANSWER_LOST, REFUSED, REQUEST_LOST, Fault, always, script
 from tests.harness.virtual_time import eventually, virtually
@@ -170,10 +171,13 @@ async def test_what_is_new_in_a_report_is_stored_once_every_coordinator_knows_it
 
 @pytest.mark.parametrize(("level", "stored"), [("0.11", ""), ("0.12", "nothing listens")])
 @virtually
-async def test_a_readiness_failure_is_stored_only_from_its_feature_level(level: str, stored: str) -> None:
+async def test_failure_details_are_stored_only_from_their_feature_level(level: str, stored: str) -> None:
     async with reporting() as (cluster, writer, done):
         await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
         await cluster.replica.linearize(timeout_s=5)
-        writer.enqueue(replace(report("t1", 1), readiness_failure="nothing listens"))
+        crashes = {"crash_history": CrashHistory(count=1), "down_since_ms": 1}
+        writer.enqueue(replace(report("t1", 1), readiness_failure="nothing listens", **crashes))
         await eventually(lambda: ("t1", 1) in done)
-        assert cluster.replica.machine.tasks["t1"].observed.readiness_failure == stored
+        observed = cluster.replica.machine.tasks["t1"].observed
+        assert observed.readiness_failure == stored
+        assert bool(observed.crash_history) == bool(observed.down_since_ms) == bool(stored)
